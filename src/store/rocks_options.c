@@ -5,7 +5,10 @@
  *
  * When RocksDB finds a damaged record in its log, it drops this record and all later ones
  * (point-in-time recovery). track_and_verify_wals_in_manifest makes it refuse to open if an older log is truncated or
- * missing. wal_bytes_per_sync starts writing a long log to the disk, so that the sync is short. */
+ * missing.
+ *
+ * With bytes_per_sync and wal_bytes_per_sync, files are written to the disk while they grow. Otherwise the sync of a new
+ * table writes all of it at once, and syncs of the Raft log wait for that. */
 #include "store/rocks_options.h"
 
 /* clang-format off */
@@ -16,6 +19,7 @@ static const char all_options[] =
     "WAL_ttl_seconds=0;"
     "WAL_size_limit_MB=0;"
     "wal_bytes_per_sync=262144;"
+    "bytes_per_sync=262144;"
     "atomic_flush=false;"
     "avoid_flush_during_shutdown=false;"
     "max_bgerror_resume_count=0;"

@@ -53,6 +53,7 @@ START_TEST(all_settings_are_in_force)
     static const char *const of_database[] = {
         "wal_recovery_mode=kPointInTimeRecovery",
         "track_and_verify_wals_in_manifest=true",
+        "bytes_per_sync=262144",
         "recycle_log_file_num=0",
         "WAL_ttl_seconds=0",
         "WAL_size_limit_MB=0",
