@@ -20,10 +20,10 @@
 
 enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000 };
 
-/* Read by jemalloc. Huge pages save most page faults, which are expensive in virtual machines: batches take a fifth less
- * processor time (docs/performance.md). A node needs 20 MiB more for them. */
+/* Read by jemalloc. Freed memory is kept for up to a minute, so that the next memtable uses the pages of the last one.
+ * Page faults are expensive in virtual machines (docs/performance.md). */
 extern const char *malloc_conf;
-const char *malloc_conf = "thp:always,narenas:4";
+const char *malloc_conf = "narenas:4,dirty_decay_ms:60000";
 
 /* ---- printing ---------------------------------------------------------------------------------- */
 
