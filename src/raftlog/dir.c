@@ -10,7 +10,7 @@
 #include "raftlog/files.h"
 #include "sys/file.h"
 
-enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20 };
+enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
 
 struct log_dir {
     struct log_files files;
@@ -130,8 +130,10 @@ static const struct log_files_ops dir_ops = {
 struct log_files *log_dir_new(const char *dir)
 {
     struct log_dir *ret = alloc_zero(sizeof(*ret));
-    ret->files =
-        (struct log_files){.ops = &dir_ops, .first_bytes = FIRST_BYTES, .most_bytes = MOST_BYTES};
+    ret->files = (struct log_files){.ops = &dir_ops,
+                                    .first_bytes = FIRST_BYTES,
+                                    .most_bytes = MOST_BYTES,
+                                    .block_bytes = BLOCK_BYTES};
     ret->path = alloc_string(dir);
     return &ret->files;
 }

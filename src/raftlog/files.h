@@ -16,7 +16,8 @@ struct log_files {
     const struct log_files_ops *ops;
     bool read_only; /* set by raftlog_open */
     uint32_t first_bytes,
-        most_bytes; /* size of the first file, and of later ones. Multiples of 4096 */
+        most_bytes;       /* size of the first file, and of later ones. Multiples of 4096 */
+    uint32_t block_bytes; /* of the file system; at most 4096 */
 };
 
 struct log_files_ops {

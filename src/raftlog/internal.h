@@ -78,6 +78,7 @@ struct segment {
     uint32_t number, generation;
     uint64_t bytes;   /* size of the file */
     uint32_t readers; /* it stays while it is read */
+    bool is_reused;   /* the file was an earlier segment, so its blocks have been written */
 };
 
 struct raftlog {

@@ -14,6 +14,8 @@
 enum {
     MOVED_MAX_BYTES = 4 << 20,
     PAGE_BYTES = 4096,
+    SHORT_WRITE_BLOCKS = 2,
+    ZONE_BLOCKS = 16,
     SPARE_FILES = 4,
     SEAL_BYTES = 56,
     READ_BYTES = 1024,
@@ -324,6 +326,7 @@ static enum err remove_unneeded(struct raftlog *log, struct why *why)
         if (log->spare.file == NULL && old.bytes == log->files->most_bytes &&
             !log->keeps_no_spare) {
             log->spare = old; /* without its header it is not taken for a part of the log */
+            log->spare.is_reused = true;
             err = log->files->ops->write(old.file, bytes_of(unused, sizeof(unused)), 0, true, why);
             continue;
         }
@@ -341,6 +344,27 @@ static bool fits(const struct raftlog *log, size_t bytes)
     return last != NULL && !log->is_sealed && log->end + bytes + SEAL_BYTES <= last->bytes;
 }
 
+/* The first write to a block also changes the metadata of the file, and the sync must write that, too. So a short write
+ * that enters a zone fills the rest of the zone with zeros: the next syncs then write only data. Long writes need few
+ * syncs per zone, and would only write each byte twice.
+ *
+ * Each block is a write of its own. After a larger write, Linux can cache the zone as one large page, and some file
+ * systems then write all of it with each sync. */
+static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why *why)
+{
+    static const uint8_t zeros[PAGE_BYTES];
+    const struct segment *last = last_segment(log);
+    uint64_t block = log->files->block_bytes, zone = ZONE_BLOCKS * block, end = log->end + bytes;
+    if (last->is_reused || bytes > SHORT_WRITE_BLOCKS * block || end / zone == log->end / zone)
+        return OK;
+    assert(block <= sizeof(zeros));
+    enum err err = OK;
+    for (uint64_t at = (end / block + 1) * block;
+         err == OK && at % zone != 0 && at + block <= last->bytes; at += block)
+        err = log->files->ops->write(last->file, bytes_of(zeros, block), at, false, why);
+    return err;
+}
+
 static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, bool sync,
                              struct why *why)
 {
@@ -350,6 +374,8 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     enum err err = OK;
     if (!fits(log, bytes))
         err = begin_segment(log, bytes, why);
+    if (err == OK)
+        err = write_zeros_ahead(log, bytes, why);
     if (err != OK)
         return err;
     struct segment *last = last_segment(log);

@@ -175,6 +175,8 @@ void memdisk_crash(struct memdisk *disk, int64_t keep)
     mutex_lock(&disk->lock);
     bool is_kill = keep == MEMDISK_KEEP_ALL;
     unsigned part = (unsigned)(disk->seq % 3);
+    if (!is_kill && disk->seq % 2 == 0)
+        memlog_reorder(disk);
     if (is_kill)
         crash_at(disk, disk->batches_count * part / 2, disk->batches_count);
     else

@@ -98,6 +98,8 @@ bool memdisk_is_due(uint64_t *fail_in);
 
 /* memlog.c. A power cut keeps a part of what was not synced: of each file, `keep` percent. */
 void memlog_crash(struct memdisk *disk, unsigned keep);
+/* Before memlog_crash: the disk wrote in another order, so every second block lacks what was not synced. */
+void memlog_reorder(struct memdisk *disk);
 void memlog_wipe(struct memdisk *disk);
 void memlog_copy(struct memdisk *to, const struct memdisk *from);
 struct log_files *memlog_files(struct memdisk *disk);

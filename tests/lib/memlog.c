@@ -4,7 +4,7 @@
 #include "memdisk_internal.h"
 #include "raftlog/files.h"
 
-enum { FIRST_BYTES = 4096, MOST_BYTES = 16384 };
+enum { FIRST_BYTES = 4096, MOST_BYTES = 16384, BLOCK_BYTES = 128 };
 
 struct memory_files {
     struct log_files files;
@@ -62,6 +62,16 @@ void memlog_crash(struct memdisk *disk, unsigned keep)
     for (uint32_t i = 0; i < disk->logs_count; i++) {
         struct memlog *log = disk->logs[i];
         settle(log, (log->dirty_to - log->dirty_from) * keep / 100);
+    }
+}
+
+void memlog_reorder(struct memdisk *disk)
+{
+    for (uint32_t i = 0; i < disk->logs_count; i++) {
+        struct memlog *log = disk->logs[i];
+        for (size_t at = log->dirty_from; at < log->dirty_to; at++)
+            if (at / BLOCK_BYTES % 2 == 0)
+                log->now.data[at] = log->synced.data[at];
     }
 }
 
@@ -232,8 +242,10 @@ static const struct log_files_ops memory_ops = {
 struct log_files *memlog_files(struct memdisk *disk)
 {
     struct memory_files *files = alloc_zero(sizeof(*files));
-    files->files = (struct log_files){
-        .ops = &memory_ops, .first_bytes = FIRST_BYTES, .most_bytes = MOST_BYTES};
+    files->files = (struct log_files){.ops = &memory_ops,
+                                      .first_bytes = FIRST_BYTES,
+                                      .most_bytes = MOST_BYTES,
+                                      .block_bytes = BLOCK_BYTES};
     files->disk = disk;
     return &files->files;
 }

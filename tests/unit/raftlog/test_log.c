@@ -28,6 +28,7 @@ static enum err try_open(struct fixture *f)
     struct log_files *files = log_dir_new(f->dir);
     files->first_bytes = FIRST_BYTES;
     files->most_bytes = 16 * FIRST_BYTES;
+    files->block_bytes = 128; /* zones of 2048 bytes */
     return raftlog_open(files, SLOTS, true, false, &f->log, &f->why);
 }
 
@@ -324,6 +325,36 @@ START_TEST(damage_before_a_later_write_is_noticed)
 }
 END_TEST
 
+/* Returns whether writes of this length that enter the second zone of the file overwrite its end. */
+static bool writes_ahead(size_t len, uint64_t count)
+{
+    struct fixture f;
+    struct buf file = BUF_INIT;
+    begin(&f);
+    overwrite(&f, 1, FIRST_BYTES - 1, "x", 1);
+    for (uint64_t i = 1; i <= count; i++) {
+        put(&f, 1, i, 1, len);
+        write_all(&f, true);
+    }
+    reopen(&f);
+    assert_bounds(&f, 1, 0, count);
+    ck_assert(!raftlog_is_damaged(f.log));
+    char *path = path_in(&f, 1);
+    ck_assert_int_eq(file_read(path, FIRST_BYTES, &file, NULL), OK);
+    bool ret = file.data[FIRST_BYTES - 1] == 0;
+    free(path);
+    buf_done(&file);
+    end(&f);
+    return ret;
+}
+
+START_TEST(zeros_are_written_ahead_of_short_writes_only)
+{
+    ck_assert(writes_ahead(32, 25));
+    ck_assert(!writes_ahead(500, 5));
+}
+END_TEST
+
 START_TEST(a_damaged_entry_is_not_returned)
 {
     struct fixture f;
@@ -517,13 +548,13 @@ END_TEST
 
 Suite *suite_log(void)
 {
-    Suite *suite =
-        UNIT_SUITE("log", 60, a_torn_write_is_not_there, records_of_two_writes_are_not_mixed,
-                   a_lost_write_does_not_return, damage_before_a_later_write_is_noticed,
-                   a_damaged_entry_is_not_returned, files_without_entries_are_removed,
-                   a_missing_file_is_noticed, moved_entries_keep_no_old_file,
-                   a_file_whose_first_write_is_torn_is_not_used, replaced_entries_leave_no_hole,
-                   a_renewed_log_has_no_removed_entries);
+    Suite *suite = UNIT_SUITE(
+        "log", 60, a_torn_write_is_not_there, records_of_two_writes_are_not_mixed,
+        a_lost_write_does_not_return, damage_before_a_later_write_is_noticed,
+        a_damaged_entry_is_not_returned, files_without_entries_are_removed,
+        a_missing_file_is_noticed, moved_entries_keep_no_old_file,
+        a_file_whose_first_write_is_torn_is_not_used, replaced_entries_leave_no_hole,
+        a_renewed_log_has_no_removed_entries, zeros_are_written_ahead_of_short_writes_only);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));
