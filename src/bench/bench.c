@@ -60,17 +60,10 @@ struct bench {
 
 static enum err check_reachable(struct bench *bench, struct why *why)
 {
-    const struct client_options options = {
-        .servers = (const char *const *)bench->options.targets.items,
-        .servers_count = bench->options.targets.count,
-        .timeout_ms = 5000,
-        .token = bench->options.token,
-        .ca_file = bench->options.ca_file,
-        .is_insecure = bench->options.is_insecure,
-    };
     const struct client_request request = {
         .method = CLIENT_GET, .path = "/livez", .accept = "text/plain", .may_repeat = true};
-    struct client *client = client_new(&options);
+    struct client *client =
+        bench_client_new(&bench->options, 0, bench->options.targets.count, 5000);
     struct client_reply reply;
     client_reply_init(&reply);
     enum err err = client_call(client, &request, &reply, why);

@@ -118,6 +118,8 @@ enum err load_init(struct load *load, const struct bench_options *options,
             return err;
         if (load->targets[i].is_tls && load->tls == NULL)
             err = tls_new(options->ca_file, options->is_insecure, &load->tls, why);
+        if (err == OK && options->uses_leaders && !is_preload)
+            err = load_find_led_channels(load, i, why);
         if (err != OK)
             return err;
     }
@@ -126,6 +128,8 @@ enum err load_init(struct load *load, const struct bench_options *options,
 
 void load_done(struct load *load)
 {
+    for (size_t i = 0; i < load->targets_count; i++)
+        free(load->targets[i].channels);
     free(load->targets);
     free(load->popularity);
     buf_done(&load->encoded_prefix);

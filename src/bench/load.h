@@ -74,7 +74,9 @@ struct load_target {
     socklen_t address_len;
     char host[280]; /* for the Host header */
     bool is_tls;
-    char name[256]; /* expected in its certificate */
+    char name[256];     /* expected in its certificate */
+    uint32_t *channels; /* owned; --leaders: those that it leads. NULL: its clients use all */
+    uint32_t channels_count;
 };
 
 /* A run of the load. The preload is a run of its own. */
@@ -108,6 +110,11 @@ MUST_USE enum err load_run(struct load *load, uint64_t *next_numbers,
                            const volatile int *is_interrupted, struct load_counts *ret_counts,
                            double *ret_seconds, struct why *why);
 void load_done(struct load *load);
+
+/* ---- leaders.c ---------------------------------------------------------------------------------- */
+
+/* Sets the channels of this target. Errors: those of client_call; ERR_NOT_FOUND  it leads none */
+MUST_USE enum err load_find_led_channels(struct load *load, size_t index, struct why *why);
 
 /* ---- request.c ---------------------------------------------------------------------------------- */
 

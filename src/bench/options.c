@@ -34,6 +34,7 @@ struct raw_flags {
     ROW("impatient", 0, SWITCH, &(options)->is_impatient, NULL, "retry refused requests after 50 ms, ignoring Retry-After"), \
     ROW("channels", 0, NUMBER, &(options)->channels, "N", "number of channels (default: 64)", .min = 1, .max = 10000000), \
     ROW("skew", 0, REAL, &(options)->skew, "S", "Zipf exponent of channel popularity (default: 0, uniform)"), \
+    ROW("leaders", 0, SWITCH, &(options)->uses_leaders, NULL, "each client uses only channels that its target leads, so that no request is forwarded"), \
     ROW("channel-type", 0, NUMBER, &(options)->channel_type, "N", "type of the channels (default: 2)", .max = 255), \
     ROW("prefix", 0, TEXT, &(options)->prefix, "TEXT", "prefix of channel ids (default: unique to each run)"), \
     ROW("size", 's', NUMBER, &(options)->size, "BYTES", "payload size (default: 128)", .min = 32, .max = 1048576), \
@@ -188,6 +189,9 @@ static enum err check(const struct bench_options *options, const struct raw_flag
                                     options->prefix[0] == '\0' || strlen(options->prefix) > 100))
         return why_set(why, ERR_BAD_PARAMETER,
                        "--prefix must have 1 to 100 bytes, without spaces and quotes");
+    if (options->uses_leaders && (options->skew != 0 || options->workload == BENCH_DELETE))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "--leaders is not supported with --skew, or for the workload delete");
     if (options->patience_ms != 0 && options->rate == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--patience needs --rate");
     if (options->rate != 0 && options->workload == BENCH_STREAM)
@@ -233,6 +237,20 @@ enum err bench_options_parse(struct bench_options *options, int argc, char *cons
     client_list_done(&raw.targets);
     *ret_command = command;
     return err;
+}
+
+struct client *bench_client_new(const struct bench_options *options, size_t first, size_t count,
+                                uint32_t timeout_ms)
+{
+    const struct client_options settings = {
+        .servers = (const char *const *)options->targets.items + first,
+        .servers_count = count,
+        .timeout_ms = timeout_ms,
+        .token = options->token,
+        .ca_file = options->ca_file,
+        .is_insecure = options->is_insecure,
+    };
+    return client_new(&settings);
 }
 
 void bench_options_done(struct bench_options *options)

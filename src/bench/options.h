@@ -34,7 +34,8 @@ struct bench_options {
     uint64_t patience_ms; /* fixed rate: skip requests that are later; 0: never */
     bool is_impatient;    /* ignore Retry-After */
     uint64_t channels, channel_type;
-    double skew; /* Zipf's exponent; 0: uniform */
+    bool uses_leaders; /* each client uses only channels that its target leads */
+    double skew;       /* Zipf's exponent; 0: uniform */
     uint64_t size, batch, page_limit, delete_size, preload;
     bool is_base64, has_numbers; /* has_numbers: send a client_msg_no */
     const char *consistency;     /* NULL: the server's default */
@@ -54,6 +55,9 @@ enum bench_command { BENCH_RUN, BENCH_VERIFY, BENCH_HELP, BENCH_VERSION };
 MUST_USE enum err bench_options_parse(struct bench_options *options, int argc, char *const *argv,
                                       enum bench_command *ret_command, struct why *why);
 void bench_options_done(struct bench_options *options);
+/* A client for `count` of the targets, from `first` on. The caller owns it; it borrows options. */
+struct client *bench_client_new(const struct bench_options *options, size_t first, size_t count,
+                                uint32_t timeout_ms);
 void bench_options_help(struct buf *out);
 const char *bench_workload_name(enum bench_workload workload);
 /* True for workloads that only store messages. */

@@ -107,8 +107,12 @@ static void put_message(struct load *load, struct connection *connection, uint64
 
 /* ---- requests ----------------------------------------------------------------------------------- */
 
-static uint32_t pick_channel(struct load *load, struct rng *rng)
+static uint32_t pick_channel(struct load *load, const struct connection *connection)
 {
+    const struct load_target *target = &load->targets[connection->target];
+    struct rng *rng = connection->rng;
+    if (target->channels != NULL)
+        return target->channels[rng_below(rng, target->channels_count)];
     uint32_t count = (uint32_t)load->head->channels;
     if (load->popularity == NULL)
         return (uint32_t)rng_below(rng, count);
@@ -192,7 +196,7 @@ void load_ask_stream(struct load *load, struct connection *connection)
 
 struct load_line load_next_line(struct load *load, struct connection *connection)
 {
-    return (struct load_line){.channel = pick_channel(load, connection->rng),
+    return (struct load_line){.channel = pick_channel(load, connection),
                               .number = connection->next_number++,
                               .begun_us = clock_mono_us()};
 }
@@ -222,7 +226,7 @@ static void put_consistency(struct load *load, struct buf *out, char separator)
 static void begin_read(struct load *load, struct connection *connection,
                        enum load_request_kind kind, const char *method)
 {
-    uint32_t channel = pick_channel(load, connection->rng);
+    uint32_t channel = pick_channel(load, connection);
     connection->request = (struct load_request){.kind = kind, .channel = channel};
     buf_clear(&connection->out);
     buf_append_string(&connection->out, method);
@@ -296,7 +300,7 @@ static bool delete_next(struct load *load, struct connection *connection)
 /* Deletes a random range of acknowledged messages, or appends if there is none. */
 static void delete_somewhere(struct load *load, struct connection *connection)
 {
-    uint32_t channel = pick_channel(load, connection->rng);
+    uint32_t channel = pick_channel(load, connection);
     uint64_t last = last_seq_of(load, channel);
     if (last == 0) {
         append_single(load, connection, channel);
@@ -312,7 +316,7 @@ static void next_mixed(struct load *load, struct connection *connection)
     const struct bench_mix *mix = &load->options->mix;
     uint64_t dice = rng_below(connection->rng, 100);
     if (dice < mix->append)
-        append_single(load, connection, pick_channel(load, connection->rng));
+        append_single(load, connection, pick_channel(load, connection));
     else if (dice < mix->append + mix->page)
         read_page(load, connection);
     else if (dice < mix->append + mix->page + mix->point)
@@ -342,19 +346,18 @@ static bool next_preload(struct load *load, struct connection *connection)
 bool load_next_request(struct load *load, struct connection *connection)
 {
     const struct bench_options *options = load->options;
-    struct rng *rng = connection->rng;
     if (load->is_preload)
         return next_preload(load, connection);
     switch (options->workload) {
     case BENCH_SINGLE:
-        append_single(load, connection, pick_channel(load, rng));
+        append_single(load, connection, pick_channel(load, connection));
         break;
     case BENCH_RAW:
-        append_raw(load, connection, pick_channel(load, rng));
+        append_raw(load, connection, pick_channel(load, connection));
         break;
     case BENCH_BATCH:
     case BENCH_NDJSON:
-        append_many(load, connection, pick_channel(load, rng), (uint32_t)options->batch,
+        append_many(load, connection, pick_channel(load, connection), (uint32_t)options->batch,
                     options->workload == BENCH_NDJSON);
         break;
     case BENCH_PAGE:

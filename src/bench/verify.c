@@ -377,14 +377,6 @@ enum err verify_run(const struct bench_options *options, const char *path, struc
                     bool strict, bool is_local, struct verify_result *ret_result, struct why *why)
 {
     struct verify verify = {.options = options, .result = ret_result, .strict = strict};
-    const struct client_options client_options = {
-        .servers = (const char *const *)options->targets.items,
-        .servers_count = options->targets.count,
-        .timeout_ms = 30000,
-        .token = options->token,
-        .ca_file = options->ca_file,
-        .is_insecure = options->is_insecure,
-    };
     memset(ret_result, 0, sizeof(*ret_result));
     arena_init(&verify.decoded);
     enum err err = journal_read(path, journal, &verify.head, on_event, &verify, why);
@@ -392,7 +384,7 @@ enum err verify_run(const struct bench_options *options, const char *path, struc
         verify.books = alloc_array(verify.head.channels, sizeof(*verify.books));
     for (uint64_t i = 0; i < verify.head.channels && err == OK; i++)
         sort_book(&verify.books[i]);
-    verify.client = client_new(&client_options);
+    verify.client = bench_client_new(options, 0, options->targets.count, 30000);
     if (err == OK && !is_local)
         err = check_all(&verify, "verify", why);
     for (size_t i = 0; i < options->targets.count && err == OK && is_local; i++) {
