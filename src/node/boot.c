@@ -9,7 +9,7 @@
  * it does not vote until it is up to date again. A cluster of one node refuses to start. */
 #include "base/alloc.h"
 #include "node/catchup/marker.h"
-#include "node/engine/applied.h"
+#include "node/engine/news.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
 #include "node/internal.h"
@@ -353,7 +353,7 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->vote = status.vote;
     group->commit = group->replayed = status.commit;
     group->applying = group->applied = group->durable_applied = run->boot.applied;
-    applied_show(group);
+    news_applied(group);
     group->durable_seq = status.durable_seq;
     group->role = status.role;
     atomic_store(&group->leads, status.role == RAFT_LEADER);

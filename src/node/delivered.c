@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Processes the results of disk jobs: sends the packets that waited for them, reports durable and
  * applied entries to the Raft cores, and ends the calls whose commands are applied. */
-#include "node/engine/applied.h"
+#include "node/engine/news.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
@@ -50,7 +50,7 @@ static void group_applied(struct group *group, raft_index index)
     }
     group_dirty(group);
     group_touch(group);
-    applied_show(group);
+    news_applied(group);
     read_applied(group);
 }
 

@@ -8,7 +8,8 @@
 #include "sys/failpoint.h"
 #include "wire/command.h"
 
-enum { SHORT_BYTES = 1 << 20 };
+/* A larger job takes much longer than waking the disk thread. */
+enum { SHORT_BYTES = 64 << 10 };
 
 /* Applies one entry, and reads it first if the job does not have it. Sets *ret_is_damaged if a row
  * that the entry needs is damaged; the entry then changes nothing. If the entry itself is damaged,
@@ -249,6 +250,7 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     }
     stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
     STAT_ADD(node, batches_total, 1);
+    STAT_ADD(node, loop_batches_total, thread_is(&node->loop));
     struct promise *promise = store_promise(node->store);
     for (uint32_t i = 0; i < job->write.tickets_count; i++) {
         promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);

@@ -44,6 +44,8 @@ void node_free(struct node *node);
 /* One turn: takes calls from the queue, advances the timers, and carries out the updates of all
  * Raft groups. */
 void node_turn(struct node *node);
+/* Calls the function of node_on_news if there is news. Call it before the loop waits for events or for the disk. */
+void node_report_news(struct node *node);
 /* When node_turn must run at the latest, in mono_us / 1000; may be in the past. */
 uint64_t node_next_deadline_ms(const struct node *node);
 /* A packet from a node whose identity was verified. Borrowed for the call; takes references to the

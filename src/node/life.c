@@ -3,7 +3,7 @@
  * so. */
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
-#include "node/engine/applied.h"
+#include "node/engine/news.h"
 #include "node/engine/background.h"
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
@@ -160,7 +160,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     groups_new(node);
     driver_new(node, boot);
     alarm_new(node);
-    applied_new(node);
+    news_new(node);
     background_new(node);
     disk_new(node);
     space_new(node, boot);
@@ -221,7 +221,7 @@ void node_free(struct node *node)
     space_free(node);
     time_free(node);
     calls_free(node);
-    applied_free(node);
+    news_free(node);
     alarm_free(node);
     driver_free(node);
     mutex_done(&node->view_lock);

@@ -342,9 +342,10 @@ MUST_USE enum err node_answer(struct node *node, const struct node_call *call, u
 /* The applied index of the slot, as reads of this node's store see it. 0: there is no such slot.
  * Takes no lock. */
 uint64_t node_applied_index(struct node *node, uint32_t slot);
-/* Sets a function that the loop calls after each turn in which entries were applied. It must not block. NULL removes
- * the function. When node_on_applied returns, the previous function is no longer running. */
-void node_on_applied(struct node *node, void (*on_applied)(void *arg), void *arg);
+/* Sets a function that the loop calls before it waits, if calls have ended or entries were applied (has_applied). So
+ * the caller can wake its threads once for many calls. The function must not block. NULL removes it. When node_on_news
+ * returns, the previous function is no longer running. */
+void node_on_news(struct node *node, void (*on_news)(void *arg, bool has_applied), void *arg);
 
 /* ---- the state of the node and the cluster: a copy, at most one tick old --------------------- */
 struct node_peer {
@@ -432,7 +433,7 @@ struct node_metrics {
     uint64_t proposals_total, proposals_refused_total, outcome_unknown_total, reads_total;
     /* reads sent to other nodes; reads carried out for them */
     uint64_t reads_forwarded_total, reads_for_others_total;
-    uint64_t entries_written_total, batches_total, applied_entries_total;
+    uint64_t entries_written_total, batches_total, loop_batches_total, applied_entries_total;
     uint64_t packets_sent_total, packets_received_total, packets_dropped_total;
     uint64_t peer_bytes_sent_total, peer_bytes_received_total, peer_garbage_total;
     uint64_t peer_refused_total, peer_certificate_refused_total;

@@ -3,7 +3,6 @@
  * time, then the updates of the cores, then one job for the disk thread. Packets are delivered
  * before the turn, so that after a pause a follower hears from its leader before its election timer
  * advances. */
-#include "node/engine/applied.h"
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
@@ -117,7 +116,6 @@ void node_turn(struct node *node)
     }
     disk_hand_over(node);
     node->world.flush(node->world.arg);
-    applied_report(node);
     arena_clear(&node->scratch);
     stat_observe(&node->stats.loop_turn, node_now_us(node) - began_us);
 }

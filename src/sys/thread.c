@@ -2,6 +2,7 @@
 #include "sys/thread.h"
 
 #include <errno.h>
+#include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -41,6 +42,12 @@ void thread_lower_priority(int nice)
     int now = getpriority(PRIO_PROCESS, 0);
     if (errno == 0 && now < nice)
         (void)setpriority(PRIO_PROCESS, 0, nice);
+}
+
+void thread_never_preempt(void)
+{
+    if (sched_getscheduler(0) == SCHED_OTHER)
+        (void)sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0});
 }
 
 /* The address of a thread-local variable identifies the running thread. */

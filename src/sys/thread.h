@@ -31,6 +31,10 @@ void thread_join(struct thread *thread);
 /* Lowers the priority of the calling thread to this nice value, unless it is as low already: in a process with a low
  * priority of its own, the thread would hardly run. If the system refuses, the priority stays. */
 void thread_lower_priority(int nice);
+/* From now on, the calling thread does not interrupt a running thread when it wakes up (SCHED_BATCH, see sched(7)). Its
+ * share of the processors stays the same. Does nothing if the process has another policy than the default, or if the
+ * system refuses. */
+void thread_never_preempt(void);
 
 /* The thread that owns something. Zeroed: no owner, any thread may use it. */
 struct thread_owner {

@@ -331,6 +331,7 @@ void machine_turn(struct machine *machine)
     machine->is_woken = machine->is_moved = false;
     machine_meet(machine);
     node_turn(machine->node);
+    node_report_news(machine->node);
     if (world->observer != NULL)
         world->observer->turned(machine);
 }

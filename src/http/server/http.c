@@ -68,12 +68,14 @@ uint32_t http_readers(const struct http *http)
 }
 
 /* Runs on the node's thread, so it only sets flags and wakes loops. */
-static void on_applied(void *arg)
+static void on_news(void *arg, bool has_applied)
 {
     struct http *http = arg;
     for (uint32_t i = 0; i < http->loops_count; i++) {
-        if (watch_notify(&http->loops[i].watch))
+        if (has_applied && watch_notify(&http->loops[i].watch))
             mailbox_wake(&http->loops[i].mailbox);
+        else
+            mailbox_deliver(&http->loops[i].mailbox);
     }
 }
 
@@ -131,7 +133,7 @@ static void wake_all(struct http *http)
 /* Joins all threads and frees everything. */
 static void end(struct http *http)
 {
-    node_on_applied(http->node, NULL, NULL);
+    node_on_news(http->node, NULL, NULL);
     atomic_store(&http->must_end, true);
     wake_all(http);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -202,7 +204,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         err = loop_open(http, &http->loops[i], why);
     }
     if (err == OK)
-        node_on_applied(node, on_applied, http);
+        node_on_news(node, on_news, http);
     if (err == OK)
         err = worker_start(&http->worker, options->threads);
     for (uint32_t i = 0; err == OK && i < options->threads; i++) {

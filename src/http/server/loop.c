@@ -147,6 +147,7 @@ static bool is_over(struct loop *loop)
 void loop_run(void *arg)
 {
     struct loop *loop = arg;
+    thread_never_preempt(); /* all requests wait for the node loop, so one request must not interrupt it */
     tls_serve(loop->http->tls);
     bool is_door = loop == loop->http->loops;
     do {

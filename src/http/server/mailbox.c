@@ -34,17 +34,27 @@ void mailbox_wake(struct mailbox *mailbox)
     assert(written == (ssize_t)sizeof(one));
 }
 
-/* The producer pushes and then checks whether the owner sleeps. The owner announces its sleep and
- * then checks for items. With sequentially consistent atomics, at least one of them sees the other.
- */
-void mailbox_push(struct mailbox *mailbox, struct mailbox_item *item)
+void mailbox_add(struct mailbox *mailbox, struct mailbox_item *item)
 {
     struct mailbox_item *newest = atomic_load_explicit(&mailbox->newest, memory_order_relaxed);
     do
         item->next = newest;
     while (!atomic_compare_exchange_weak(&mailbox->newest, &newest, item));
-    if (atomic_load(&mailbox->is_asleep) && atomic_exchange(&mailbox->is_asleep, false))
+}
+
+/* The producer adds items and then checks whether the owner sleeps. The owner announces its sleep and
+ * then checks for items. With sequentially consistent atomics, at least one of them sees the other.
+ */
+void mailbox_deliver(struct mailbox *mailbox)
+{
+    if (!mailbox_is_empty(mailbox) && atomic_exchange(&mailbox->is_asleep, false))
         mailbox_wake(mailbox);
+}
+
+void mailbox_push(struct mailbox *mailbox, struct mailbox_item *item)
+{
+    mailbox_add(mailbox, item);
+    mailbox_deliver(mailbox);
 }
 
 struct mailbox_item *mailbox_take(struct mailbox *mailbox)

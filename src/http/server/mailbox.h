@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A queue of items for one event loop, and the way to wake it. A push costs one atomic exchange,
- * and wakes the owner only if it sleeps. All answers of one turn of the node therefore cost a
- * single wake-up.
+ * and wakes the owner only if it sleeps.
  *
  * The owner watches `fd` with edge-triggered epoll and never reads from it, because each write is
- * an edge. Thread: any for mailbox_push and mailbox_wake, otherwise the owner's. */
+ * an edge. Thread: any to pass items and to wake, otherwise the owner's. */
 #ifndef HTTP_MAILBOX_H
 #define HTTP_MAILBOX_H
 
@@ -30,6 +29,10 @@ MUST_USE enum err mailbox_init(struct mailbox *mailbox, struct why *why);
 void mailbox_done(struct mailbox *mailbox); /* items in it still belong to their owners */
 /* Passes item to the owner of the mailbox. The caller must not use it afterwards. */
 void mailbox_push(struct mailbox *mailbox, struct mailbox_item *item);
+/* The two steps of mailbox_push, so that many items cost one wake-up. An owner that sleeps does not see added items
+ * until mailbox_deliver. */
+void mailbox_add(struct mailbox *mailbox, struct mailbox_item *item);
+void mailbox_deliver(struct mailbox *mailbox);
 /* Ends the owner's current or next sleep, for example after setting a flag that it checks. */
 void mailbox_wake(struct mailbox *mailbox);
 /* Removes and returns all items, oldest first, or NULL. */

@@ -6,13 +6,15 @@
 #include "http/server/server.h"
 #include "sys/clock.h"
 
-/* Returns a request to its loop. After the push, it may end at any time. The loop exists as long as `waiting` is not
+/* Returns a request to its loop. After that, it may end at any time. The loop exists as long as `waiting` is not
  * 0. Thread: any */
 static void give_back(struct request *req, uint32_t kind)
 {
     struct loop *loop = loop_of(req);
     connection_with(req)->done.kind = kind;
-    mailbox_push(&loop->mailbox, &connection_with(req)->done);
+    mailbox_add(&loop->mailbox, &connection_with(req)->done);
+    if (kind != MAIL_ANSWERED) /* on_news in http.c delivers the answers of the node together */
+        mailbox_deliver(&loop->mailbox);
     atomic_fetch_sub(&loop->waiting, 1);
 }
 

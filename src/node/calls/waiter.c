@@ -3,6 +3,7 @@
  * WAITER_PROPOSED it was certainly not applied, so it is refused. After that only the log knows, so
  * at its deadline the outcome is unknown. */
 #include "node/calls/state.h"
+#include "node/engine/news.h"
 
 void waiter_open(struct node *node, struct node_call *call)
 {
@@ -84,6 +85,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ) {
         node->publish(node); /* an operator's next request sees the effects of this one */
     }
+    news_call_ended(node);
     call->on_done(call, call->arg);
 }
 

@@ -18,7 +18,7 @@
 #include "node/calls/calls.h"
 #include "node/catchup/state.h"
 #include "node/engine/alarm.h"
-#include "node/engine/applied.h"
+#include "node/engine/news.h"
 #include "node/engine/disk.h"
 #include "node/engine/limits.h"
 #include "sys/failpoint.h"
@@ -597,7 +597,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     group->is_installing = receiver->is_marked = false;
     return_credits(group);
     group->is_halted = false;
-    applied_show(group);
+    news_applied(group);
 }
 
 void receiver_wrote_last(struct group *group)

@@ -27,6 +27,7 @@ struct stat_histogram {
     X(reads_forwarded_total)                                                                       \
     X(reads_for_others_total)                                                                      \
     X(entries_written_total)                                                                       \
+    X(loop_batches_total)                                                                          \
     X(batches_total)                                                                               \
     X(applied_entries_total)                                                                       \
     X(packets_sent_total)                                                                          \

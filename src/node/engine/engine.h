@@ -58,7 +58,7 @@ struct node {
     struct space *space;           /* engine/space.c */
     struct cluster_time *time;     /* engine/cluster_time.c */
     struct background *background; /* engine/background.c */
-    struct listener *listener;     /* engine/applied.c */
+    struct listener *listener;     /* engine/news.c */
     struct alarms *alarms;         /* engine/alarm.c */
     struct calls *calls;           /* calls/ */
     struct catchup *catchup;       /* catchup/ */

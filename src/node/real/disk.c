@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs one job at a time, and reports each of its parts. Either the disk thread does it, and the loop prepares the next
- * job meanwhile, or the loop itself. With few processors that is faster for few clients, because no thread has to be woken
+ * job meanwhile, or the loop itself. With few processors that is faster, because no thread has to be woken
  * (docs/performance.md).
  *
- * The loop answers no other node during a sync. So it takes jobs only while they are short; after a slow one the thread
+ * The loop answers no other node during a sync. So it takes jobs only while they are short; after slow ones the thread
  * takes them for a while. If the loop hangs in a job, the thread, which has nothing else to do, ends the process. */
 #include <unistd.h>
 
@@ -12,9 +12,10 @@
 
 enum {
     FEW_PROCESSORS = 4,
-    SHORT_US = 3000,         /* jobs of the loop take less on average */
-    SLOW_FOR_MS = 10000,     /* otherwise the thread takes the next ones for this time */
-    STALLED_US = 500000,     /* after a job like this, the thread takes them longer, */
+    SHORT_US = 3000,         /* the loop runs jobs whose parts take less on average */
+    EXCESS_MAX_US = 250000,  /* when they have taken this much more in total, */
+    SLOW_FOR_MS = 10000,     /* the thread takes the next ones for this time */
+    STALLED_US = 500000,     /* after a part like this, the thread takes them longer, */
     STALLED_FOR_MS = 300000, /* so that the node reports a slow disk if it happens again */
     LOOK_MS = 1000,          /* interval at which the thread looks at the loop */
 };
@@ -92,6 +93,22 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
     cond_signal(&disk->has_job);
 }
 
+/* A leaky bucket for each part. It overflows if the part is slow on average, but not after a single delay. */
+void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us,
+                    uint64_t now_ms)
+{
+    uint64_t *excess_us = &disk->excess_us[part];
+    *excess_us = *excess_us + took_us > SHORT_US ? *excess_us + took_us - SHORT_US : 0;
+    if (*excess_us <= EXCESS_MAX_US) {
+        return;
+    }
+    *excess_us = 0;
+    uint64_t until_ms = now_ms + (took_us > STALLED_US ? STALLED_FOR_MS : SLOW_FOR_MS);
+    if (until_ms > disk->thread_until_ms) {
+        disk->thread_until_ms = until_ms;
+    }
+}
+
 bool real_disk_run_here(struct real_disk *disk, struct node *node)
 {
     struct node_disk_job *job = disk->here;
@@ -99,24 +116,23 @@ bool real_disk_run_here(struct real_disk *disk, struct node *node)
         return false;
     }
     disk->here = NULL;
-    uint64_t began_us = clock_mono_us();
-    atomic_store(&disk->here_since_ms, began_us / 1000);
+    atomic_store(&disk->here_since_ms, clock_mono_ms());
     bool has_more = true;
     while (has_more) {
+        enum node_disk_part part = node_disk_next(job);
+        if (part != NODE_DISK_APPLY) {
+            node_report_news(node); /* clients must not wait for a sync that is not theirs */
+        }
+        uint64_t began_us = clock_mono_us();
         has_more = node_disk_run(job);
+        uint64_t now_us = clock_mono_us();
+        real_disk_took(disk, part, now_us - began_us, now_us / 1000);
         (void)node_disk_done(node, job);
         if (has_more) {
             links_flush(disk->arg); /* other nodes wait for answers, and the next part may sync */
         }
     }
     atomic_store(&disk->here_since_ms, 0);
-    uint64_t took_us = clock_mono_us() - began_us;
-    disk->usual_us = (disk->usual_us * 31 + took_us) / 32;
-    if (disk->usual_us > SHORT_US) {
-        disk->thread_until_ms =
-            clock_mono_ms() + (took_us > STALLED_US ? STALLED_FOR_MS : SLOW_FOR_MS);
-        disk->usual_us = 0;
-    }
     return true;
 }
 

@@ -145,7 +145,7 @@ static const struct node_world real_world = {
     .fatal = real_fatal,
 };
 
-enum { REAL_TURNS = 3, REAL_LINGER_MS = 50, REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 };
+enum { REAL_LINGER_MS = 50, REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 };
 
 /* Whether the loop may end: all calls are answered, no job is running, and answers to other nodes
  * had REAL_LINGER_MS to be sent. */
@@ -191,15 +191,18 @@ static uint64_t real_turn(void *arg)
         }
     }
     node_turn(real->node);
-    for (int i = 0; i < REAL_TURNS && real_disk_run_here(&real->disk, real->node); i++) {
+    /* The next turn follows at once, but the links are read first: one sync then covers all that arrived during this job. */
+    bool did_job = real_disk_run_here(&real->disk, real->node);
+    if (did_job) {
         real->job = NULL;
-        node_turn(real->node); /* answers calls, and applies what is committed now */
     }
-    if (real_is_over(real)) {
+    bool is_over = real_is_over(real);
+    node_report_news(real->node);
+    if (is_over) {
         node_release_loop(real->node);
         return 0;
     }
-    uint64_t next_ms = real->disk.here != NULL ? 0 : node_next_deadline_ms(real->node);
+    uint64_t next_ms = did_job ? 0 : node_next_deadline_ms(real->node);
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
     if (stop_at_ms != 0) {
         uint64_t wanted_ms =

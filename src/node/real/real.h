@@ -36,9 +36,9 @@ void links_figures(void *arg, struct node_link_figures *ret); /* Thread: any */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
-    struct node_disk_job *here; /* the loop runs it after this turn; NULL: none */
-    uint64_t usual_us,
-        thread_until_ms; /* duration of a job on the loop; until then, the thread takes them */
+    struct node_disk_job *here;          /* the loop runs it after this turn; NULL: none */
+    uint64_t excess_us[NODE_DISK_PARTS]; /* see real_disk_took */
+    uint64_t thread_until_ms;            /* until then, the thread takes all jobs */
     bool has_few_processors;
     atomic_uint_fast64_t here_since_ms; /* when the loop began with a job; 0: it has none */
     struct mutex lock;
@@ -55,6 +55,9 @@ MUST_USE enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
 /* Runs the job that was left to the loop. Returns false if there was none. Thread: loop */
 bool real_disk_run_here(struct real_disk *disk, struct node *node);
+/* Notes how long a part of a job took on the loop. After slow ones it sets thread_until_ms. Thread: loop */
+void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us,
+                    uint64_t now_ms);
 unsigned real_disk_take_done(struct real_disk *disk); /* Thread: loop */
 /* Waits for the running job; may be called if not started */
 void real_disk_stop(struct real_disk *disk);

@@ -58,8 +58,8 @@ struct node {
     raft_index follower_applied;
     uint32_t slots_full;
     atomic_uint_fast64_t applied_shown;
-    void (*on_applied)(void *arg);
-    void *on_applied_arg;
+    void (*on_news)(void *arg, bool has_applied);
+    void *on_news_arg;
     node_id slot_leader; /* counter of every slot */
     node_id elsewhere;   /* node that reads for this one; 0: none */
     struct jobs *jobs;
@@ -448,10 +448,12 @@ static void answer(struct node *node, struct node_call *call)
     blob_unref(call->command);
     call->command = NULL;
     atomic_store(&node->applied_shown, node->log_index);
-    if (node->on_applied != NULL)
-        node->on_applied(node->on_applied_arg);
     mutex_unlock(&node->lock);
     call->on_done(call, call->arg);
+    mutex_lock(&node->lock);
+    if (node->on_news != NULL)
+        node->on_news(node->on_news_arg, true);
+    mutex_unlock(&node->lock);
 }
 
 static void run_loop(void *arg)
@@ -1107,11 +1109,11 @@ uint64_t node_applied_index(struct node *node, uint32_t slot)
     return slot < FAKE_SLOTS ? atomic_load(&node->applied_shown) : 0;
 }
 
-void node_on_applied(struct node *node, void (*on_applied)(void *arg), void *arg)
+void node_on_news(struct node *node, void (*on_news)(void *arg, bool has_applied), void *arg)
 {
     mutex_lock(&node->lock);
-    node->on_applied = on_applied;
-    node->on_applied_arg = arg;
+    node->on_news = on_news;
+    node->on_news_arg = arg;
     mutex_unlock(&node->lock);
 }
 

@@ -75,6 +75,21 @@ START_TEST(wakes_only_a_sleeping_owner)
 }
 END_TEST
 
+START_TEST(added_items_wake_when_they_are_delivered)
+{
+    struct letter a, b;
+    ck_assert_int_eq(mailbox_init(&mailbox, NULL), OK);
+    ck_assert(mailbox_fall_asleep(&mailbox));
+    mailbox_deliver(&mailbox); /* it is empty */
+    mailbox_add(&mailbox, &a.item);
+    mailbox_add(&mailbox, &b.item);
+    ck_assert(!has_event(0));
+    mailbox_deliver(&mailbox);
+    ck_assert(has_event(0));
+    mailbox_done(&mailbox);
+}
+END_TEST
+
 START_TEST(many_senders)
 {
     struct thread threads[SENDERS];
@@ -104,5 +119,6 @@ END_TEST
 
 Suite *suite_mailbox(void)
 {
-    return UNIT_SUITE("mailbox", 60, keeps_order, wakes_only_a_sleeping_owner, many_senders);
+    return UNIT_SUITE("mailbox", 60, keeps_order, wakes_only_a_sleeping_owner,
+                      added_items_wake_when_they_are_delivered, many_senders);
 }

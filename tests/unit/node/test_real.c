@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "helpers.h"
+#include "node/real/real.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/thread.h"
@@ -763,6 +764,72 @@ START_TEST(a_damaged_backup_is_found)
 }
 END_TEST
 
+/* The HTTP threads sleep until the news of their calls. */
+struct ended {
+    bool is_done; /* Thread: loop */
+    atomic_bool is_reported;
+};
+
+static void note_end(struct node_call *call, void *arg)
+{
+    (void)call;
+    ((struct ended *)arg)->is_done = true;
+}
+
+static void note_news(void *arg, bool has_applied)
+{
+    struct ended *ended = arg;
+    if (ended->is_done && !has_applied) {
+        atomic_store(&ended->is_reported, true);
+    }
+}
+
+START_TEST(a_call_that_applies_nothing_is_reported)
+{
+    char *dir = unit_temp_dir();
+    struct node *node = start(dir);
+    struct ended ended = {0};
+    struct node_call reads[100]; /* the first ones may end together with entries of the start */
+    node_on_news(node, note_news, &ended);
+    for (size_t i = 0; i < ARRAY_LEN(reads) && !atomic_load(&ended.is_reported); i++) {
+        reads[i] = (struct node_call){.kind = NODE_CALL_READ,
+                                      .deadline_ms = clock_mono_ms() + 10000,
+                                      .on_done = note_end,
+                                      .arg = &ended};
+        ck_assert_int_eq(node_call_start(node, &reads[i], NULL), OK);
+        nap(100);
+    }
+    ck_assert(atomic_load(&ended.is_reported));
+    node_stop(node, 5000);
+    free(dir);
+}
+END_TEST
+
+/* Jobs with a fast apply, and a sync of this length. */
+static void take_jobs(struct real_disk *disk, int count, uint64_t sync_ms)
+{
+    for (int i = 0; i < count; i++) {
+        real_disk_took(disk, NODE_DISK_APPLY, 100, 0);
+        real_disk_took(disk, NODE_DISK_WRITE, sync_ms * 1000, 0);
+    }
+}
+
+START_TEST(the_thread_takes_the_jobs_of_a_slow_disk)
+{
+    struct real_disk disk = {0};
+    for (int i = 0; i < 10; i++) {
+        take_jobs(&disk, 1, 150);
+        take_jobs(&disk, 100, 1);
+    }
+    ck_assert_uint_eq(disk.thread_until_ms, 0); /* single delays */
+    take_jobs(&disk, 200, 5);
+    ck_assert_uint_eq(disk.thread_until_ms, 10000);
+    take_jobs(&disk, 1, 600);
+    real_disk_took(&disk, NODE_DISK_CARE, 300000, 0); /* does not shorten the time */
+    ck_assert_uint_eq(disk.thread_until_ms, 300000);
+}
+END_TEST
+
 Suite *suite_real(void)
 {
     return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart,
@@ -770,5 +837,6 @@ Suite *suite_real(void)
                       an_empty_folder_under_an_old_id_is_refused,
                       a_node_catches_up_by_delta_and_by_full_install, a_backup_runs_beside_writes,
                       options_change_under_load, a_start_with_too_little_free_space_is_refused,
-                      a_damaged_backup_is_found);
+                      a_damaged_backup_is_found, a_call_that_applies_nothing_is_reported,
+                      the_thread_takes_the_jobs_of_a_slow_disk);
 }

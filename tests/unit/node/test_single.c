@@ -50,9 +50,9 @@ START_TEST(a_single_node_appends_reads_and_deletes)
 }
 END_TEST
 
-static void count_call(void *arg)
+static void count_call(void *arg, bool has_applied)
 {
-    ++*(int *)arg;
+    *(int *)arg += has_applied;
 }
 
 /* Listeners are called at most once per turn, after the entries are visible in the store. */
@@ -61,7 +61,7 @@ START_TEST(listeners_learn_what_was_applied)
     struct world *world = test_world(1, NULL);
     struct node *node = world_node(world, 1);
     int calls = 0;
-    node_on_applied(node, count_call, &calls);
+    node_on_news(node, count_call, &calls);
     uint64_t before = node_applied_index(node, 0);
     ck_assert_uint_eq(before, test_state(world, 1).applied_index);
     (void)test_send(world, 1, "new");
@@ -70,9 +70,9 @@ START_TEST(listeners_learn_what_was_applied)
     ck_assert_uint_eq(test_state(world, 1).applied_index, before + 1);
     ck_assert_uint_eq(node_applied_index(node, 1u << 20), 0);
     int seen = calls;
-    world_run(world, 300); /* nothing is applied, so no listener is called */
+    world_run(world, 300); /* nothing is applied, so nothing is reported */
     ck_assert_int_eq(calls, seen);
-    node_on_applied(node, NULL, NULL);
+    node_on_news(node, NULL, NULL);
     (void)test_send(world, 1, "unheard");
     ck_assert_int_eq(calls, seen);
     world_stop(world, 1);
