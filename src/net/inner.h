@@ -18,6 +18,8 @@ struct event_base;
 struct evconnlistener;
 
 struct event_base *net_loop_base(struct net_loop *loop); /* borrowed */
+/* A socket may have more data: the loop polls again before the next turn, up to a limit. Thread: loop */
+void net_loop_poll_again(struct net_loop *loop);
 
 typedef atomic_uint_fast64_t net_count;
 #define COUNT(counter, more) atomic_fetch_add_explicit(&(counter), (more), memory_order_relaxed)

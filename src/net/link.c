@@ -34,6 +34,7 @@
 #include "sys/clock.h"
 
 enum { LINK_MAGIC = 0x4c494e4b, WRITE_ROUNDS_MAX = 16 };
+enum { LIBRARY_READ_BYTES = 4096 }; /* libevent 2.1 reads at most this much for one event */
 
 static void link_destroy(struct net_link *link)
 {
@@ -163,6 +164,9 @@ static void on_read(struct bufferevent *bev, void *arg)
     if (link->peer != NULL) {
         COUNT(link->peer->received_bytes, evbuffer_get_length(input));
         COUNT_SET(link->peer->heard_ms, link->heard_ms);
+    }
+    if (link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES) {
+        net_loop_poll_again(link->net->loop);
     }
     if (link->state == NET_LINK_ENDING) { /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));

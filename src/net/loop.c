@@ -23,7 +23,7 @@
 #include "sys/log.h"
 #include "sys/thread.h"
 
-enum { LOOP_MAGIC = 0x4c4f4f50, SLEEP_MAX_MS = 60000 };
+enum { LOOP_MAGIC = 0x4c4f4f50, SLEEP_MAX_MS = 60000, POLLS_MAX = 64 };
 
 struct net_job {
     void (*fn)(void *arg);
@@ -38,6 +38,7 @@ struct net_loop {
     int event_fd;                              /* owned */
     net_on_turn *on_turn;
     void *arg; /* borrowed */
+    bool polls_again;
     atomic_bool is_wanted, is_asleep, is_stopping;
     atomic_bool has_jobs; /* avoids taking the lock if there are none */
     struct mutex lock;
@@ -155,26 +156,30 @@ void net_loop_free(struct net_loop *loop)
     free(loop);
 }
 
+/* Without EVLOOP_ONCE, libevent would continue for as long as any socket has data, and no turn would run. */
+static void loop_poll(struct net_loop *loop, bool waits)
+{
+    loop->polls_again = false;
+    int result = event_base_loop(loop->base, EVLOOP_ONCE | (waits ? 0 : EVLOOP_NONBLOCK));
+    assert(result >= 0);
+}
+
 /* Waits for an event, a wake-up or the deadline, and handles events. */
 static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
 {
     uint64_t now_ms = clock_mono_ms();
-    int flags = EVLOOP_ONCE;
-    if (deadline_ms <= now_ms) {
-        flags = EVLOOP_NONBLOCK;
-    } else {
+    if (deadline_ms > now_ms) {
         uint64_t left_ms = deadline_ms - now_ms;
         left_ms = left_ms < SLEEP_MAX_MS ? left_ms : SLEEP_MAX_MS;
         struct timeval left = {(time_t)(left_ms / 1000), (suseconds_t)(left_ms % 1000 * 1000)};
         (void)event_add(loop->deadline_event, &left);
     }
     atomic_store(&loop->is_asleep, true);
-    if (atomic_load(&loop->is_wanted)) {
-        flags = EVLOOP_NONBLOCK;
-    }
-    int result = event_base_loop(loop->base, flags);
-    assert(result >= 0);
+    loop_poll(loop, deadline_ms > now_ms && !atomic_load(&loop->is_wanted));
     atomic_store(&loop->is_asleep, false);
+    for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++) {
+        loop_poll(loop, false);
+    }
     (void)atomic_exchange(&loop->is_wanted, false);
 }
 
@@ -255,6 +260,11 @@ void net_post(struct net_loop *loop, void (*fn)(void *arg), void *arg)
 bool net_loop_is_here(const struct net_loop *loop)
 {
     return thread_is(&loop->owner);
+}
+
+void net_loop_poll_again(struct net_loop *loop)
+{
+    loop->polls_again = true;
 }
 
 struct event_base *net_loop_base(struct net_loop *loop)

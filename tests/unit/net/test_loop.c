@@ -3,9 +3,13 @@
  * the turn function is called at its deadlines, and timers fire once. */
 #include "suites.h"
 
+#include <event2/event.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
+#include "net/inner.h"
 #include "net/loop.h"
 #include "sys/clock.h"
 #include "sys/thread.h"
@@ -209,9 +213,45 @@ START_TEST(posts_are_executed_before_the_loop_is_freed)
 }
 END_TEST
 
+/* A descriptor that always has more data. */
+struct flood {
+    struct net_loop *loop;
+    unsigned reads, turns;
+};
+
+static void on_flood(evutil_socket_t fd, short what, void *arg)
+{
+    (void)fd, (void)what;
+    struct flood *flood = arg;
+    ck_assert_msg(++flood->reads < 1000, "no turn between the reads");
+    net_loop_poll_again(flood->loop);
+}
+
+static uint64_t on_flood_turn(void *arg)
+{
+    struct flood *flood = arg;
+    return ++flood->turns < 3 ? 1 : 0; /* at once, or the end */
+}
+
+START_TEST(endless_input_does_not_prevent_turns)
+{
+    struct flood flood = {0};
+    ck_assert_int_eq(net_loop_new(on_flood_turn, &flood, &flood.loop, NULL), OK);
+    int fd = eventfd(1, EFD_CLOEXEC);
+    struct event *event =
+        event_new(net_loop_base(flood.loop), fd, EV_READ | EV_PERSIST, on_flood, &flood);
+    ck_assert_int_eq(event_add(event, NULL), 0);
+    net_loop_run(flood.loop);
+    ck_assert_uint_gt(flood.reads, flood.turns);
+    event_free(event);
+    close(fd);
+    net_loop_free(flood.loop);
+}
+END_TEST
+
 Suite *suite_loop(void)
 {
     return UNIT_SUITE("loop", 60, posts_of_several_threads_keep_their_order, no_wake_up_is_lost,
-                      turns_happen_at_their_deadlines, timers,
+                      turns_happen_at_their_deadlines, timers, endless_input_does_not_prevent_turns,
                       posts_are_executed_before_the_loop_is_freed);
 }
