@@ -84,7 +84,8 @@ enum err load_find_led_channels(struct load *load, size_t index, struct why *why
     buf_done(&id);
     if (target->channels_count == 0)
         return why_set(why, ERR_NOT_FOUND,
-                       "--leaders: %.100s leads none of the channels; use more --channels",
+                       "--leaders: %.100s leads none of the channels; use more --channels, or wait "
+                       "until it leads slots",
                        target->host);
     return OK;
 }

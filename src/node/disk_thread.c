@@ -276,7 +276,8 @@ static enum err job_care(struct node_disk_job *job, struct why *why)
 bool node_disk_is_short(const struct node_disk_job *job)
 {
     return !job->has_install && job->write.moved == 0 && !job->write.renews_log &&
-           job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
+           !job->apply.reads_log && job->apply.bytes < SHORT_BYTES &&
+           store_batch_bytes(job->write.batch) < SHORT_BYTES;
 }
 
 bool node_disk_run(struct node_disk_job *job)

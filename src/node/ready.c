@@ -257,6 +257,8 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
             entry->kind = warm->kind;
             entry->payload = warm->payload == NULL ? NULL : blob_ref(warm->payload);
             node->disk->filling->apply.bytes += tail_entry_bytes(warm);
+        } else {
+            node->disk->filling->apply.reads_log = true;
         }
         while (call != NULL && call->index < i) {
             call = waiter_next_command(group, call);

@@ -279,7 +279,8 @@ uint64_t http_refused_connections(const struct http *http);
 uint64_t http_inflight_bytes(const struct http *http);
 /* count calls begin, which can end at any time from now on. count > 0 */
 void request_begin_calls(struct request *req, uint32_t count);
-/* After the last one, the request can continue and end at any time. Thread: any */
+/* After the last one, the request can continue and end at any time.
+ * Thread: the request's loop, or the node's in on_done. Another thread would not wake the loop. */
 void request_end_call(struct request *req);
 bool request_is_on_admin_listener(const struct request *req);
 /* Whether the event loop has worked for HTTP_TURN_MS in this turn, or a worker for HTTP_AWAY_MS on this handler. */

@@ -7,7 +7,7 @@
 #include "sys/clock.h"
 
 /* Returns a request to its loop. After that, it may end at any time. The loop exists as long as `waiting` is not
- * 0. Thread: any */
+ * 0. Thread: a worker's, or as request_end_call */
 static void give_back(struct request *req, uint32_t kind)
 {
     struct loop *loop = loop_of(req);

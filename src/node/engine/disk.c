@@ -72,6 +72,7 @@ void disk_apply_clear(struct node *node, struct disk_apply *apply)
     }
     apply->entries_count = apply->runs_count = 0;
     apply->bytes = 0;
+    apply->reads_log = false;
 }
 
 void disk_write_clear(struct disk_write *write)

@@ -37,7 +37,8 @@ struct disk_apply {
     struct disk_entry *entries; /* owned */
     struct disk_run *runs;      /* owned; those of one slot are in log order */
     uint32_t entries_count, entries_capacity, runs_count, runs_capacity;
-    uint64_t bytes;
+    uint64_t bytes; /* of the entries that are in memory */
+    bool reads_log; /* others are not */
 };
 
 /* A persist ticket of one slot, complete when the batch is synced. */

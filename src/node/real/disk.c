@@ -93,7 +93,7 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
     cond_signal(&disk->has_job);
 }
 
-/* A leaky bucket for each part. It overflows if the part is slow on average, but not after a single delay. */
+/* A leaky bucket for each part. It overflows if the part is slow on average, or very slow once. */
 void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us,
                     uint64_t now_ms)
 {

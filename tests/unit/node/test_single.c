@@ -255,6 +255,35 @@ START_TEST(retries_are_forgotten_after_their_window)
 }
 END_TEST
 
+/* Runs the node until it has a job that applies entries. */
+static bool is_next_apply_short(struct machine *machine)
+{
+    for (int i = 0; i < 20; i++) {
+        node_turn(machine->node);
+        if (machine->job != NULL && node_disk_next(machine->job) == NODE_DISK_APPLY)
+            return node_disk_is_short(machine->job);
+        (void)machine_disk(machine, false);
+    }
+    ck_abort_msg("no entry is applied");
+    return false;
+}
+
+/* The size of these entries is unknown until they are read, so the loop must not wait for them. */
+START_TEST(a_job_that_reads_the_log_is_not_short)
+{
+    struct world *world = test_world(1, NULL);
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 1000), OK);
+    ck_assert(is_next_apply_short(&world->machines[1]));
+    world_settle(world, NULL);
+    test_call_done(&call);
+    world_crash(world, 1, 0);
+    test_start(world, 1);
+    ck_assert(!is_next_apply_short(&world->machines[1]));
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_single(void)
 {
     return UNIT_SUITE("single", 60, a_single_node_leads_at_once,
@@ -262,5 +291,6 @@ Suite *suite_single(void)
                       a_single_node_continues_after_a_stop, answered_writes_survive_a_power_cut,
                       a_write_is_answered_before_later_writes_are_synced,
                       applied_rows_become_durable_without_new_writes, the_log_is_compacted,
-                      the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window);
+                      the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
+                      a_job_that_reads_the_log_is_not_short);
 }
