@@ -19,6 +19,8 @@ void install_list(struct raft *raft)
             continue;
         if (p->boot == 0)
             continue; /* it has not replied to this leader yet: its applied index is unknown */
+        if (p->is_applying && !p->ordered && !MUTANT(install_before_replay))
+            continue; /* after a crash it applies its log again, and then needs far fewer rows */
         p->retry_tick = raft->tick + raft->options.heartbeat_ticks;
         out_need(raft, p);
     }

@@ -24,6 +24,7 @@ struct progress {
     bool amnesia;        /* the peer is in amnesia: it does not count (R19) */
     bool damaged;        /* the peer is quarantined: it counts, but cannot lead */
     bool forgot;         /* it lacks entries that it acknowledged, and does not know it yet */
+    bool is_applying;    /* it has committed entries that it has not applied yet */
     bool needs_install;  /* list it in update.installs until an install is offered */
     bool ordered;        /* only a full install is sufficient */
     bool offered;        /* `install` was offered */

@@ -25,6 +25,14 @@ static bool has_valid_entries(const struct raft_packet *packet)
     return packet->pos.term <= packet->term;
 }
 
+/* The last entry that this node is about to apply; 0: none. An install waits for that (install.c). */
+static raft_index applying_to(const struct raft *raft)
+{
+    raft_index last = raft->commit < raft->log.durable ? raft->commit : raft->log.durable;
+    bool is_able = !raft->installing && !raft->suspect && !raft->quarantined;
+    return is_able && last > raft->applied ? last : 0;
+}
+
 static void ack(struct raft *raft, const struct raft_packet *request, raft_index index)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
@@ -37,6 +45,7 @@ static void refuse(struct raft *raft, const struct raft_packet *request, struct 
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
     reply->flags |= RAFT_REFUSED;
+    reply->commit = applying_to(raft);
     reply->pos = request->pos;
     reply->hint = hint;
     if (raft->suspect)
@@ -163,6 +172,7 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
         state_hear_commit(raft, packet);
     }
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
+    reply->commit = applying_to(raft);
     reply->tick = raft->tick;
     reply->echo = packet->tick;
     return OK;
@@ -224,6 +234,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     p->disk_free_mb = packet->disk_free_mb;
     if (packet->applied > p->applied)
         p->applied = packet->applied;
+    p->is_applying = packet->commit > packet->applied;
     bool was_unfit = p->amnesia || p->forgot;
     hear_flags(raft, p, packet);
     if (!was_unfit || p->amnesia || p->forgot)

@@ -86,7 +86,9 @@ struct raft_packet {
     raft_term term; /* of the sender; PREVOTE and its positive reply: the requested term */
     struct raft_pos pos, hint;  /* pos: entry before the first (APPEND), last entry (VOTE),
                                     acknowledged or refused entry (APPEND_REPLY) */
-    raft_index commit, applied; /* commit: of the sender; the read index in READ_REPLY */
+    /* commit: of the sender. READ_REPLY: the read index. HEARTBEAT_REPLY, refusal of an APPEND: the last entry that
+     * the sender is about to apply; 0: none. */
+    raft_index commit, applied;
     uint64_t
         number; /* HEARTBEAT: read round; votes: campaign; READ: tag; APPEND: session of the peer */
     /* HEARTBEAT, HEARTBEAT_REPLY: the time of the sender, in ticks since its start, and the last time that it received

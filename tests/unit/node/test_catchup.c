@@ -187,6 +187,35 @@ static struct test_call order(struct world *world, node_id id, enum node_call_ki
     return call;
 }
 
+/* A kill removes the rows that are not in a table. The replica has their entries, and needs time to apply them. */
+START_TEST(a_replica_applies_its_log_before_it_gets_rows)
+{
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    node_id away = follower_of(leader);
+    send_many(world, leader, 300);
+    world_run(world, 3000);
+    world_crash(world, away, MEMDISK_KEEP_ALL);
+    uint64_t index = delete_range(world, leader, 100, 200);
+    send_many(world, leader, 3);
+    struct test_call call = order(world, leader, NODE_CALL_COMPACT, 0, false, 5000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+    world_run(world, 1000);
+    ck_assert_uint_gt(view_of(world, leader).first_index, index);
+    test_start(world, away);
+    ck_assert_uint_lt(test_state(world, away).applied_index, 100);
+    world->machines[away].is_disk_stalled = true;
+    world_run(world, 1000);
+    world->machines[away].is_disk_stalled = false;
+    world_run(world, 3000);
+    expect_equal(world);
+    ck_assert_uint_eq(catchups(world, NODE_BY_FULL), 0);
+    ck_assert_uint_eq(catchups(world, NODE_BY_DELTA), 1);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_replica_below_the_floor_gets_a_full_install)
 {
     node_id leader;
@@ -1035,7 +1064,7 @@ Suite *suite_catchup(void)
 {
     Suite *suite = UNIT_SUITE(
         "catchup", 60, a_node_that_was_down_shows_no_deleted_message,
-        a_replica_below_the_floor_gets_a_full_install,
+        a_replica_applies_its_log_before_it_gets_rows, a_replica_below_the_floor_gets_a_full_install,
         delete_records_stay_until_every_member_has_applied_them,
         too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
         a_replica_with_older_rows_purges_them_again, an_operator_requests_a_full_install,
