@@ -35,6 +35,7 @@
 
 enum { LINK_MAGIC = 0x4c494e4b, WRITE_ROUNDS_MAX = 16 };
 enum { LIBRARY_READ_BYTES = 4096 }; /* libevent 2.1 reads at most this much for one event */
+enum { DIRECT_READ_BYTES = 64 * 1024 };
 
 static void link_destroy(struct net_link *link)
 {
@@ -154,20 +155,53 @@ static void take_frames(struct net_link *link)
     }
 }
 
+static void count_received(struct net_link *link, size_t bytes)
+{
+    link->heard_ms = clock_mono_ms();
+    if (link->peer != NULL) {
+        COUNT(link->peer->received_bytes, bytes);
+        COUNT_SET(link->peer->heard_ms, link->heard_ms);
+    }
+}
+
+static void close_failed(struct net_link *link, int error)
+{
+    bool is_gone = link->state == NET_LINK_OPEN && (error == ECONNRESET || error == EPIPE);
+    link_close_text(link, is_gone ? NET_CLOSE_GONE : NET_CLOSE_FAILED, ERR_IO,
+                    error != 0 ? strerror(error) : "the connection failed");
+}
+
+/* libevent needs three system calls for every 4 KiB. Without TLS, the rest is therefore read directly from the socket. */
+static void read_more(struct net_link *link)
+{
+    if (link->session != NULL) {
+        net_loop_poll_again(link->net->loop);
+        return;
+    }
+    uint8_t part[DIRECT_READ_BYTES];
+    ssize_t len = sizeof(part);
+    for (size_t total = 0; !link->is_closed && len == sizeof(part) && total < NET_READ_BYTES;
+         total += sizeof(part)) {
+        len = read(bufferevent_getfd(link->bev), part, sizeof(part));
+        if (len < 0 && errno != EAGAIN && errno != EINTR) {
+            close_failed(link, errno);
+        } else if (len > 0) { /* libevent reports the end of the stream */
+            count_received(link, (size_t)len);
+            frame_reader_feed(&link->reader, bytes_of(part, (size_t)len));
+            take_frames(link);
+        }
+    }
+}
+
 static void on_read(struct bufferevent *bev, void *arg)
 {
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
     struct evbuffer *input = bufferevent_get_input(bev);
     link_enter(link);
-    link->heard_ms = clock_mono_ms();
-    if (link->peer != NULL) {
-        COUNT(link->peer->received_bytes, evbuffer_get_length(input));
-        COUNT_SET(link->peer->heard_ms, link->heard_ms);
-    }
-    if (link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES) {
-        net_loop_poll_again(link->net->loop);
-    }
+    count_received(link, evbuffer_get_length(input));
+    bool has_more =
+        link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
     if (link->state == NET_LINK_ENDING) { /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
     }
@@ -178,6 +212,9 @@ static void on_read(struct bufferevent *bev, void *arg)
         frame_reader_feed(&link->reader, bytes_of(part.iov_base, part.iov_len));
         (void)evbuffer_drain(input, part.iov_len);
         take_frames(link);
+    }
+    if (has_more) {
+        read_more(link);
     }
     (void)link_leave(link);
 }
@@ -268,9 +305,7 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
     } else if (what & BEV_EVENT_EOF) {
         link_close_text(link, NET_CLOSE_GONE, ERR_CLOSED, err_sentence(ERR_CLOSED));
     } else {
-        bool is_gone = link->state == NET_LINK_OPEN && (error == ECONNRESET || error == EPIPE);
-        link_close_text(link, is_gone ? NET_CLOSE_GONE : NET_CLOSE_FAILED, ERR_IO,
-                        error != 0 ? strerror(error) : "the connection failed");
+        close_failed(link, error);
     }
     (void)link_leave(link);
 }
