@@ -141,24 +141,24 @@ static bool load_records(struct load *load, bool is_last)
     return true;
 }
 
-static enum err load_segment(struct raftlog *log, uint32_t number, struct why *why)
+static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *buf,
+                             struct why *why)
 {
     const struct segment *segment = &log->segments[number];
     bool is_last = number + 1 == log->segments_count;
-    struct buf buf = BUF_INIT;
     size_t len = (size_t)segment->bytes;
-    enum err err = log->files->ops->read(segment->file, buf_extend(&buf, len), len, 0, why);
+    buf_clear(buf);
+    enum err err = log->files->ops->read(segment->file, buf_extend(buf, len), len, 0, why);
     if (err == OK) {
         struct load load = {.log = log,
                             .generation = segment->generation,
-                            .bytes = buf_bytes(&buf),
+                            .bytes = buf_bytes(buf),
                             .at = SEGMENT_HEAD_BYTES};
         log->is_sealed = load_records(&load, is_last);
         log->end = (uint32_t)load.at;
         log->chain = load.chain;
         log->durable = place_of(segment->generation, 0); /* the end may only be in memory */
     }
-    buf_done(&buf);
     return err;
 }
 
@@ -245,8 +245,10 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     if (log->segments[first].generation == 0)
         first++;
     drop_first(log, first);
+    struct buf buf = BUF_INIT; /* one for all segments: page faults take longer than the reads */
     for (uint32_t i = 0; err == OK && i < log->segments_count; i++)
-        err = load_segment(log, i, why);
+        err = load_segment(log, i, &buf, why);
+    buf_done(&buf);
     if (err == OK)
         drop_unbegun(log);
     return err;
