@@ -154,6 +154,10 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
     peers_heard(node, id);
     peers_greeted(node, peer, hello);
     members_peer_up(node, peer, hello->is_blank);
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        raft_reachable(node->groups[i].raft, id);
+        group_dirty(&node->groups[i]);
+    }
 }
 
 void node_peer_refused(struct node *node, node_id id, bool is_its_word, enum err err,

@@ -199,6 +199,8 @@ void raft_forget_leader(
 /* For tests: sets the election timeout; 0: random again. */
 void raft_pin_timeout(struct raft *raft, uint32_t ticks);
 void raft_unreachable(struct raft *raft, node_id peer); /* packets to the peer were dropped */
+/* The link to the peer is up again. A leader sends heartbeats now, so that the peer does not wait for the next ones. */
+void raft_reachable(struct raft *raft, node_id peer);
 /* Entries and payloads of the packet must stay valid until the next raft_take_update. */
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet);
 /* Appends DATA or EMPTY entries, and sets their positions. Payloads must stay valid until the next raft_take_update. */

@@ -294,3 +294,9 @@ void raft_unreachable(struct raft *raft, node_id peer)
     p->next = p->match + 1;
     progress_probe(p); /* one packet now, the next ones after replies to heartbeats */
 }
+
+void raft_reachable(struct raft *raft, node_id peer)
+{
+    if (raft->role == RAFT_LEADER && member_peer(raft, peer) != NULL)
+        replicate_heartbeats(raft);
+}

@@ -518,6 +518,24 @@ START_TEST(an_operator_transfers_a_leadership)
 }
 END_TEST
 
+START_TEST(a_node_that_returns_learns_the_leader_at_once)
+{
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    node_id away = other_than(leader);
+    for (int i = 0; i < 3; i++) { /* at different times between two heartbeats */
+        world_crash(world, away, MEMDISK_KEEP_ALL);
+        world_run(world, 1000);
+        test_start(world, away);
+        world_run(world, 10);
+        struct node_slot view;
+        ck_assert(node_get_slot(world_node(world, away), 0, &view));
+        ck_assert_uint_eq(view.leader, leader);
+    }
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_follower_campaigns_soon_after_its_leader_ended)
 {
     node_id leader;
@@ -699,7 +717,7 @@ Suite *suite_three(void)
         a_read_with_min_index_waits_for_that_write, a_node_with_a_slow_disk_loses_leadership,
         a_leader_that_stops_hands_over, an_operator_transfers_a_leadership,
         a_follower_campaigns_soon_after_its_leader_ended, a_node_with_a_damaged_log_has_no_vote,
-        the_same_seed_gives_the_same_run);
+        a_node_that_returns_learns_the_leader_at_once, the_same_seed_gives_the_same_run);
     TCase *random = tcase_create("random");
     tcase_set_timeout(random, 120);
     int count = (int)unit_rounds(20);
