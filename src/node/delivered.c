@@ -43,6 +43,7 @@ static void group_persisted(struct group *group, uint64_t seq)
 static void group_applied(struct group *group, raft_index index)
 {
     assert(index > group->applied && index <= group->applying);
+    group->node->view_due |= group->applied < group->replayed; /* the node may be ready now */
     group->applied = index;
     raft_applied(group->raft, index, false);
     if (list_is_empty(&group->undurable)) {

@@ -179,6 +179,7 @@ struct node_slot {
     bool diverged; /* a majority has another digest than this replica */
     /* Leader: the replicas differ and no state has a majority; appends are refused */
     bool undecided;
+    bool replaying;  /* it applies entries again that were committed before this start */
     bool shut;       /* writes are refused because of damaged data */
     bool uncopyable; /* this is the only copy, and damaged rows prevent further ones */
     bool degraded;   /* as in struct node_cluster */
@@ -371,14 +372,15 @@ struct node_cluster {
     node_id self;
     uint64_t incarnation, boot;
     uint32_t slots_total, slots_with_leader;
-    uint32_t slots_degraded; /* without a leader, or a replica is missing, down or behind */
-    uint32_t slots_shut;     /* led here, and writes are refused because of damaged data */
-    uint32_t first_shut;     /* one of them */
+    uint32_t slots_replaying; /* as in struct node_slot */
+    uint32_t slots_degraded;  /* without a leader, or a replica is missing, down or behind */
+    uint32_t slots_shut;      /* led here, and writes are refused because of damaged data */
+    uint32_t first_shut;      /* one of them */
     /* Led here, and damaged rows of their only copy prevent further ones; and the first of them */
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* led here, and appends are refused for lack of disk space */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
-    /* serving: every slot has a leader, and this node takes part and is not draining */
+    /* serving: every slot has a leader, and this node has applied its log, takes part and is not draining */
     bool serving, draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
      * ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. OK: it accepts the node */

@@ -124,6 +124,8 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->diverged = atomic_load(&group->is_diverged);
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
     view->shut = view->undecided || (group->is_halted && group->is_only_voter);
+    view->replaying = group->applied < group->replayed && group->applied < group->applying &&
+                      !group->is_halted && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
     view->wanted_count = group->place.count;
     view->install_kind = view->installing ? status.install.kind : 0;
@@ -362,6 +364,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
         const struct node_slot *view = &node->driver->views->slots[i];
         node_id leader = leader_of(node, view, now_ms);
         ret->slots_with_leader += leader != 0;
+        ret->slots_replaying += view->replaying;
         ret->slots_degraded += slot_is_degraded(view, node, now_ms);
         if (view->shut && ret->slots_shut++ == 0) {
             ret->first_shut = i;
@@ -374,8 +377,8 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
         }
     }
     mutex_unlock(&node->view_lock);
-    ret->serving = ret->slots_with_leader == ret->slots_total && !ret->draining &&
-                   ret->shut_out == OK && ret->notice[0] == 0;
+    ret->serving = ret->slots_with_leader == ret->slots_total && ret->slots_replaying == 0 &&
+                   !ret->draining && ret->shut_out == OK && ret->notice[0] == 0;
 }
 
 /* How many other voters could lead the slot: on its leader those that have nearly all of the log,

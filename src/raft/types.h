@@ -84,7 +84,7 @@ struct raft_packet {
     uint64_t from_boot, to_boot; /* start counters; to_boot: in replies and heartbeats */
     uint8_t kind, flags;
     raft_term term; /* of the sender; PREVOTE and its positive reply: the requested term */
-    struct raft_pos pos, hint;  /* pos: entry before the first (APPEND), last entry (VOTE),
+    struct raft_pos pos, hint; /* pos: entry before the first (APPEND), last entry (VOTE),
                                     acknowledged or refused entry (APPEND_REPLY) */
     /* commit: of the sender. READ_REPLY: the read index. HEARTBEAT_REPLY, refusal of an APPEND: the last entry that
      * the sender is about to apply; 0: none. */

@@ -141,8 +141,7 @@ static bool load_records(struct load *load, bool is_last)
     return true;
 }
 
-static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *buf,
-                             struct why *why)
+static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *buf, struct why *why)
 {
     const struct segment *segment = &log->segments[number];
     bool is_last = number + 1 == log->segments_count;

@@ -66,7 +66,13 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
     if (cluster->slots_total == 0) {
         checks[CHECK_STORE].err = ERR_STARTING;
         snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the store is not open yet");
-    } else if (cluster->slots_with_leader < cluster->slots_total) {
+    } else if (cluster->slots_replaying > 0) {
+        checks[CHECK_STORE].err = ERR_STARTING;
+        snprintf(checks[CHECK_STORE].text, sizeof(checks->text),
+                 "%u of %u slots are still applying their log", cluster->slots_replaying,
+                 cluster->slots_total);
+    }
+    if (cluster->slots_with_leader < cluster->slots_total) {
         checks[CHECK_LEADERS].err = ERR_NO_LEADER;
         snprintf(checks[CHECK_LEADERS].text, sizeof(checks->text),
                  "%u of %u slots have no leader; nodes that are down: %s",

@@ -56,7 +56,7 @@ struct node {
     node_id fail_leader;
     uint32_t delay_ms;
     raft_index follower_applied;
-    uint32_t slots_full;
+    uint32_t slots_full, slots_replaying;
     atomic_uint_fast64_t applied_shown;
     void (*on_news)(void *arg, bool has_applied);
     void *on_news_arg;
@@ -813,6 +813,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->slots_with_leader = node->serving ? FAKE_SLOTS : 0;
     ret->serving = node->serving;
     ret->slots_full = node->slots_full;
+    ret->slots_replaying = node->slots_replaying;
     ret->revision = 3; /* as in make_placement */
     ret->peers_count = node->follower_applied == 0 ? 1 : 2;
     for (uint32_t i = 0; i < ret->peers_count; i++) {
@@ -1055,6 +1056,13 @@ void fake_node_set_slot_leader(struct node *node, node_id leader)
 {
     mutex_lock(&node->lock);
     node->slot_leader = leader;
+    mutex_unlock(&node->lock);
+}
+
+void fake_node_set_replaying(struct node *node, uint32_t slots)
+{
+    mutex_lock(&node->lock);
+    node->slots_replaying = slots;
     mutex_unlock(&node->lock);
 }
 

@@ -33,6 +33,7 @@ void fake_node_set_follower(struct node *node, raft_index applied_index);
 void fake_node_set_slot_leader(struct node *node, node_id leader);
 /* Makes this node's store unreadable, so that node `id` reads for it. 0 ends this. */
 void fake_node_read_elsewhere(struct node *node, node_id id);
+void fake_node_set_replaying(struct node *node, uint32_t slots);
 void fake_node_set_full(struct node *node, uint32_t slots); /* refuse appends */
 void fake_node_set_serving(struct node *node, bool serving);
 uint64_t fake_node_started(struct node *node);  /* number of calls, also those in progress */

@@ -325,6 +325,17 @@ START_TEST(readyz_warns_of_a_full_disk)
 }
 END_TEST
 
+START_TEST(readyz_fails_while_the_log_is_applied)
+{
+    start();
+    fake_node_set_replaying(node, 3);
+    ck_assert_int_eq(ask("GET", "/readyz", NULL, NULL), 503);
+    ck_assert(client_has(&client, "3 of 16 slots are still applying their log"));
+    ck_assert_int_eq(ask("GET", "/readyz?exclude=store", NULL, NULL), 200);
+    stop();
+}
+END_TEST
+
 START_TEST(admin_requests)
 {
     start();
@@ -938,6 +949,7 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  a_request_sent_before_the_stop_is_answered,
                                  a_body_that_arrives_during_the_stop_is_answered,
                                  readyz_warns_of_a_full_disk,
+                                 readyz_fails_while_the_log_is_applied,
                                  stops_at_once,
                                  refuses_bad_options};
     memcpy(tests, rows, sizeof(rows));

@@ -1064,7 +1064,8 @@ Suite *suite_catchup(void)
 {
     Suite *suite = UNIT_SUITE(
         "catchup", 60, a_node_that_was_down_shows_no_deleted_message,
-        a_replica_applies_its_log_before_it_gets_rows, a_replica_below_the_floor_gets_a_full_install,
+        a_replica_applies_its_log_before_it_gets_rows,
+        a_replica_below_the_floor_gets_a_full_install,
         delete_records_stay_until_every_member_has_applied_them,
         too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
         a_replica_with_older_rows_purges_them_again, an_operator_requests_a_full_install,

@@ -284,13 +284,35 @@ START_TEST(a_job_that_reads_the_log_is_not_short)
 }
 END_TEST
 
+START_TEST(a_node_is_not_ready_before_it_has_applied_its_log)
+{
+    struct world *world = test_world(1, NULL);
+    struct node_cluster cluster;
+    (void)test_send(world, 1, "x");
+    world_run(world, 3000);
+    world_crash(world, 1, 0);
+    test_start(world, 1);
+    world->machines[1].is_disk_stalled = true;
+    world_run(world, 500);
+    node_get_cluster(world_node(world, 1), &cluster);
+    ck_assert_uint_eq(cluster.slots_replaying, 1);
+    ck_assert(!cluster.serving);
+    world->machines[1].is_disk_stalled = false;
+    world_settle(world, NULL);
+    node_get_cluster(world_node(world, 1), &cluster);
+    ck_assert_uint_eq(cluster.slots_replaying, 0);
+    ck_assert(cluster.serving);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_single(void)
 {
-    return UNIT_SUITE("single", 60, a_single_node_leads_at_once,
-                      a_single_node_appends_reads_and_deletes, listeners_learn_what_was_applied,
-                      a_single_node_continues_after_a_stop, answered_writes_survive_a_power_cut,
-                      a_write_is_answered_before_later_writes_are_synced,
-                      applied_rows_become_durable_without_new_writes, the_log_is_compacted,
-                      the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
-                      a_job_that_reads_the_log_is_not_short);
+    return UNIT_SUITE(
+        "single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
+        listeners_learn_what_was_applied, a_single_node_continues_after_a_stop,
+        answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
+        applied_rows_become_durable_without_new_writes, the_log_is_compacted,
+        the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
+        a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
 }
