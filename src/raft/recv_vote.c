@@ -5,6 +5,8 @@
  * TRANSFER. Learners vote too, because they may be voters without knowing it yet. */
 #include "raft/internal.h"
 
+enum { GIVE_WAY_TICKS = 3 };
+
 /* Whether a log that ends at pos is at least as up-to-date as this one, including entries that are not durable yet. */
 static bool is_recent(const struct raft *raft, struct raft_pos pos)
 {
@@ -26,9 +28,22 @@ static void answer(struct raft *raft, const struct raft_packet *packet, bool yes
         reply->wait_seq = 0;
 }
 
+/* If two nodes grant each other's pre-votes, each votes for itself, and the slot has no leader for another election
+ * timeout. So a follower lets the other node try first. Of two nodes that have both asked, the lower id continues. */
+static void give_way(struct raft *raft, node_id other)
+{
+    if (raft->role == RAFT_CANDIDATE_PRE && other < raft->self)
+        state_become_follower(raft, raft->term, 0);
+    if (raft->election_timeout < raft->election_elapsed + GIVE_WAY_TICKS)
+        raft->election_timeout = raft->election_elapsed + GIVE_WAY_TICKS;
+}
+
 static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet)
 {
-    answer(raft, packet, packet->term > raft->term && is_recent(raft, packet->pos));
+    bool yes = packet->term > raft->term && is_recent(raft, packet->pos);
+    if (yes && !MUTANT(both_campaign))
+        give_way(raft, packet->from);
+    answer(raft, packet, yes);
     return OK;
 }
 
