@@ -216,6 +216,12 @@ START_TEST(invalid_data_closes_the_connection)
     buf_clear(&buf);
     frame_encode_ping(&buf, true, 7); /* a reply without a request */
     expect_garbage(&duo, buf_bytes(&buf));
+    buf_clear(&buf);
+    static const uint8_t large[20000]; /* its end is read without libevent */
+    frame_encode(&buf, FRAME_PACKETS, bytes_of(large, sizeof(large)));
+    buf.data[buf.len - 1] ^= 1;
+    put_packet(&buf, 2, 1);
+    expect_garbage(&duo, buf_bytes(&buf));
     buf_done(&buf);
     ck_assert_uint_eq(rig_seen(&duo.rig, 2).next[NET_URGENT], 0); /* no packet was delivered */
     duo_stop(&duo);
