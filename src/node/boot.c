@@ -14,6 +14,7 @@
 #include "node/engine/space.h"
 #include "node/internal.h"
 #include "sys/log.h"
+#include "wire/command.h"
 #include "wire/config.h"
 
 struct boot_run {
@@ -26,6 +27,7 @@ struct boot_run {
     uint32_t configs_count, configs_capacity;
     struct raft_config_at *later; /* those of entries that are not applied */
     uint32_t later_count, later_capacity;
+    raft_index last_delete; /* of the entries that are not applied; 0: none */
     struct store_value value;
 };
 
@@ -122,6 +124,10 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
     while (bad == OK && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         bad = boot_later_config(run, row, why);
+        if (row->kind == RAFT_ENTRY_DATA && command_kind_of(row->payload) == COMMAND_DELETE &&
+            !MUTANT(delete_returns_after_kill)) {
+            run->last_delete = next;
+        }
         run->sizes =
             alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
         run->sizes[run->sizes_count++] = (uint32_t)row->payload.len;
@@ -351,7 +357,10 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->last = status.last;
     group->term = status.term;
     group->vote = status.vote;
-    group->commit = group->replayed = status.commit;
+    group->commit = status.commit;
+    /* The stored commit index can be two seconds old, so a later delete may have been applied, too. */
+    group->readable_from = run->last_delete > status.commit ? run->last_delete : status.commit;
+    group->last_at_start = status.last.index;
     group->applying = group->applied = group->durable_applied = run->boot.applied;
     news_applied(group);
     group->durable_seq = status.durable_seq;

@@ -43,7 +43,7 @@ static void group_persisted(struct group *group, uint64_t seq)
 static void group_applied(struct group *group, raft_index index)
 {
     assert(index > group->applied && index <= group->applying);
-    group->node->view_due |= group->applied < group->replayed; /* the node may be ready now */
+    group->node->view_due |= group->applied < group->last_at_start; /* the node may be ready now */
     group->applied = index;
     raft_applied(group->raft, index, false);
     if (list_is_empty(&group->undurable)) {
@@ -93,7 +93,7 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
         if (entry->result != NULL) {
             stats_deletes(node, entry->result);
             if (entry->result->deleted.logged) {
-                raft_log_save_commit(group); /* a restart applies it at once */
+                raft_log_save_commit(group); /* a restart applies it without a leader */
                 purge_deleted(group, &entry->result->deleted);
             }
             if (entry->result->kind == COMMAND_USER_DELETION) {

@@ -179,7 +179,7 @@ struct node_slot {
     bool diverged; /* a majority has another digest than this replica */
     /* Leader: the replicas differ and no state has a majority; appends are refused */
     bool undecided;
-    bool replaying;  /* it applies entries again that were committed before this start */
+    bool replaying;  /* it is applying the entries that its log had at this start */
     bool shut;       /* writes are refused because of damaged data */
     bool uncopyable; /* this is the only copy, and damaged rows prevent further ones */
     bool degraded;   /* as in struct node_cluster */

@@ -21,6 +21,17 @@
 
 /* ---- 1: the log ------------------------------------------------------------------------------ */
 
+/* The log has lost its entries after `last`, so nothing must wait for them to be applied. */
+static void ready_limit_replay(struct group *group, raft_index last)
+{
+    if (group->readable_from > last && !MUTANT(waits_for_lost_delete)) {
+        group->readable_from = last;
+    }
+    if (group->last_at_start > last) {
+        group->last_at_start = last;
+    }
+}
+
 static void ready_truncate(struct group *group, raft_index from)
 {
     struct store_batch *batch = disk_batch(group->node);
@@ -30,6 +41,7 @@ static void ready_truncate(struct group *group, raft_index from)
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     }
     tail_truncate(&group->tail, from);
+    ready_limit_replay(group, from - 1);
     while (group->config_rows_count > 0 &&
            group->config_rows[group->config_rows_count - 1] >= from) {
         store_remove_config(batch, group->slot, group->config_rows[--group->config_rows_count]);
@@ -66,6 +78,7 @@ static void ready_persist(struct group *group, const struct raft_update *update)
     if (update->flags & RAFT_UPDATE_INSTALLED) {
         assert(!raft_log_is_compacting(group));
         receiver_installed(group, update);
+        ready_limit_replay(group, group->last.index);
         raft_log_reset(group);
         checks_forget(group);
     }

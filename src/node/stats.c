@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
+#include "node/engine/limits.h"
 #include "node/internal.h"
 #include "store/store.h"
 
@@ -101,6 +102,16 @@ static void stats_members(const struct group *group, const struct raft_status *s
     }
 }
 
+/* The last entries of the log are applied only after a leader has confirmed them. If it does not do that soon, this
+ * replica waits for an install, which can take long. */
+static bool is_replaying(const struct group *group)
+{
+    bool has_new_leader =
+        group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
+    return group->applied < group->last_at_start && !group->is_halted &&
+           (group->applied < group->applying || has_new_leader);
+}
+
 static void stats_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
@@ -124,8 +135,7 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->diverged = atomic_load(&group->is_diverged);
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
     view->shut = view->undecided || (group->is_halted && group->is_only_voter);
-    view->replaying = group->applied < group->replayed && group->applied < group->applying &&
-                      !group->is_halted && !status.installing;
+    view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
     view->wanted_count = group->place.count;
     view->install_kind = view->installing ? status.install.kind : 0;

@@ -6,7 +6,8 @@
  *   outcome unknown   applied at most once (I36)
  *   a read            shows the model's state at its index; linearizable: at least everything that was applied
  *                     anywhere when it began (I34); min_index: at least that index (I37);
- *                     local: at least what was acknowledged before its staleness (I48) */
+ *                     local: at least what was acknowledged before its staleness (I48);
+ *                     all deletes that earlier answers of the same node included (I51) */
 #include "node_clients.h"
 
 #include <stdio.h>
@@ -122,6 +123,30 @@ static void op_check_staleness(struct op *op, uint64_t applied_index)
     }
 }
 
+/* A node that has lost its disk, or a part of it, has lost what it knew. */
+static void op_check_deletes(struct op *op, uint64_t applied_index)
+{
+    struct clients *clients = op->clients;
+    const struct history *history = clients->world->machines[op->served_by].history;
+    uint64_t shown = 0;
+    if (history->was_damaged || history->is_rolled_back || history->was_wiped)
+        return;
+    for (uint32_t i = 0; i < clients->count; i++) {
+        const struct op *earlier = clients->ops[i];
+        uint64_t index = earlier->kind == OP_READ ? earlier->page_index : earlier->at_index;
+        if (earlier->is_done && earlier->err == OK && earlier->slot == op->slot &&
+            earlier->call.served_by == op->served_by && earlier->ended_us < op->began_us &&
+            index > shown)
+            shown = index;
+    }
+    for (uint32_t i = 0; i < clients->count; i++) {
+        const struct op *delete_ = clients->ops[i];
+        if (delete_->kind == OP_DELETE && delete_->slot == op->slot &&
+            delete_->at_index > applied_index && delete_->at_index <= shown)
+            op_fail(op, "I51: a read lacks a delete that this node had shown before");
+    }
+}
+
 static void op_show_page(struct op *op)
 {
     struct world *world = op->clients->world;
@@ -151,6 +176,7 @@ static void op_show_page(struct op *op)
         if (page->applied_index < op->call.min_index)
             op_fail(op, "I37: a read shows less than min_index");
         op_check_staleness(op, page->applied_index);
+        op_check_deletes(op, page->applied_index);
         op->page_index = page->applied_index;
         op->last_seq = page->last_seq;
         for (uint32_t i = 0; i < page->messages_count; i++)

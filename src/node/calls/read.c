@@ -4,8 +4,8 @@
  *
  * A linearizable read asks the core for a read index (R16). All reads of a group in one turn share
  * it, and one round of heartbeats confirms all that wait. The read then waits until this node has
- * applied that index, and min_index. A local read waits for min_index only, and after a start for the entries that were
- * applied before. It is refused if the state here may be older than max_staleness_ms.
+ * applied that index, and min_index. A local read waits for min_index only, and after a start for the entries that may
+ * have been applied before. It is refused if the state here may be older than max_staleness_ms.
  *
  * If the replica here may not be read, or there is none, another member reads: query.c. */
 #include "node/calls/state.h"
@@ -68,8 +68,8 @@ static void read_local(struct group *group, struct node_call *call)
         return;
     }
     call->index = call->min_index;
-    if (call->index < group->replayed && !group->is_halted && !MUTANT(local_before_replay)) {
-        call->index = group->replayed; /* deleted messages would return for a moment */
+    if (call->index < group->readable_from && !group->is_halted && !MUTANT(local_before_replay)) {
+        call->index = group->readable_from;
     }
     read_wait(group, call);
 }

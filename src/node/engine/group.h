@@ -36,7 +36,9 @@ struct group {
     raft_term term;
     node_id vote;
     raft_index commit;
-    raft_index replayed; /* committed before this start: local reads wait until it is applied */
+    /* After a start, the log is applied again. Local reads wait for readable_from, or deleted messages would return.
+     * The node is ready after last_at_start. Both decrease if the end of the log is replaced. */
+    raft_index readable_from, last_at_start;
 
     /* The log, including what the disk thread has not written yet */
     struct raft_pos base, last; /* base: the entry before the first one */

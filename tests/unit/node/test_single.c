@@ -287,21 +287,19 @@ END_TEST
 START_TEST(a_node_is_not_ready_before_it_has_applied_its_log)
 {
     struct world *world = test_world(1, NULL);
-    struct node_cluster cluster;
+    struct node_cluster cluster = {0};
     (void)test_send(world, 1, "x");
     world_run(world, 3000);
+    (void)test_send(world, 1, "y"); /* the stored commit index is below it */
     world_crash(world, 1, 0);
     test_start(world, 1);
-    world->machines[1].is_disk_stalled = true;
-    world_run(world, 500);
-    node_get_cluster(world_node(world, 1), &cluster);
-    ck_assert_uint_eq(cluster.slots_replaying, 1);
-    ck_assert(!cluster.serving);
-    world->machines[1].is_disk_stalled = false;
-    world_settle(world, NULL);
-    node_get_cluster(world_node(world, 1), &cluster);
-    ck_assert_uint_eq(cluster.slots_replaying, 0);
-    ck_assert(cluster.serving);
+    world->machines[1].slow_ms = 150;
+    for (int ms = 0; !cluster.serving; ms += 10) {
+        ck_assert_int_lt(ms, 5000);
+        world_run(world, 10);
+        node_get_cluster(world_node(world, 1), &cluster);
+    }
+    ck_assert_uint_eq(test_count(world, 1), 2);
     world_free(world);
 }
 END_TEST
