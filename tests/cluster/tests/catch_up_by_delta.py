@@ -33,6 +33,7 @@ def run(context):
     client, third = context.client(cluster), cluster.node(3)
     slot = fill(client, cluster)
     cluster.settle()
+    time.sleep(3)  # a delta begins at the commit index that the node has stored, which can be 2 s old
     before = cluster.slot(third, slot)["applied_index"]
     third.kill()
     wait_until(lambda: client.append(cluster.node(1), CHANNEL)["status"] == 201, 15,

@@ -64,9 +64,7 @@ def out_of_time(context, cluster, behind):
     context.undo.append(stuck.close)
     before = given_up(behind)
     wait_until(lambda: given_up(behind) > before, 20, "the sender gives up")
-    behind.is_caught_up()  # an incomplete copy is not served
-    time.sleep(STUCK_SECONDS - 10)
-    stuck.close()
+    stuck.close()  # first: the node answers no request while its loop is in a sync
     behind.wait_whole(60)
     expect("has diverged" not in third.log_text(starts=1),
            f"node 3 used an incomplete copy\n{third.log_tail(15)}")

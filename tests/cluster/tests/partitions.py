@@ -84,7 +84,7 @@ def run(context):
             slowest = max(slowest, one_way(cluster, client, *what))
         done += 1
         writes_within(cluster, client, cluster.nodes, "after the partition")
-        if time.monotonic() > end:
+        if done >= len(faults) and time.monotonic() > end:
             break
     context.note(f"{done} cuts, sends accepted again after at most {slowest:.1f} s")
     context.finish(cluster)
