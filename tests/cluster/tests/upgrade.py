@@ -92,7 +92,8 @@ def refused(context, cluster, level):
     wait_until(lambda: not node.is_running() or f"level {level}" in node.log_text(1), 20,
                "the older build is refused")
     text = node.log_text(1)
-    expect("finalized" in text and f"level {level}" in text, f"an older build says\n{node.log_tail(8)}")
+    is_explained = "finalized" in text or "start a newer build" in text  # by another node, or by its own member table
+    expect(is_explained and f"level {level}" in text, f"an older build says\n{node.log_tail(8)}")
     expect(not is_ready(node), "an older build serves")
     node.kill()
     node.program = NEXT
