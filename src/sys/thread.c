@@ -50,6 +50,14 @@ void thread_never_preempt(void)
         (void)sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0});
 }
 
+unsigned thread_count_processors(void)
+{
+    cpu_set_t allowed;
+    if (sched_getaffinity(0, sizeof(allowed), &allowed) != 0)
+        return CPU_SETSIZE; /* the machine has more than fit into the set */
+    return (unsigned)CPU_COUNT(&allowed);
+}
+
 /* The address of a thread-local variable identifies the running thread. */
 static uintptr_t self(void)
 {

@@ -35,6 +35,8 @@ void thread_lower_priority(int nice);
  * share of the processors stays the same. Does nothing if the process has another policy than the default, or if the
  * system refuses. */
 void thread_never_preempt(void);
+/* The number of processors on which the calling thread may run, at most 1,024. */
+unsigned thread_count_processors(void);
 
 /* The thread that owns something. Zeroed: no owner, any thread may use it. */
 struct thread_owner {

@@ -5,8 +5,6 @@
  *
  * The loop answers no other node during a sync. So it takes jobs only while they are short; after slow ones the thread
  * takes them for a while. If the loop hangs in a job, the thread, which has nothing else to do, ends the process. */
-#include <sched.h>
-
 #include "node/real/real.h"
 #include "sys/clock.h"
 
@@ -64,21 +62,13 @@ static void disk_run(void *arg)
     }
 }
 
-/* Counts those that this process may use. The call fails if the machine has more than 1,024. */
-static bool has_few_processors(void)
-{
-    cpu_set_t allowed;
-    return sched_getaffinity(0, sizeof(allowed), &allowed) == 0 &&
-           CPU_COUNT(&allowed) <= FEW_PROCESSORS;
-}
-
 enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *arg), void *arg)
 {
     mutex_init(&disk->lock);
     cond_init(&disk->has_job);
     disk->on_part = on_part;
     disk->arg = arg;
-    disk->has_few_processors = has_few_processors();
+    disk->has_few_processors = thread_count_processors() <= FEW_PROCESSORS;
     return thread_start(&disk->thread, "lethe-disk", disk_run, disk);
 }
 
