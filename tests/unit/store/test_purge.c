@@ -3,6 +3,8 @@
  * compress them. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "base/rng.h"
 #include "fixture.h"
@@ -63,10 +65,16 @@ static int count_left(const struct fixture *f, const struct planted *planted)
     return count;
 }
 
+/* RocksDB removes an old write-ahead log a moment after the flush has ended, so this waits for that. */
 static const char *purge(struct fixture *f, struct store_purge *purge)
 {
     const char *kept;
-    assert_ok(store_purge(f->store, purge, &kept, &f->why));
+    for (int i = 0; i < 500; i++) {
+        assert_ok(store_purge(f->store, purge, &kept, &f->why));
+        if (kept == NULL || strcmp(kept, "write_ahead_log") != 0)
+            break;
+        usleep(10000);
+    }
     return kept == NULL ? "nothing" : kept;
 }
 
