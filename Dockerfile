@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-# Image with lethed, lethectl and lethe-bench on Debian 12. It runs as an unprivileged user.
+# Image with lethed, lethectl and lethe-bench, for x86-64 or arm64. It runs as an unprivileged user.
 #
 #   docker build -t lethe .
 #   docker run -p 127.0.0.1:5001:5001 -v lethe:/var/lib/lethe \
 #       -e LETHE_HTTP_LISTEN=0.0.0.0:5001 -e LETHE_AUTH_ALLOW_INSECURE=true lethe
 #
 # Without these two variables, lethed listens only on the loopback of the container. For access control,
-# use LETHE_AUTH_TOKENS_FILE instead of LETHE_AUTH_ALLOW_INSECURE. BASE must be an image of Debian 12;
+# use LETHE_AUTH_TOKENS_FILE instead of LETHE_AUTH_ALLOW_INSECURE. BASE must be an image of Debian 12 or 13;
 # scripts/base-image creates one without a registry. For a cluster of three nodes see conf/compose.
-ARG BASE=debian:12-slim
+ARG BASE=debian:13-slim
 
 FROM ${BASE} AS build
 WORKDIR /src
@@ -18,15 +18,16 @@ RUN scripts/install-deps build
 COPY . .
 ARG JOBS=2
 RUN make -j "$JOBS" install-programs DESTDIR=/out PREFIX=/usr && strip /out/usr/bin/* && rm -rf build
+# The packages of the shared libraries that the programs need. Their names differ between releases.
+RUN objdump -p /out/usr/bin/* | awk '$1 == "NEEDED" { print "*/" $2 }' | xargs dpkg-query --search >/owners \
+    && cut -d : -f 1 /owners | sort -u >/packages
 
 FROM ${BASE}
-# The shared libraries of the programs, as listed by `ldd`.
+COPY --from=build /packages /tmp/packages
 RUN apt-get -q update \
     && DEBIAN_FRONTEND=noninteractive apt-get -q -y -o Dpkg::Use-Pty=0 install --no-install-recommends \
-        libcurl4 libevent-core-2.1-7 libevent-extra-2.1-7 libevent-openssl-2.1-7 \
-        libevent-pthreads-2.1-7 libgnutls30 libjemalloc2 libmicrohttpd12 librocksdb7.8 \
-        libssl3 libxxhash0 libyaml-0-2 zlib1g \
-    && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin /var/log/apt /var/log/*.log \
+        $(cat /tmp/packages) ca-certificates \
+    && rm -rf /tmp/packages /var/lib/apt/lists/* /var/cache/apt/*.bin /var/log/apt /var/log/*.log \
     && groupadd --system --gid 10001 lethe \
     && useradd --system --uid 10001 --gid lethe --home-dir /var/lib/lethe --shell /usr/sbin/nologin \
         lethe \

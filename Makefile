@@ -3,13 +3,18 @@
 #
 #   V=1                       print the commands
 #   DEBUG=1                   build for a debugger (-O0)
-#   WERROR=0                  warnings are not errors
+#   WERROR=1                  warnings are errors, as in `make test` and `make check`
+#   JEMALLOC=0|1              link lethed with jemalloc (default: if it is installed)
 #   SANITIZE=address|thread|undefined|address,undefined
 #   FAILPOINTS=1              build for tests that break things: with failpoints (LETHE_FAIL=list shows them),
 #                             and with safety rules that can be switched off (LETHE_MUTANT=name)
 #   FEATURE_LEVEL=n           build with a lower feature level (for tests)
 #   BUILD=folder              folder for products (default: build, or build-<sanitizer>)
 #   T=module                  with `make unit`: only the tests of this module; also module/suite, module/test
+#   CC AR PKG_CONFIG          the tools; CPPFLAGS, CFLAGS, LDFLAGS and LDLIBS follow our flags, so they override them
+#   CROSS_COMPILE=prefix      prefix of these tools for a cross build, such as aarch64-linux-gnu-
+#   CC_FOR_BUILD=cc           in a cross build: compiles the tools that run during the build
+#   EMULATOR=command          in a cross build: runs the programs, for manual pages, `make unit` and `make demo-check`
 
 empty :=
 comma := ,
@@ -30,13 +35,23 @@ endif
 object_of = $(if $(filter $(COMPILED_AGAIN),$(1)),$(BUILD),$(PLAIN))/$(1:.c=.o)
 objects_of = $(foreach source,$(1),$(call object_of,$(source)))
 VERSION := $(shell cat VERSION)
-CC ?= gcc
+ifneq ($(CROSS_COMPILE),)
+CC := $(CROSS_COMPILE)gcc
+AR := $(CROSS_COMPILE)ar
+CC_FOR_BUILD ?= cc
+endif
+CC_FOR_BUILD ?= $(CC)
+PKG_CONFIG ?= $(CROSS_COMPILE)pkg-config
+PKG_CONFIG_FOR_BUILD ?= pkg-config
 PYTHON ?= python3
 PREFIX ?= /usr/local
 JOBS ?= $(shell nproc)
 
 ifeq ($(V),1)
 Q :=
+say = @:
+else ifneq ($(findstring s,$(firstword -$(MAKEFLAGS))),)
+Q := @
 say = @:
 else
 Q := @
@@ -63,49 +78,55 @@ NEED_bench := client text sys base
 NEED_config := text sys base
 NEED_rescue := text msg store raftlog wire raft sys base
 
-LIBS_base := -lz -lxxhash
-LIBS_sys := -lpthread
-LIBS_store := -lrocksdb
-LIBS_certificate := -lcrypto
-LIBS_net := -levent_core -levent_pthreads -levent_openssl -lssl -lcrypto
-LIBS_http := -lmicrohttpd -lgnutls
-LIBS_client := -lcurl
-LIBS_bench := -levent_core -levent_extra -lssl -lcrypto
-LIBS_config := -lyaml
+# Libraries, by their names for pkg-config.
+PACKAGES_base := zlib libxxhash
+PACKAGES_text := jansson
+PACKAGES_store := rocksdb libcrypto
+PACKAGES_certificate := libcrypto
+PACKAGES_net := libevent_core libevent_pthreads libevent_openssl libssl libcrypto
+PACKAGES_http := libmicrohttpd gnutls
+PACKAGES_client := libcurl
+PACKAGES_bench := libevent_core libevent_extra libssl libcrypto
+PACKAGES_config := yaml-0.1
 # Tests compare our JSON with jansson.
-UNIT_LIBS_text := -ljansson
-UNIT_LIBS_http := -ljansson
+PACKAGES_tests := check jansson
 
 PROGRAMS := lethed lethectl lethe-bench
 NEED_lethed := config rescue http $(NEED_http)
 NEED_lethectl := ctl $(NEED_ctl)
 NEED_lethe-bench := bench $(NEED_bench)
 # Sanitizers have allocators of their own.
-LIBS_lethed := $(if $(SANITIZE),,-ljemalloc)
+JEMALLOC ?= $(if $(SANITIZE),0,$(shell $(PKG_CONFIG) --exists jemalloc && echo 1))
+PACKAGES_lethed = $(if $(filter 1,$(JEMALLOC)),jemalloc)
 
-libs = $(sort $(foreach r,$(1),$(LIBS_$(r))))
+# $(call once,NAME,text) in the definition of NAME: computes it when it is first used, and never if nothing is built.
+once = $(eval $(1) := $$(2))$(2)
+pkg_config = $(shell $(PKG_CONFIG) $(1) $(sort $(foreach r,$(2),$(PACKAGES_$(r)))))$(if $(filter 0,$(.SHELLSTATUS)),, \
+             $(error a library or $(PKG_CONFIG) is missing: run scripts/install-deps build))
+libs = $(call pkg_config,--libs,$(1)) -lm $(LDLIBS)
 archives = $(foreach r,$(1),$(BUILD)/lib/$(r).a)
 
 # ---- flags ------------------------------------------------------------------------------------
 WARN := -Wall -Wextra -Wshadow -Wpointer-arith -Wstrict-prototypes -Wmissing-prototypes \
         -Wvla -Wundef -Wswitch-enum -Wformat=2 -Wno-format-nonliteral -Wimplicit-fallthrough
-ifneq ($(WERROR),0)
+ifeq ($(WERROR),1)
 WARN += -Werror
 endif
-OPT := -O2 -fno-omit-frame-pointer
-HARDEN := -D_FORTIFY_SOURCE=2 -fstack-protector-strong -fstack-clash-protection -fcf-protection=full -fPIE
-LINK_HARDEN := -pie -Wl,-z,relro,-z,now,-z,noexecstack
-ifeq ($(DEBUG),1)
-OPT := -O0
-HARDEN :=
-endif
-PLAIN_FLAGS := $(OPT) $(HARDEN)
+OPTIMIZE := $(if $(filter 1,$(DEBUG)),-O0,-O2 -fno-omit-frame-pointer)
+# Those of the flags that compile without a warning. This omits flags of other processors, and _FORTIFY_SOURCE if the
+# compiler or the packager has set another level, or there is no optimization.
+accepted = $(foreach flag,$(1),$(shell echo 'int main(void) { return 0; }' | $(CC) -Werror $(OPTIMIZE) $(flag) \
+               $(CPPFLAGS) $(CFLAGS) -include string.h -x c -S -o /dev/null - 2>/dev/null && echo $(flag)))
+HARDEN = $(call once,HARDEN,$(call accepted,-D_FORTIFY_SOURCE=2 -fstack-protector-strong -fstack-clash-protection \
+             -fcf-protection=full -mbranch-protection=standard) -fPIE)
+PLAIN_FLAGS = $(OPTIMIZE) $(HARDEN)
+BUILD_FLAGS = $(PLAIN_FLAGS)
+LINK_FLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack
 ifneq ($(SANITIZE),)
 # Reports need no more than line numbers.
-OPT := -O1 -g1 -fno-omit-frame-pointer
-HARDEN := -fsanitize=$(SANITIZE) -fno-sanitize-recover=all
-# The shared library of UBSan has 6 MiB of variables, which each test would search for leaks.
-LINK_HARDEN := -fsanitize=$(SANITIZE) $(if $(findstring undefined,$(SANITIZE)),-static-libubsan)
+BUILD_FLAGS := -O1 -g1 -fno-omit-frame-pointer -fsanitize=$(SANITIZE) -fno-sanitize-recover=all
+# GCC's shared library of UBSan has 6 MiB of variables, which each test would search for leaks.
+LINK_FLAGS = -fsanitize=$(SANITIZE) $(if $(findstring undefined,$(SANITIZE)),$(call accepted,-static-libubsan))
 # By default 256 MiB of freed memory are kept, and cleared, and each allocation stores 30 callers: a third of the time of
 # the unit tests.
 export ASAN_OPTIONS ?= quarantine_size_mb=4:malloc_context_size=5:allocator_release_to_os_interval_ms=-1
@@ -116,10 +137,24 @@ endif
 ifneq ($(FEATURE_LEVEL),)
 TEST_FLAGS += -DLETHE_FEATURE_LEVEL=$(FEATURE_LEVEL)
 endif
-flags_with = -std=gnu11 -g $(1) $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' \
-             -iquote src -iquote $(PLAIN)/gen -MMD -MP $(CFLAGS)
-CFLAGS_ALL := $(call flags_with,$(OPT) $(HARDEN) $(TEST_FLAGS))
-LDFLAGS_ALL := $(LINK_HARDEN) $(LDFLAGS)
+PACKAGE_FLAGS = $(call once,PACKAGE_FLAGS,$(call pkg_config,--cflags,$(MODULES)))
+TEST_PACKAGE_FLAGS = $(call once,TEST_PACKAGE_FLAGS,$(call pkg_config,--cflags,tests))
+flags_with = -std=gnu11 -pthread -g $(1) $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' \
+             -iquote src -iquote $(PLAIN)/gen $(PACKAGE_FLAGS) -MMD -MP $(CPPFLAGS) $(CFLAGS)
+CFLAGS_ALL = $(call flags_with,$(BUILD_FLAGS) $(TEST_FLAGS))
+LDFLAGS_ALL = -pthread $(LINK_FLAGS) $(CFLAGS) $(LDFLAGS)
+
+# The recipes for an archive, and for a program that uses the libraries of the modules $(1).
+define archive
+@mkdir -p $(@D)
+$(say) AR $@
+$(Q)rm -f $@ && $(AR) rcs $@ $(filter %.o,$^)
+endef
+define link
+@mkdir -p $(@D)
+$(say) LINK $@
+$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,$(1))
+endef
 
 .DELETE_ON_ERROR:
 .SECONDARY:
@@ -128,12 +163,10 @@ all: $(PROGRAMS:%=$(BUILD)/bin/%) ## build the programs, in $(BUILD)/bin
 	@echo "built $^; try: make check"
 
 # ---- compile, archive, link -------------------------------------------------------------------
-sources = $(wildcard src/$(1)/*.c) $(wildcard src/$(1)/*/*.c)
+sources = $(wildcard src/$(1)/*.c src/$(1)/*/*.c src/$(1)/*/*/*.c)
 define module_rules
 $(BUILD)/lib/$(1).a: $$(call objects_of,$$(call sources,$(1)))
-	@mkdir -p $$(@D)
-	$$(say) AR $$@
-	$$(Q)rm -f $$@ && ar rcs $$@ $$^
+	$$(archive)
 endef
 $(foreach module,$(MODULES),$(eval $(call module_rules,$(module))))
 
@@ -146,15 +179,13 @@ $(1)/%.o: %.c
 endef
 $(foreach folder,$(sort $(BUILD) $(PLAIN)),$(eval $(call object_rule,$(folder))))
 
-INCLUDE_tests := -iquote tests/lib -iquote tests/sim -iquote .
+INCLUDE_tests = -iquote tests/lib -iquote tests/sim -iquote . $(TEST_PACKAGE_FLAGS)
 # Unit tests take longer to compile than to run.
 QUICK := -O0 -U_FORTIFY_SOURCE
 
 define program_rules
 $(BUILD)/bin/$(1): $$(call objects_of,$$(wildcard cmd/$(1)/*.c)) $$(call archives,$$(NEED_$(1)))
-	@mkdir -p $$(@D)
-	$$(say) LINK $$@
-	$$(Q)$$(CC) $$(LDFLAGS_ALL) -o $$@ -Wl,--start-group $$^ -Wl,--end-group $$(call libs,$(1) $$(NEED_$(1)))
+	$$(call link,$(1) $$(NEED_$(1)))
 endef
 $(foreach program,$(PROGRAMS),$(eval $(call program_rules,$(program))))
 
@@ -164,15 +195,12 @@ UNIT_MODULES := $(SLOWEST_FIRST) $(filter-out $(SLOWEST_FIRST),$(notdir $(patsub
 # Shared by all tests. The linker takes from it what a program uses.
 TEST_LIB := $(BUILD)/lib/tests.a
 $(TEST_LIB): $(call objects_of,$(wildcard tests/lib/*.c))
-	@mkdir -p $(@D)
-	$(say) AR $@
-	$(Q)rm -f $@ && ar rcs $@ $^
+	$(archive)
 
+$(BUILD)/unit/%: private LINK_FLAGS += -Wl,--wrap=_mark_point,--wrap=_tcase_add_test
 define unit_rules
 $(BUILD)/unit/$(1): $$(call objects_of,$$(wildcard tests/unit/$(1)/*.c)) $(TEST_LIB) $$(call archives,$(1) $$(NEED_$(1)))
-	@mkdir -p $$(@D)
-	$$(say) LINK $$@
-	$$(Q)$$(CC) $$(LDFLAGS_ALL) -Wl,--wrap=_mark_point,--wrap=_tcase_add_test -o $$@ -Wl,--start-group $$^ -Wl,--end-group $$(call libs,$(1) $$(NEED_$(1))) $(UNIT_LIBS_$(1)) -lcheck -lsubunit -lrt -lm -lpthread
+	$$(call link,tests $(1) $$(NEED_$(1)))
 endef
 $(foreach module,$(UNIT_MODULES),$(eval $(call unit_rules,$(module))))
 
@@ -184,13 +212,16 @@ unit unit-threads: export TMPDIR := $(FAST_TMP)
 .PHONY: unit
 # Twice as many programs as processors: they often wait.
 unit: $(if $(T),$(BUILD)/unit/$(firstword $(subst /, ,$(T))),$(UNIT_MODULES:%=$(BUILD)/unit/%)) ## run the unit tests (T=module, module/suite or module/test)
-	$(Q)$(if $(T),$^,scripts/run-programs $$((2 * $(JOBS))) $^)
+	$(Q)$(if $(T),$(EMULATOR) $^,EMULATOR="$(EMULATOR)" scripts/run-programs $$((2 * $(JOBS))) $^)
+
+# $(RUN_SUITE).api.run runs the Python module tests/api/run.py.
+RUN_SUITE = BUILD=$(BUILD) $(PYTHON) -m tests
 
 # Further targets, by subject.
 include $(sort $(wildcard scripts/mk/*.mk))
 
 .PHONY: clean
 clean: ## delete all build folders
-	rm -rf build build-*
+	rm -rf build build-* compile_commands.json
 
 -include $(shell find $(sort $(BUILD) $(PLAIN)) -name '*.d' -type f 2>/dev/null)

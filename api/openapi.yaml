@@ -11,7 +11,9 @@ info:
     requests of origins in `http.cors_origins`. Unknown and repeated query parameters, unknown JSON members and
     duplicate JSON keys are errors (400); routes of the chat server WuKongIM ignore unknown members, but its delete
     route does not. A flag in a query is true, false, 1 or 0. A flag without a value is true. A duration needs a unit
-    (250ms, 2s, 10m, 1h, 30d). A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). Errors are returned
+    (250ms, 2s, 10m, 1h, 30d). A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
+    `before` of a delete can be at most a day in the future. A tail with `Accept: text/event-stream` gets an empty stream
+    with `retry:` instead of 429, 503 or 504, so that a browser connects again. Errors are returned
     as application/problem+json, except for malformed HTTP and for headers above 24 KiB. Every request may have
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
     `traceparent` is ignored.
@@ -27,6 +29,7 @@ tags:
 - name: channels
 - name: deletes
 - name: users
+- name: consumers
 - name: cluster
 - name: admin
 - name: health
@@ -171,7 +174,7 @@ paths:
             schema:
               $ref: '#/components/schemas/NewMessage'
             example:
-              payload: aGVsbG8=
+              payload: hello
               from_uid: u1
               client_msg_no: c-1
           application/octet-stream: {}
@@ -236,6 +239,15 @@ paths:
       - $ref: '#/components/parameters/from_uid'
       - $ref: '#/components/parameters/since'
       - $ref: '#/components/parameters/until'
+      - name: position
+        in: query
+        description: >-
+          The `position` of an earlier page or sync. The page then has the messages after it, and `deleted` has all
+          seqs that were deleted since, also below the page. Drop those first, and then store the messages. While
+          `more` is true, ask again with the new position. Only for JSON, and not with other parameters that select
+          messages. Errors: 400 `bad_position`; 410 `unknown_history`: drop your copy of the channel and read it again.
+        schema:
+          type: string
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
@@ -246,8 +258,8 @@ paths:
       responses:
         '200':
           description: >-
-            A page. NDJSON has only the messages; the headers `Lethe-Deleted`, `Lethe-Last-Seq` and
-            `Lethe-Next-Cursor` have the other data.
+            A page. NDJSON has only the messages; the headers `Lethe-Deleted`, `Lethe-Last-Seq`,
+            `Lethe-Position` and `Lethe-Next-Cursor` have the other data.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -261,6 +273,10 @@ paths:
               $ref: '#/components/headers/Deleted'
             Lethe-Last-Seq:
               $ref: '#/components/headers/LastSeq'
+            Lethe-Position:
+              description: NDJSON only. The `position` of the page.
+              schema:
+                type: string
             Lethe-Next-Cursor:
               $ref: '#/components/headers/NextCursor'
           content:
@@ -332,9 +348,11 @@ paths:
               $ref: '#/components/schemas/BatchBody'
             example:
               messages:
-              - payload: aGk=
               - payload: hi
-                payload_encoding: utf8
+              - payload:
+                  text: hi
+              - payload: AP8B
+                payload_encoding: base64
           application/x-ndjson:
             schema:
               $ref: '#/components/schemas/NewMessage'
@@ -593,6 +611,74 @@ paths:
                 $ref: '#/components/schemas/Channel'
         default:
           $ref: '#/components/responses/Error'
+  /v1/channels:sync:
+    post:
+      operationId: syncChannels
+      tags:
+      - messages
+      summary: >-
+        Returns the new messages, all deletes and the unread counts of up to 1,024 channels since their positions.
+      description: >-
+        A client that applies the replies until `more` is false has no deleted message, however old its positions were.
+        The read of each channel is linearizable. A reply ends after about 1 MiB of messages and ranges.
+      parameters:
+      - name: wait
+        in: query
+        description: >-
+          If no channel has changed, wait this long for a change; at most 45s, or 1s if a channel has an error. A reply
+          without channels can come earlier. A waiting request takes up to 1 KiB of `http.max_inflight_bytes` for each
+          channel.
+        schema:
+          type: string
+        example: 20s
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SyncRequest'
+            example:
+              newest: 1
+              channels:
+              - channel_type: 2
+                channel_id: room-5
+                read_seq: 10
+      responses:
+        '200':
+          description: The changes. Check the `status` of each channel.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SyncResult'
+              example:
+                more: false
+                channels:
+                - channel_type: 2
+                  channel_id: room-5
+                  status: 200
+                  position: AcN0kxq2P1dE8hJ7W-QBX2m0a1c
+                  last_seq: 95
+                  unread: 85
+                  deleted: []
+                  messages:
+                  - message_seq: 95
+                    message_id: '11258999068891136'
+                    client_msg_no: ''
+                    from_uid: ann
+                    timestamp: 1767225600000
+                    payload: hello
+                    payload_encoding: utf8
+                  gap:
+                  - 1
+                  - 94
+        default:
+          $ref: '#/components/responses/Error'
   /v1/messages:batch:
     post:
       operationId: sendToChannels
@@ -611,7 +697,7 @@ paths:
               messages:
               - channel_type: 2
                 channel_id: room-1
-                payload: aGk=
+                payload: hi
           application/x-ndjson:
             schema:
               $ref: '#/components/schemas/NewChannelMessage'
@@ -664,7 +750,7 @@ paths:
       summary: Returns a signed certificate that all replicas have purged a delete.
       description: >-
         409 names the nodes that have not purged it yet. Keep the reply unchanged: `lethectl certificate verify` accepts no
-        other form of it.
+        other form of it. If a request became several deletes, the certificate of its `delete_id` covers all of them.
       parameters:
       - $ref: '#/components/parameters/delete_id'
       - $ref: '#/components/parameters/redirect'
@@ -728,6 +814,7 @@ paths:
       - $ref: '#/components/parameters/since_index'
       - $ref: '#/components/parameters/only_channel_type'
       - $ref: '#/components/parameters/only_channel_id'
+      - $ref: '#/components/parameters/only_channel_prefix'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/reason'
       - $ref: '#/components/parameters/since'
@@ -737,8 +824,11 @@ paths:
       - name: marks
         in: query
         description: >-
-          Adds a line after the records of each slot, which shows whether a stored copy is complete. `lethed restore`
-          needs such a copy, with all pages in one file. Only allowed with
+          Returns the journal. Without `slot`, it begins with the backups of each node.
+          The records of each slot are followed by the retention limits of its channels, by
+          the records of retries of its deleted messages, by its jobs, and by a mark, which shows whether a stored copy is
+          complete. `limit` counts only the records of deletes.
+          `lethed restore` needs such a copy, with all pages in one file. Only allowed with
           `Accept: application/x-ndjson` and without filters.
         schema:
           type: boolean
@@ -764,8 +854,157 @@ paths:
               schema:
                 oneOf:
                 - $ref: '#/components/schemas/DeleteRecord'
+                - $ref: '#/components/schemas/JournalLimits'
+                - $ref: '#/components/schemas/JournalBackups'
+                - $ref: '#/components/schemas/JournalRetry'
+                - $ref: '#/components/schemas/JournalJob'
                 - $ref: '#/components/schemas/DeleteMark'
             text/csv: {}
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/messages:count:
+    post:
+      operationId: countSelectedMessages
+      tags:
+      - users
+      summary: >-
+        Counts the messages that a selector matches.
+      description: >-
+        The read is linearizable. It reads the messages of the selected channels, so it can take long.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/Selector'
+            example:
+              from_uid: ann
+              channel_type: 2
+              channel_id: room-1
+      responses:
+        '200':
+          description: The counts.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SelectedCounts'
+              example:
+                messages: 12
+                channels: 1
+                bytes: 4567
+                example_channels:
+                - channel_type: 2
+                  channel_id: room-1
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/messages:export:
+    post:
+      operationId: exportSelectedMessages
+      tags:
+      - users
+      summary: >-
+        Exports the messages that a selector matches, one per line. The last line has the totals.
+      description: >-
+        Messages of a channel are in order; the order of channels is not defined. An export without the last
+        line is incomplete: repeat the request with the `cursor` of the last line that arrived in full.
+      parameters:
+      - name: cursor
+        in: query
+        description: >-
+          Continue after the line with this `cursor`.
+        schema:
+          type: string
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/Selector'
+            example:
+              from_uid: ann
+              channel_type: 2
+              channel_id: room-1
+      responses:
+        '200':
+          description: The lines of the export.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/x-ndjson:
+              schema:
+                $ref: '#/components/schemas/UserExportLine'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/messages:delete:
+    post:
+      operationId: deleteSelectedMessages
+      tags:
+      - users
+      summary: >-
+        Starts a job that deletes the messages that a selector matches. Nodes that are down delete them when they
+        return.
+      description: >-
+        The job covers the messages that were stored before the request. After an error with status 503 or
+        504, repeat the request: the job may have begun in some slots, and deletes there.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SelectedDeleteRequest'
+            example:
+              from_uid: ann
+              channel_type: 2
+              channel_id: room-1
+              reason: gdpr-4712
+      responses:
+        '200':
+          description: What the request would delete (`dry_run`). Nothing was deleted.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SelectedCounts'
+              example:
+                dry_run: true
+                messages: 12
+                channels: 1
+                bytes: 4567
+                example_channels:
+                - channel_type: 2
+                  channel_id: room-1
+        '202':
+          description: The job has begun in all slots. `Location` is the path of the job.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Location:
+              $ref: '#/components/headers/Location'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/JobAccepted'
+              example:
+                id: user-0123456789abcdef
         default:
           $ref: '#/components/responses/Error'
   /v1/users/{from_uid}:
@@ -946,6 +1185,112 @@ paths:
               example:
                 from_uid: ann
                 blocked: false
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/consumers:
+    get:
+      operationId: listConsumers
+      tags:
+      - consumers
+      summary: Lists the consumers. A token for a prefix sees those whose filter is inside it.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The consumers, without their cursors.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Consumers'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/consumers/{name}:
+    put:
+      operationId: setConsumer
+      tags:
+      - consumers
+      summary: Creates a consumer, or confirms that it has applied all changes up to a cursor.
+      description: >-
+        A consumer is a named reader of `GET /v1/changes`. Deletes, jobs and certificates list it as `pending` until it
+        confirms a cursor that covers them. Each slot of the cursor counts on its own, so workers can share a consumer, and
+        no slot moves back. The request can be repeated. It needs the role `read` for the filter, and the token that created
+        the consumer (403). The reply is 409 if the consumer has another filter, if the cursor is from before a restore, or
+        if there are 64 other consumers, or 8 of a token for some channels. A cursor of a feed that began now can create a
+        consumer, but cannot move it (409). The reply is 400 if the cursor has another filter or lies in the future.
+      parameters:
+      - $ref: '#/components/parameters/consumer_name'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ConsumerRequest'
+            example:
+              channel_type: 2
+              channel_prefix: room-
+      responses:
+        '200':
+          description: The consumer with its stored cursor.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Consumer'
+        default:
+          $ref: '#/components/responses/Error'
+    get:
+      operationId: getConsumer
+      tags:
+      - consumers
+      summary: Returns a consumer, and the cursor at which it continues.
+      parameters:
+      - $ref: '#/components/parameters/consumer_name'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The consumer with its stored cursor.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Consumer'
+        default:
+          $ref: '#/components/responses/Error'
+    delete:
+      operationId: removeConsumer
+      tags:
+      - consumers
+      summary: Removes a consumer. Needs the token that created it, or the role `admin`.
+      description: Deletes, jobs and new certificates no longer list it.
+      parameters:
+      - $ref: '#/components/parameters/consumer_name'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The consumer was removed.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/RemovedConsumer'
         default:
           $ref: '#/components/responses/Error'
   /v1/cluster:
@@ -1237,12 +1582,14 @@ paths:
       tags:
       - messages
       summary: >-
-        Streams new messages and deletes of a channel, in log order, until the client disconnects or the node
-        stops.
+        Streams new messages and deletes of a channel, until the client disconnects or the node stops.
       description: >-
-        The first read is linearizable unless `consistency` says otherwise. After that, any node continues the stream
-        from its own state, also without a leader. To continue after a disconnect, send the last event id in
-        `Last-Event-ID`, to any node; it takes precedence over `after_seq`. The node returns 503 if it has not applied
+        Begins at `position`, after `after_seq`, or now. Only a position also brings the deletes of messages that the
+        client has already, however old it is, and the seqs that a restore has lost. Messages come in the order of their
+        seqs. A delete can come before older messages, but never before a message that it deletes. The first read is
+        linearizable unless `consistency` says otherwise. After that, any node continues the stream from its own state,
+        also without a leader. The id of each event is a position. To continue after a disconnect, send the last one in
+        `Last-Event-ID`, to any node; it takes precedence over the parameters. The node returns 503 if it has not applied
         that position yet. If a seq is missing, its message was deleted, and a delete event says so. Or a restore
         skipped this seq. A client that reads nothing for 30 s is disconnected. If too many long polls and streams are
         open, the reply is 503.
@@ -1255,6 +1602,12 @@ paths:
       - $ref: '#/components/parameters/min_index'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
+      - name: position
+        in: query
+        description: >-
+          The `position` of a page or a sync, or the id of an event. Errors: 400 `bad_position`; 410 `unknown_history`.
+        schema:
+          type: string
       - name: Last-Event-ID
         in: header
         description: id of the last event received
@@ -1279,6 +1632,79 @@ paths:
                 $ref: '#/components/schemas/TailEvent'
         '307':
           $ref: '#/components/responses/Redirect'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/changes:
+    get:
+      operationId: followChanges
+      tags:
+      - messages
+      summary: Streams the messages and deletes of all channels that match, until the client disconnects or the node stops.
+      description: >-
+        A client that applies the events in their order has the same messages as the cluster, however old its cursor
+        was. Events come at least once: store a message in place of any with the same channel and seq. The messages of a
+        channel come in the order of their seqs. A delete can come before older messages. A message is not sent if its
+        delete was acknowledged before the node read it, and never after its delete. The stream continues at any node.
+        A slot that cannot be read is listed in `unavailable_slots`, and the other slots continue. A client that reads
+        nothing for 30 s is disconnected. A token for some channels must give a filter within them.
+      parameters:
+      - name: channel_type
+        in: query
+        description: Only channels of this type.
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 255
+      - name: channel_prefix
+        in: query
+        description: Only channels whose ids begin with this text.
+        schema:
+          type: string
+      - name: slots
+        in: query
+        description: >-
+          Only these slots, so that several workers can share a feed. Default: those of the cursor, or all. A cursor
+          needs up to 8 characters for each slot, and a request has room for 16 KiB. So give a stream at most 2,000 slots.
+        schema:
+          type: string
+        example: 0-15,20
+      - name: from
+        in: query
+        description: Where to begin without a cursor. `start` first sends all messages that exist.
+        schema:
+          type: string
+          enum:
+          - now
+          - start
+          default: now
+      - name: cursor
+        in: query
+        description: >-
+          Continues after the `cursor` event that had it. The filter must be the same. Errors: 400 `bad_parameter`;
+          410 `unknown_history`: the cursor is of another cluster, so drop your copy and begin with `from=start`.
+        schema:
+          type: string
+      - $ref: '#/components/parameters/pretty'
+      - name: Last-Event-ID
+        in: header
+        description: A cursor. It takes precedence over `cursor` and `from`.
+        schema:
+          type: string
+      responses:
+        '200':
+          description: The events.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/x-ndjson:
+              schema:
+                $ref: '#/components/schemas/FeedEvent'
+            text/event-stream:
+              schema:
+                type: string
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/messages:export:
@@ -1749,12 +2175,55 @@ paths:
                 $ref: '#/components/schemas/JobAccepted'
         default:
           $ref: '#/components/responses/Error'
+  /v1/admin/backups/{backup_id}:download:
+    post:
+      operationId: downloadBackup
+      tags:
+      - admin
+      summary: Returns a backup of this node as a tar archive.
+      description: >-
+        The token needs the role `admin`, and `read` for all channels.
+        The node first records that a copy exists, so that certificates list the backup also after the node has removed it.
+        The archive has one directory, named after the backup, for `lethed restore --from`. If the backup is removed or
+        verified again meanwhile, or the node stops, the connection is closed before `Content-Length` bytes were sent.
+      parameters:
+      - name: backup_id
+        in: path
+        required: true
+        description: id of the backup, as in the list
+        schema:
+          type: string
+          minLength: 1
+          maxLength: 64
+        example: before-upgrade
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+      responses:
+        '200':
+          description: The archive. It is not encrypted, and has all messages of the node.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/x-tar:
+              schema:
+                type: string
+                format: binary
+        default:
+          $ref: '#/components/responses/Error'
   /v1/admin/backups/{backup_id}:
     delete:
       operationId: removeBackup
       tags:
       - admin
-      summary: Removes a backup of this node. The reply is 409 while a job is using it.
+      summary: Removes a backup that this node made. The reply is 409 while a job is using it, or if its manifest is damaged.
       parameters:
       - name: backup_id
         in: path
@@ -1819,8 +2288,8 @@ paths:
       tags:
       - admin
       summary: >-
-        Lists jobs without their results: the last nine changes of the cluster's nodes, the last 100 deletes of users'
-        messages, and the jobs of this node, newest first. The node's own jobs are lost when it restarts.
+        Lists jobs without their results: the last 100 deletes of users' messages, the last nine changes of the
+        cluster's nodes, and the jobs of this node, newest first. The node's own jobs are lost when it restarts.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1842,7 +2311,7 @@ paths:
       operationId: getJobCertificate
       tags:
       - admin
-      summary: Returns a signed certificate that all nodes have purged what a job for one user deleted.
+      summary: Returns a signed certificate that all nodes have purged what a job deleted.
       description: >-
         409 names the nodes that cannot sign it yet, and why: the job is `running` there, or the messages are not purged yet.
         Keep the reply unchanged: `lethectl certificate verify` accepts no other form of it.
@@ -1873,6 +2342,14 @@ paths:
         and 404 if the node no longer has the job.
       parameters:
       - $ref: '#/components/parameters/job_id'
+      - name: wait
+        in: query
+        description: Waits until a job that deletes messages has ended, and all consumers concerned have confirmed it.
+        schema:
+          type: string
+          enum:
+          - confirmed
+      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2235,8 +2712,8 @@ paths:
       - admin
       summary: Lists the active alarms of this node.
       description: >-
-        `nospace`, `slow_disk` and `clock_wrong` end when their cause is gone. `diverged` and `corrupt` remain until
-        they are cleared, also after a restart.
+        `nospace`, `slow_disk` and `clock_wrong` end when their cause is gone. `diverged`, `corrupt` and `other_cluster` remain
+        until they are cleared, also after a restart. `overdue` has the oldest item of each kind of background work that is late.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -2297,8 +2774,8 @@ paths:
       - wukongim
       summary: Sends one message. The reply is sent after the commit.
       description: >-
-        `header`, `setting`, `expire` and `topic` are stored with the message and returned. `no_persist` has
-        no effect. A conversation of two persons (channel type 1) is stored as uid1@uid2, with the uid that
+        `header`, `setting`, `expire` and `topic` are stored with the message and returned. A message with
+        `no_persist`, `sync_once` or `subscribers` gets 400, because all readers of the channel would see it. A conversation of two persons (channel type 1) is stored as uid1@uid2, with the uid that
         has the larger CRC-32 first, or the greater uid if both are equal.
       parameters:
       - $ref: '#/components/parameters/pretty'
@@ -2485,6 +2962,7 @@ paths:
                     format: int64
                 message_ids:
                   type: array
+                  description: An id can also be a string of digits, like `message_idstr`. JavaScript rounds numbers of this size.
                   items:
                     type: integer
                     format: int64
@@ -3026,6 +3504,7 @@ components:
       - bad_json
       - bad_parameter
       - bad_channel
+      - bad_position
       - unauthorized
       - forbidden
       - no_route
@@ -3043,6 +3522,7 @@ components:
       - seq_not_found
       - seq_deleted
       - collected
+      - unknown_history
       - conflict
       - seq_mismatch
       - end_beyond_last
@@ -3074,6 +3554,7 @@ components:
         bad_json: '400: the request body is not valid JSON for this route'
         bad_parameter: '400: a parameter is missing, unknown or out of range'
         bad_channel: '400: the channel name is not valid'
+        bad_position: '400: the position is not valid for this channel'
         unauthorized: '401: a valid token is required'
         forbidden: '403: this request is not allowed'
         no_route: '404: no such route'
@@ -3091,6 +3572,7 @@ components:
         seq_not_found: '404: no message has this seq yet'
         seq_deleted: '410: this message was deleted'
         collected: '404: the record of this delete has expired'
+        unknown_history: '410: the position is of another cluster'
         conflict: '409: the request conflicts with the current state'
         seq_mismatch: '412: expected_last_seq is not the last seq'
         end_beyond_last: '422: the range ends after the last message'
@@ -3119,17 +3601,22 @@ components:
         internal: '500: an internal error of the server'
     Encoding:
       type: string
+      description: >-
+        What `payload` is. `utf8`: a string, stored as that text. `json`: any JSON value, stored as it was written,
+        without white space between tokens. `base64`: a string, stored as the bytes that it encodes (RFC 4648, padded).
+        Replies name the encoding with which the message was sent.
       enum:
-      - base64
       - utf8
       - json
+      - base64
     NewMessage:
       type: object
       properties:
         payload:
           description: >-
-            A base64 string, a plain string or any JSON value, depending on `payload_encoding`. At most 1
-            MiB after decoding.
+            Without `payload_encoding`, a string is stored as text (`utf8`), and an object or array as JSON (`json`).
+            A number, a boolean or null needs `json`, and bytes need `base64`. A value that does not fit its encoding
+            gets 400. At most 1 MiB after decoding.
         payload_encoding:
           $ref: '#/components/schemas/Encoding'
         from_uid:
@@ -3137,6 +3624,7 @@ components:
           maxLength: 255
         client_msg_no:
           type: string
+          description: The idempotency key. A retry with the same one and the same `from_uid` stores nothing.
           minLength: 1
           maxLength: 128
         expected_last_seq:
@@ -3375,6 +3863,12 @@ components:
           type:
           - string
           - 'null'
+        position:
+          type: string
+          description: >-
+            An opaque string for the parameter `position`, a tail or a sync. They return the messages after this page,
+            and every delete since. After `next_cursor`, it covers the earlier pages too. If you add a page to messages
+            that you have stored before, keep your position instead.
         read:
           $ref: '#/components/schemas/Read'
       required:
@@ -3386,7 +3880,119 @@ components:
       - last_seq
       - more
       - next_cursor
+      - position
       - read
+    SyncRequest:
+      type: object
+      required:
+      - channels
+      additionalProperties: false
+      properties:
+        newest:
+          type: integer
+          minimum: 1
+          maximum: 10000
+          description: >-
+            Return at most this number of the newest new messages of each channel; 1 is an inbox. It never limits deletes.
+            By default all new messages are returned.
+        channels:
+          type: array
+          maxItems: 1024
+          items:
+            type: object
+            required:
+            - channel_type
+            - channel_id
+            additionalProperties: false
+            properties:
+              channel_type:
+                type: integer
+                minimum: 0
+                maximum: 255
+              channel_id:
+                type: string
+              position:
+                type: string
+                description: Of the last sync or page. Leave it out only if you have stored nothing of this channel.
+              read_seq:
+                type: integer
+                format: int64
+                minimum: 0
+                description: '`unread` counts the messages after this seq. The default is 0.'
+    SyncResult:
+      type: object
+      required:
+      - more
+      - channels
+      properties:
+        more:
+          type: boolean
+          description: A limit was reached. Repeat the request with the new positions until this is false.
+        channels:
+          type: array
+          description: The channels that have changed, have no position yet or have an error, in the order of the request.
+          items:
+            $ref: '#/components/schemas/SyncedChannel'
+    SyncedChannel:
+      type: object
+      required:
+      - channel_type
+      - channel_id
+      - status
+      properties:
+        channel_type:
+          type: integer
+          format: int64
+        channel_id:
+          type: string
+        status:
+          type: integer
+          description: >-
+            200, or the status of an error of this channel alone. 400 `bad_position`: the position is damaged or of
+            another channel. 410 `unknown_history`: it is of another cluster. After both, drop your copy of the channel
+            and sync without a position. 403: the token does not allow the channel. 503: try again later.
+        position:
+          type: string
+          description: Store it together with the changes.
+        last_seq:
+          type: integer
+          format: int64
+        unread:
+          type: integer
+          format: int64
+          description: The number of messages after `read_seq` that are not deleted.
+        deleted:
+          type: array
+          description: >-
+            Drop the messages in these ranges `[start_seq, end_seq]`. They were deleted, or a restore has lost them.
+            Ranges can be long, and can have seqs that you never had.
+          items:
+            $ref: '#/components/schemas/SeqRange'
+        messages:
+          type: array
+          description: >-
+            In ascending order. Store them after you have dropped `deleted`. After a restore, one can have the seq of a
+            message that you have, and replaces it.
+          items:
+            $ref: '#/components/schemas/Message'
+        gap:
+          $ref: '#/components/schemas/SeqRange'
+          description: Only if `newest` has left out messages. Read them as pages; the position covers their deletes.
+        type:
+          type: string
+        title:
+          type: string
+        code:
+          $ref: '#/components/schemas/Code'
+        detail:
+          type: string
+    SeqRange:
+      type: array
+      minItems: 2
+      maxItems: 2
+      items:
+        type: integer
+        format: int64
     Channel:
       type: object
       properties:
@@ -3664,14 +4270,15 @@ components:
                 - unknown
                 - purged
                 description: >-
-                  purged: no file of the node has the messages any more. applied: the node has confirmed that it has
+                  purged: no data file of the node has the messages any more; backups can have them. applied: the node has confirmed that it has
                   applied the delete. pending: it has not confirmed it yet. unknown: the node does not answer, and was
                   already down when the current leader was elected.
               blocked_by:
                 description: >-
-                  What the node waits for: node_down, no_answer or installing; or, while it purges: snapshot, iterator,
-                  compaction, write_ahead_log, transfer, replica_behind, not_durably_applied, raft_log or backup. All of
-                  them except node_down end without an operator. Empty if the node waits for nothing.
+                  What the node waits for: node_down, no_answer or installing; retry, if its Raft log may have got a deleted
+                  message once more since the purge (the node then purges again); or, while it purges: snapshot, iterator, manifest,
+                  compaction, write_ahead_log, transfer, replica_behind, not_durably_applied, raft_log, disk, damaged_table or
+                  error. An operator may have to act on node_down and the last three. Empty if the node waits for nothing.
                 type: array
                 items:
                   type: string
@@ -3680,7 +4287,9 @@ components:
                 - integer
                 - 'null'
                 format: int64
-                description: When the node had removed the messages from all of its files
+                description: >-
+                  When the node had removed the messages from all of its files. After more than 32 later purges of the
+                  slot, it can be the time of one of those.
             required:
             - node
             - state
@@ -3698,11 +4307,121 @@ components:
           description: >-
             Whether the messages are gone from the data files of all replicas. null if this is so for all that answer,
             and some do not
+        consumers:
+          $ref: '#/components/schemas/Confirmations'
+        confirmed_everywhere:
+          type: boolean
+          description: whether all consumers concerned have confirmed it, also those that the token does not see
       required:
       - delete_id
       - replicas
+      - consumers
+      - confirmed_everywhere
       - applied_everywhere
       - purged_everywhere
+    Confirmations:
+      type: array
+      description: >-
+        The consumers that may have the deleted messages. A token for a prefix sees those inside it, and all in
+        a certificate, which has this member only if there are any. If the name of the
+        channel is no longer known, all consumers of its type count. A list of jobs does not have this member.
+      items:
+        type: object
+        properties:
+          name:
+            type: string
+          state:
+            type: string
+            enum:
+            - pending
+            - confirmed
+            description: 'confirmed: the consumer has stated that it has dropped the messages. Lethe cannot check this.'
+        required:
+        - name
+        - state
+    ConsumerRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: it reads only channels of this type
+        channel_prefix:
+          type: string
+          maxLength: 255
+          description: it reads only channels whose ids begin so
+        cursor:
+          type: string
+          description: >-
+            From a feed with the same filter. The consumer has durably applied all events before it. A new consumer without a
+            cursor begins at the start.
+    Consumer:
+      type: object
+      properties:
+        name:
+          type: string
+        channel_type:
+          type:
+          - integer
+          - 'null'
+        channel_prefix:
+          type:
+          - string
+          - 'null'
+        owner:
+          type:
+          - string
+          - 'null'
+          description: the name of the token that created it
+        created_at:
+          type: integer
+          format: int64
+        updated_at:
+          type: integer
+          format: int64
+          description: when it last moved its cursor
+        state:
+          type: string
+          enum:
+          - pending
+          - confirmed
+          description: >-
+            pending: it has a delete to confirm, or is so far behind that this is not known. A restore withdraws all
+            confirmations.
+        lag_ms:
+          type: integer
+          format: int64
+          description: for how long it has had a delete to confirm
+        cursor:
+          type: string
+          description: for `GET /v1/changes`; not in a list
+      required:
+      - name
+      - channel_type
+      - channel_prefix
+      - owner
+      - created_at
+      - updated_at
+      - state
+      - lag_ms
+    Consumers:
+      type: object
+      properties:
+        consumers:
+          type: array
+          items:
+            $ref: '#/components/schemas/Consumer'
+      required:
+      - consumers
+    RemovedConsumer:
+      type: object
+      properties:
+        name:
+          type: string
+      required:
+      - name
     DeleteRecord:
       type: object
       properties:
@@ -3747,6 +4466,32 @@ components:
           description: >-
             The slot has no other delete between this log index and `log_index`, so gaps in stored copies
             of the log can be detected. 0 is the beginning of the log.
+        first_index:
+          type: integer
+          format: int64
+          description: if it is known; no deleted message was stored before this log index
+          example: 17
+        previous_index:
+          type: integer
+          format: int64
+          description: only if one request became several deletes, and this is not the first; `log_index` of the one before
+          example: 41
+        channel_number:
+          type: integer
+          format: int64
+          description: >-
+            Only if the channel was forgotten; `channel_id` is then empty. A restore finds the channel by this number,
+            which is not derived from its name.
+          example: 24576
+        channel_hash:
+          type: integer
+          format: int64
+          description: 'with `channel_number`: 16 bits of a hash of the name'
+          example: 40711
+        forgets:
+          type: boolean
+          description: 'with `channel_number`: this record removed the channel, and deleted no message'
+          example: false
         operator:
           type: string
         reason:
@@ -3765,6 +4510,171 @@ components:
       - log_index
       - operator
       - reason
+    JournalLimits:
+      type: object
+      description: The retention limits of a channel, if `marks=1`. 0 means no limit. A channel without such a line has none.
+      properties:
+        slot:
+          type: integer
+          format: int64
+        channel_type:
+          type: integer
+          format: int64
+        channel_id:
+          type: string
+        max_age_ms:
+          type: integer
+          format: int64
+        max_messages:
+          type: integer
+          format: int64
+        max_bytes:
+          type: integer
+          format: int64
+      required:
+      - slot
+      - channel_type
+      - channel_id
+      - max_age_ms
+      - max_messages
+      - max_bytes
+      example: {slot: 3, channel_type: 2, channel_id: room-1, max_age_ms: 0, max_messages: 1000, max_bytes: 0}
+    JournalBackups:
+      type: object
+      description: What a node knows about its backups, if `marks=1`. Certificates of a restored cluster list them.
+      properties:
+        node:
+          type: integer
+          format: int64
+        listed_at:
+          type: integer
+          format: int64
+        backups:
+          type:
+          - string
+          - 'null'
+          description: in base64, for `lethed restore`. null if the node has not answered
+      required:
+      - node
+      - listed_at
+      - backups
+      example: {node: 2, listed_at: 1767225600000, backups: ''}
+    JournalRetry:
+      type: object
+      description: >-
+        The record by which a retry of a deleted message is recognized, if `marks=1`. Messages that only retention has
+        deleted have no such line.
+      properties:
+        retry:
+          type: string
+          description: a hash of the channel, the sender and the `client_msg_no`
+        slot:
+          type: integer
+          format: int64
+        message_seq:
+          type: integer
+          format: int64
+        log_index:
+          type: integer
+          format: int64
+        position:
+          type: integer
+          format: int64
+          description: of the message in its log entry
+        timestamp:
+          type: integer
+          format: int64
+      required:
+      - retry
+      - slot
+      - message_seq
+      - log_index
+      - position
+      - timestamp
+      example: {retry: 9f86d081884c7d659a2feaa0c55ad015, slot: 3, message_seq: 7, log_index: 40, position: 0,
+        timestamp: 1767225600000}
+    JournalJob:
+      type: object
+      description: A job that deletes messages, as one slot has it, if `marks=1`.
+      properties:
+        job_id:
+          type: string
+        slot:
+          type: integer
+          format: int64
+        log_index:
+          type: integer
+          format: int64
+          description: The job covers the messages of earlier log entries.
+        state:
+          type: string
+          enum: [running, done, cancelled]
+        block:
+          type: boolean
+        erase:
+          type: boolean
+        selection:
+          type: object
+          additionalProperties: {}
+          description: >-
+            The conditions as they are stored, for `lethed restore`. An ended job names no user, unless it blocks one.
+        operator:
+          type: string
+        reason:
+          type: string
+        request_id:
+          type: string
+        began_at:
+          type: integer
+          format: int64
+        ended_at:
+          type: integer
+          format: int64
+          description: 0 while it runs
+        deletes:
+          type: integer
+          format: int64
+        messages:
+          type: integer
+          format: int64
+        last_index:
+          type: integer
+          format: int64
+        first_index:
+          type: integer
+          format: int64
+          description: no selected message was stored before this log index. 0 if it is not known
+        changed_index:
+          type: integer
+          format: int64
+          description: log index of its last change
+        removed_rows:
+          type: string
+          description: >-
+            Which entries the job has removed from the lists of the channels in which users have written. In base64,
+            without names.
+      required:
+      - job_id
+      - slot
+      - log_index
+      - state
+      - block
+      - erase
+      - selection
+      - operator
+      - reason
+      - request_id
+      - began_at
+      - ended_at
+      - deletes
+      - messages
+      - last_index
+      - changed_index
+      - removed_rows
+      example: {job_id: user-0123456789abcdef, slot: 3, log_index: 41, state: done, block: true, erase: true,
+        selection: {from_uid: ann}, operator: dpo, reason: TICKET, request_id: '', began_at: 1767225600000,
+        ended_at: 1767225601000, deletes: 1, messages: 7, last_index: 42, first_index: 17,
+        changed_index: 43, removed_rows: B58BAAAAAAA=}
     DeleteMark:
       type: object
       description: Follows the records of a slot if `marks=1`.
@@ -3784,11 +4694,21 @@ components:
           type: integer
           format: int64
           description: The slot has no deletes after `after_index` up to this log index.
+        erase_index:
+          type: integer
+          format: int64
+          description: log index of the last delete with `erase`, which also purges all earlier ones; 0 if there is none
+        limits_index:
+          type: integer
+          format: int64
+          description: The limits before this mark have all changes up to this log index.
       required:
       - cluster
       - slot
       - after_index
       - through_index
+      - erase_index
+      - limits_index
     Deletes:
       type: object
       properties:
@@ -4002,6 +4922,16 @@ components:
       properties:
         cluster_id:
           type: string
+        identity:
+          type:
+          - string
+          - 'null'
+          description: 16 random hex digits, new after a restore. Certificates have them. null until the cluster has begun.
+          example: 0123456789abcdef
+        replica_count:
+          type: integer
+          description: replicas of each slot, if there are enough nodes
+          example: 3
         nodes:
           type: array
           items:
@@ -4015,6 +4945,7 @@ components:
             with_leader:
               type: integer
               format: int64
+              description: Includes slots whose leadership is being handed over.
             degraded:
               type: integer
               format: int64
@@ -4108,10 +5039,11 @@ components:
           - none
           - leaving
           - left
-          - diverged
+          - halted
           description: >-
             amnesia: the replica lost acknowledged log entries, and does not vote until it has them again. quarantined:
             its data is damaged or wrong, and it does not serve until a full copy replaces it.
+            halted: a committed entry needs a damaged row, and there is no other voter; only local reads are served.
             leaving: the slot moved to other nodes, and this replica is about to be removed. left: the
             replica was removed.
         undecided:
@@ -4373,6 +5305,11 @@ components:
           minimum: 1
           maximum: 65535
           description: node whose store to back up; absent means this node
+        replace:
+          type: boolean
+          description: >-
+            When the new backup is verified, remove all other backups of the node. The job fails if one remains. To remove
+            deleted messages from backups, wait until the delete is purged, and then do this for each node.
     BackupRemoved:
       type: object
       properties:
@@ -4501,6 +5438,12 @@ components:
       properties:
         id:
           type: string
+        salt:
+          type: string
+          description: >-
+            Only for a job that deletes messages: the secret of `names_hash` in its certificate. No node keeps it, and no
+            other reply has it.
+          example: 00112233445566778899aabbccddeeff
       required:
       - id
     JobSummary:
@@ -4549,14 +5492,16 @@ components:
           type: integer
         cancellable:
           type: boolean
-          description: >-
-            for an operation on nodes, or the delete of a user's messages: whether it can still be cancelled
+          description: true while the job is queued or running
         from_uid:
           type:
           - string
+          - array
           - 'null'
+          items:
+            type: string
           description: >-
-            for the delete of a user's messages: the user. null when the job has ended, unless the user is blocked
+            for the delete of users' messages: the user, or a list of several. null when the job has ended, unless the user is blocked
         messages:
           type: integer
           format: int64
@@ -4577,9 +5522,23 @@ components:
         channel_type:
           type: integer
           description: messages are deleted only in channels of this type
+        channel_id:
+          type:
+          - string
+          - 'null'
+          description: messages are deleted only in channels with this id. null when the job has ended
         channel_prefix:
-          type: string
-          description: messages are deleted only in channels whose ids begin so
+          type:
+          - string
+          - 'null'
+          description: messages are deleted only in channels whose ids begin so. null when a job with `forget_channels` has ended
+        forget_channels:
+          type: boolean
+        consumers:
+          $ref: '#/components/schemas/Confirmations'
+        confirmed_everywhere:
+          type: boolean
+          description: whether the job has ended, and all consumers concerned have confirmed its deletes
         slot:
           type:
           - integer
@@ -4629,6 +5588,7 @@ components:
       - slot
       - progress
       - eta_ms
+      - cancellable
       - created_at
       - started_at
       - ended_at
@@ -4769,11 +5729,49 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Alarm'
+        overdue:
+          type: array
+          items:
+            $ref: '#/components/schemas/Overdue'
         more:
           type: boolean
       required:
       - alarms
+      - overdue
       - more
+    Overdue:
+      type: object
+      properties:
+        id:
+          type: string
+        work:
+          type: string
+          enum:
+          - purge
+          - expiry
+          - repair
+          - job
+          - backup
+          - raft_log
+          - delete_log
+          - consumer
+        node:
+          type: integer
+        slot:
+          type:
+          - integer
+          - 'null'
+        overdue_ms:
+          type: integer
+        blocked_by:
+          type: string
+      required:
+      - id
+      - work
+      - node
+      - slot
+      - overdue_ms
+      - blocked_by
     Alarm:
       type: object
       properties:
@@ -4787,6 +5785,7 @@ components:
           - diverged
           - slow_disk
           - clock_wrong
+          - other_cluster
         node:
           type: integer
         active:
@@ -4950,7 +5949,8 @@ components:
         format: int64
     CertificateBackups:
       type: array
-      description: backups that still contain the messages
+      description: backups of all members that can still contain the messages, also downloaded ones and those on a volume
+        that is not mounted
       items:
         type: object
         properties:
@@ -4959,6 +5959,11 @@ components:
             format: int64
           id:
             type: string
+          old_node:
+            type: integer
+            format: int64
+            description: only for a backup from before a restore or a recovery; the node that made it. `node` lists it
+            example: 2
           expires_at:
             type:
             - string
@@ -4968,6 +5973,65 @@ components:
         - node
         - id
         - expires_at
+    CertificateBackupLists:
+      type: array
+      description: what each node of the cluster states about its own backups
+      items:
+        type: object
+        properties:
+          list:
+            type: object
+            properties:
+              node:
+                type: integer
+                format: int64
+              nodes:
+                type: array
+                description: all nodes of the cluster
+                items:
+                  type: integer
+                  format: int64
+              question_hash:
+                type: string
+                description: ties the list to the statements in `members`
+              listed_at:
+                type: string
+                format: date-time
+              backups:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    id:
+                      type: string
+                    old_node:
+                      type: integer
+                      format: int64
+                      description: only for a backup from before a restore or a recovery; the node that made it
+                      example: 2
+                    expires_at:
+                      type:
+                      - string
+                      - 'null'
+                      format: date-time
+                  required:
+                  - id
+                  - expires_at
+            required:
+            - node
+            - nodes
+            - question_hash
+            - listed_at
+            - backups
+          public_key:
+            type: string
+          signature:
+            type: string
+            description: of `list`, by this node
+        required:
+        - list
+        - public_key
+        - signature
     Certificate:
       type: object
       description: Times are in RFC 3339.
@@ -5003,6 +6067,10 @@ components:
             already_deleted:
               type: integer
               format: int64
+            first_index:
+              type: integer
+              format: int64
+              description: none of the messages was stored before this log index; 0 if that is not known
             deleted_at:
               type: string
               format: date-time
@@ -5020,6 +6088,7 @@ components:
           - seqs
           - deleted_count
           - already_deleted
+          - first_index
           - deleted_at
           - operator
           - reason
@@ -5040,13 +6109,31 @@ components:
                     description: incarnation of the data directory, 16 hex digits
                   build:
                     type: string
+                  replicas:
+                    type: string
+                    description: the nodes that have a replica of the channel, such as `1,2,3`
+                  removed_nodes:
+                    $ref: '#/components/schemas/CertificateRemovedNodes'
                   purged_at:
+                    type:
+                    - string
+                    - 'null'
+                    format: date-time
+                    description: when it had first checked its files, and none had the messages; null if it no longer knows
+                  purged_no_later_than:
                     type: string
                     format: date-time
+                    description: only if `purged_at` is null
+                  consumers:
+                    type: string
+                    description: the consumers concerned, as this member has them; absent if there is none
+                    example: archive:pending search:confirmed
                 required:
                 - node
                 - incarnation
                 - build
+                - replicas
+                - removed_nodes
                 - purged_at
               public_key:
                 type: string
@@ -5057,13 +6144,22 @@ components:
             - member
             - public_key
             - signature
+        backup_lists:
+          $ref: '#/components/schemas/CertificateBackupLists'
         removed_nodes:
           $ref: '#/components/schemas/CertificateRemovedNodes'
         backups:
           $ref: '#/components/schemas/CertificateBackups'
-        issued_at:
+        consumers_claim:
+          type: string
+          description: says that a confirmation is the consumer's own statement; only with `consumers`
+        consumers:
+          $ref: '#/components/schemas/Confirmations'
+        backups_expire_at:
           type: string
           format: date-time
+          description: when the last of these backups expires; absent if there is none, or one never expires
+          example: '2027-01-25T05:18:21.865Z'
         issued_by:
           type: integer
           format: int64
@@ -5079,9 +6175,9 @@ components:
       - not_claimed
       - delete
       - members
+      - backup_lists
       - removed_nodes
       - backups
-      - issued_at
       - issued_by
       - public_key
       - signature
@@ -5125,6 +6221,24 @@ components:
             channel_prefix:
               type: string
               description: only messages in channels whose id begins with this were deleted
+            forget_channels:
+              type: boolean
+              description: the job also removed those selected channels that had no messages left, with their names
+            withheld:
+              type: object
+              description: further conditions of the job (true), whose names it has not kept
+              properties:
+                from_uid:
+                  type: boolean
+                channel_id:
+                  type: boolean
+                channel_prefix:
+                  type: boolean
+            names_hash:
+              type: string
+              description: >-
+                SHA-256, in hex, of these lines: the `salt` of the reply that began the job, `from_uid=NAME` for each user in
+                the order of their bytes, and `channel_id=ID` or `channel_prefix=PREFIX` if the selector has one
             slots:
               type: integer
               description: number of slots of the cluster
@@ -5136,6 +6250,9 @@ components:
           - before
           - channel_type
           - channel_prefix
+          - forget_channels
+          - withheld
+          - names_hash
           - slots
         total:
           type: object
@@ -5174,27 +6291,34 @@ components:
                     description: incarnation of the data directory, 16 hex digits
                   build:
                     type: string
-                  began_at:
-                    type: string
-                    format: date-time
-                  ended_at:
-                    type: string
-                    format: date-time
                   slots:
                     type: string
                     description: >-
-                      one item per slot of which the member has a replica, such as `12:3:2:14:345`: slot, number of
-                      replicas, deletes, deleted messages, and log index of the last delete
+                      one item per slot of which the member has a replica. It has, with colons between them: slot, nodes
+                      with a replica, deletes, deleted messages, log index of the last delete, log indexes before which no
+                      message was stored and at which the job ended, and when it began and ended, in milliseconds since 1970
+                  removed_nodes:
+                    $ref: '#/components/schemas/CertificateRemovedNodes'
                   purged_at:
+                    type:
+                    - string
+                    - 'null'
+                    format: date-time
+                    description: when it had first checked its files, and none had the messages; null if it no longer knows
+                  purged_no_later_than:
                     type: string
                     format: date-time
+                    description: only if `purged_at` is null
+                  consumers:
+                    type: string
+                    description: the consumers concerned, as this member has them; absent if there is none
+                    example: archive:pending search:confirmed
                 required:
                 - node
                 - incarnation
                 - build
-                - began_at
-                - ended_at
                 - slots
+                - removed_nodes
                 - purged_at
               public_key:
                 type: string
@@ -5205,13 +6329,22 @@ components:
             - member
             - public_key
             - signature
+        backup_lists:
+          $ref: '#/components/schemas/CertificateBackupLists'
         removed_nodes:
           $ref: '#/components/schemas/CertificateRemovedNodes'
         backups:
           $ref: '#/components/schemas/CertificateBackups'
-        issued_at:
+        consumers_claim:
+          type: string
+          description: says that a confirmation is the consumer's own statement; only with `consumers`
+        consumers:
+          $ref: '#/components/schemas/Confirmations'
+        backups_expire_at:
           type: string
           format: date-time
+          description: when the last of these backups expires; absent if there is none, or one never expires
+          example: '2027-01-25T05:18:21.865Z'
         issued_by:
           type: integer
           format: int64
@@ -5228,9 +6361,9 @@ components:
       - job
       - total
       - members
+      - backup_lists
       - removed_nodes
       - backups
-      - issued_at
       - issued_by
       - public_key
       - signature
@@ -5293,6 +6426,162 @@ components:
           maxItems: 1024
       required:
       - messages
+    FeedEvent:
+      type: object
+      required:
+      - event
+      - data
+      description: >-
+        An event of a feed as a JSON line. Server-Sent Events have the same in `event:` and `data:`, and cursors in `id:`.
+      properties:
+        event:
+          type: string
+          enum:
+          - message
+          - delete
+          - forget
+          - lost
+          - cursor
+        data:
+          oneOf:
+          - $ref: '#/components/schemas/FeedMessage'
+          - $ref: '#/components/schemas/FeedDelete'
+          - $ref: '#/components/schemas/FeedForget'
+          - $ref: '#/components/schemas/FeedLost'
+          - $ref: '#/components/schemas/FeedCursor'
+      example:
+        event: delete
+        data: {channel_type: 2, channel_id: room-5, ranges: [[3, 3]], delete_id: 17-4711, deleted_at: 1767225600000, slot: 17}
+    FeedMessage:
+      type: object
+      required:
+      - message_seq
+      - message_id
+      - client_msg_no
+      - from_uid
+      - timestamp
+      - payload
+      - payload_encoding
+      - channel_type
+      - channel_id
+      - channel_number
+      - slot
+      description: >-
+        A Message with its channel. Store `slot`, `channel_number` and `message_id` with it, for the events `forget` and
+        `lost`.
+      properties:
+        message_seq:
+          type: integer
+          format: int64
+        message_id:
+          type: string
+        client_msg_no:
+          type: string
+        from_uid:
+          type: string
+        timestamp:
+          type: integer
+          format: int64
+        payload: {}
+        payload_encoding:
+          $ref: '#/components/schemas/Encoding'
+        channel_type:
+          type: integer
+        channel_id:
+          type: string
+        channel_number:
+          type: integer
+          format: int64
+          description: Stands for the channel in its slot, also after its name was forgotten.
+        slot:
+          type: integer
+    FeedDelete:
+      type: object
+      required:
+      - channel_type
+      - channel_id
+      - ranges
+      - delete_id
+      - deleted_at
+      - slot
+      description: >-
+        Drop these seqs of the channel. They can include seqs that you never got.
+      properties:
+        channel_type:
+          type: integer
+        channel_id:
+          type: string
+        ranges:
+          type: array
+          items:
+            type: array
+            items:
+              type: integer
+              format: int64
+        delete_id:
+          type:
+          - string
+          - 'null'
+          description: 'null, like `deleted_at`: the delete log was collected, and the ranges are those of any delete'
+        deleted_at:
+          type:
+          - integer
+          - 'null'
+          format: int64
+        slot:
+          type: integer
+    FeedForget:
+      type: object
+      required:
+      - channel_numbers
+      - slot
+      description: >-
+        Drop the messages of this slot whose `channel_number` is in one of these ranges. Their channels were forgotten, so
+        the cluster no longer has their names. The ranges can include channels that do not match the filter.
+      properties:
+        channel_numbers:
+          type: array
+          items:
+            type: array
+            items:
+              type: integer
+              format: int64
+        slot:
+          type: integer
+    FeedLost:
+      type: object
+      required:
+      - after_message_id
+      - slot
+      description: >-
+        The cluster was restored from a backup. Drop the messages of this slot that have a higher `message_id`, as a
+        number. Those that still exist are sent again.
+      properties:
+        after_message_id:
+          type: string
+        slot:
+          type: integer
+    FeedCursor:
+      type: object
+      required:
+      - cursor
+      - unavailable_slots
+      - caught_up
+      description: >-
+        The place after all earlier events. It is the first event. It comes again within about 100 ms when the place has
+        moved, also past changes that do not match the filter, and at least every 15 seconds.
+      properties:
+        cursor:
+          type: string
+          description: An opaque string. It has no names of channels.
+        unavailable_slots:
+          type: array
+          items:
+            type: integer
+          description: Slots that cannot be read now, usually because they have no leader.
+        caught_up:
+          type: boolean
+          description: Each slot was read to its end when it was read last, in this stream.
     TailEvent:
       type: object
       required:
@@ -5309,15 +6598,13 @@ components:
           - message
           - delete
           - head
-          - reset
           description: >-
             message: `data` is a Message. delete: `data` is a TailDelete. head: the state of the channel,
-            sent at the start and every 15 seconds. reset: delete records that the client has not seen
-            were collected, so messages that it has stored may have been deleted; the stream continues.
+            sent at the start and every 15 seconds.
         id:
           type: string
-          description: '<seq>-<log index>: the position after this event, for `Last-Event-ID` on any node'
-          example: 41-99812
+          description: The position after this event, for `Last-Event-ID`, a page or a sync on any node.
+          example: AcN0kxq2P1dE8hJ7W-QBX2m0a1c
         data:
           oneOf:
           - $ref: '#/components/schemas/Message'
@@ -5335,7 +6622,7 @@ components:
           type:
           - string
           - 'null'
-          description: 'null: the messages were deleted before the stream started'
+          description: 'null: the messages were deleted before the stream started, or the delete log has no record of it'
         start_seq:
           type: integer
           format: int64
@@ -5366,12 +6653,8 @@ components:
       - last_seq
       - applied_index
       - served_by
+      - has_leader
       properties:
-        reason:
-          type: string
-          enum:
-          - deletes_collected
-          description: for a reset
         first_seq:
           type: integer
           format: int64
@@ -5384,6 +6667,11 @@ components:
         served_by:
           type: integer
           format: int64
+        has_leader:
+          type: boolean
+          description: >-
+            False if the node knows no leader of the slot. It may be cut off, and then learns of no message or delete.
+            Continue at another node.
     ExportLine:
       description: A line of an export.
       oneOf:
@@ -5440,6 +6728,130 @@ components:
       - channels
       - bytes
       - blocked
+    Selector:
+      type: object
+      description: >-
+        Matches the messages that meet all conditions. Unknown members, nulls, empty strings and empty lists are refused.
+        A token for a prefix must give its `channel_type`, and a `channel_prefix` or `channel_id` inside its prefix.
+      properties:
+        from_uid:
+          type:
+          - string
+          - array
+          items:
+            type: string
+          description: only messages of this user, or of these 1 to 1,000 users, whose names have at most 64 KiB together
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: only in channels of this type
+        channel_id:
+          type: string
+          maxLength: 255
+          description: only in channels with exactly this id; not together with `channel_prefix`
+        channel_prefix:
+          type: string
+          maxLength: 255
+          description: only in channels whose ids begin so
+        before:
+          type:
+          - string
+          - integer
+          description: >-
+            only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d
+        all:
+          type: boolean
+          description: every message of the cluster. It must be true if there is no condition, and only then
+    SelectedDeleteRequest:
+      type: object
+      description: The members of a `Selector`, and the options of the job.
+      properties:
+        from_uid:
+          type:
+          - string
+          - array
+          items:
+            type: string
+          description: only messages of this user, or of these 1 to 1,000 users, whose names have at most 64 KiB together
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+          description: only in channels of this type
+        channel_id:
+          type: string
+          maxLength: 255
+          description: only in channels with exactly this id; not together with `channel_prefix`
+        channel_prefix:
+          type: string
+          maxLength: 255
+          description: only in channels whose ids begin so
+        before:
+          type:
+          - string
+          - integer
+          description: >-
+            only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d
+        all:
+          type: boolean
+          description: every message of the cluster. It must be true if there is no condition, and only then
+        forget_channels:
+          type: boolean
+          description: >-
+            Also remove the selected channels that have no messages afterwards, with their names and their retention. With
+            `from_uid`, only channels in which these users have written. Such a channel then looks as if it had never
+            existed, but its next message gets a seq above all earlier ones.
+          example: true
+        block:
+          type: boolean
+          description: >-
+            Also refuse new messages of the user, in all channels, with 403 `user_blocked`. It needs exactly one user, and
+            a token for all channels.
+        dry_run:
+          type: boolean
+          description: Count what the request would delete, and delete nothing.
+        erase:
+          type: boolean
+          description: Purge the messages from all files now.
+        reason:
+          type: string
+          maxLength: 256
+        operator:
+          type: string
+          maxLength: 256
+    SelectedCounts:
+      type: object
+      properties:
+        dry_run:
+          type: boolean
+        messages:
+          type: integer
+          format: int64
+        channels:
+          type: integer
+          format: int64
+        bytes:
+          type: integer
+          format: int64
+        example_channels:
+          type: array
+          description: up to 10 of the channels
+          items:
+            type: object
+            properties:
+              channel_type:
+                type: integer
+              channel_id:
+                type: string
+            required:
+            - channel_type
+            - channel_id
+      required:
+      - messages
+      - channels
+      - bytes
+      - example_channels
     UserDryRun:
       type: object
       properties:
@@ -5785,6 +7197,14 @@ components:
       schema:
         type: string
       required: true
+    consumer_name:
+      name: name
+      in: path
+      description: 1 to 64 letters, digits, `-`, `_` and `.`. It begins with a letter or a digit.
+      schema:
+        type: string
+      example: search
+      required: true
     job_id:
       name: job_id
       in: path
@@ -5963,8 +7383,8 @@ components:
       in: query
       description: >-
         Long poll: if there is nothing after `after_seq`, waits up to this time, at most 45s, for a message or
-        a deleted seq. The page is empty if none arrives. Only allowed with `after_seq`, `limit` and the
-        parameters for consistency. Returns 503 if too many long polls and streams are open.
+        a deleted seq. With `position`, any delete ends the wait too. The page is empty if none arrives. Only allowed
+        with `after_seq` or `position`, `limit` and the parameters for consistency. Returns 503 if too many long polls and streams are open.
       schema:
         type: string
       example: 25s
@@ -6018,9 +7438,10 @@ components:
       name: erase
       in: query
       description: >-
-        Every node removes the messages from its files now, and not only within `erasure.deadline`. To wait for it, use
-        `wait=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
-        until you get it.
+        Every node removes the messages from its data files now, and not only within `erasure.deadline`. To wait for it,
+        use `wait=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
+        until you get it. It also works for messages that were deleted before: `keep` and `before` then begin at seq 1.
+        Backups keep the messages until they expire or are replaced.
       schema:
         type: boolean
     atomic:
@@ -6065,7 +7486,7 @@ components:
     only_channel_type:
       name: channel_type
       in: query
-      description: Only this channel. Needs `channel_id`.
+      description: Only channels of this type. Needs `channel_id` or `channel_prefix`.
       schema:
         type: integer
         minimum: 0
@@ -6076,17 +7497,25 @@ components:
       description: Only this channel. Needs `channel_type`.
       schema:
         type: string
+    only_channel_prefix:
+      name: channel_prefix
+      in: query
+      description: Only channels whose ids begin so. Needs `channel_type`. A token for a prefix must give this or `channel_id`.
+      schema:
+        type: string
     wait:
       name: wait
       in: query
       description: >-
         Waits until all replicas have applied the delete, or purged its messages from their files. They purge them
-        within `erasure.deadline`, or at once if the delete has `erase`.
+        within `erasure.deadline`, or at once if the delete has `erase`. With `confirmed`, waits until all consumers
+        concerned have confirmed it.
       schema:
         type: string
         enum:
         - applied
         - purged
+        - confirmed
     timeout:
       name: timeout
       in: query

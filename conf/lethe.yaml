@@ -9,215 +9,209 @@
 # This node and its data.
 node:
   # Unique id of this node. The id of a removed node cannot be used again.
-  # 1 to 65535. Cannot be changed later.
+  # Must be a whole number, from 1 to 65535. Cannot be changed later.
   #id: 1
   # Data directory of this node. It is created if it does not exist.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #data_dir: "lethe-data"
   # Failure domain of this node, such as a rack. Replicas of a slot are placed in different zones if possible.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #zone: ""
   # Maximum number of client writes in progress. Further writes get 503 queue_full. While writes are slow, the node uses a lower limit.
-  # 1 to 1048576 requests. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 1 to 1048576 requests. Applied by a reload (SIGHUP).
   #queue_max_commands: 1024
   # Maximum total size of client writes in progress.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+  # Must be a size like 8MiB or a number of bytes, from 8MiB to 64GiB. Applied by a reload (SIGHUP).
   #queue_max_bytes: 64MiB
-  # How long a stopping node waits for requests in progress.
-  # A time, such as 250ms, 10s, 5m or 2h. Applied by a reload (SIGHUP).
+  # How long a stopping node waits for requests in progress. 15 s later it exits, even if a disk hangs.
+  # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 0ms to 1h. Applied by a reload (SIGHUP).
   #stop_timeout: 10s
 
 # Connections of clients.
 http:
   # Address and port for clients. Use [::1]:5001 for IPv6, and 0.0.0.0:5001 for all interfaces.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #listen: "127.0.0.1:5001"
   # Separate address and port for requests that need the role admin. If set, http.listen refuses them.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #admin_listen: ""
   # Host and port at which clients reach this node, for redirects. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #advertise: ""
-  # Number of threads that serve client connections. 0 means 2.
-  # 0 to 128 threads. Applied by a restart.
-  #threads: 0
+  # Number of threads that serve client connections.
+  # Must be a whole number, from 1 to 128 threads. Applied by a restart.
+  #threads: 2
   # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy.
-  # 1 to 12800 connections. Applied by a reload (SIGHUP).
-  #max_connections: 2000
+  # Must be a whole number, from 1 to 64000 connections. Applied by a reload (SIGHUP).
+  #max_connections: 16000
   # Maximum number of connections from one address (IPv6: from one /64 network). Further ones are closed. 0: only the limit of http.max_connections.
-  # 0 to 12800 connections. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 0 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections_per_address: 0
   # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+  # Must be a size like 8MiB or a number of bytes, from 8MiB to 1TiB. Applied by a reload (SIGHUP).
   #max_inflight_bytes: 512MiB
   # Maximum size of a request body. Larger requests get 413.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+  # Must be a size like 8MiB or a number of bytes, from 1KiB to 8MiB. Applied by a reload (SIGHUP).
   #max_body_bytes: 8MiB
   # Maximum size of a message payload. Larger messages get 413.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+  # Must be a size like 8MiB or a number of bytes, from 1 to 4MiB. Applied by a reload (SIGHUP).
   #max_message_bytes: 1MiB
   # Time limit for processing a request.
-  # A time, such as 250ms, 10s, 5m or 2h. Applied by a reload (SIGHUP).
+  # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 1h. Applied by a reload (SIGHUP).
   #request_timeout: 10s
   # Origins whose web pages may send requests, such as https://app.example.org; * allows all. Without tokens, the node also accepts these names in the Host header.
-  # A list. Applied by a restart.
+  # Must be a list. Applied by a restart.
   #cors_origins: []
 
   # TLS for clients (1.2 and 1.3).
   tls:
     # PEM file with the certificate of this node and its chain. SIGHUP reads it again. Empty: HTTP without TLS.
-    # A string. Applied by a restart.
+    # Must be a string. Applied by a restart.
     #certificate: ""
     # PEM file with the private key of the certificate, without a passphrase.
-    # A string. Applied by a restart.
+    # Must be a string. Applied by a restart.
     #key: ""
 
 # The other nodes, and the distribution of data.
 cluster:
   # Name of the cluster, the same on all nodes.
-  # A string. Cannot be changed later.
+  # Must be a string. Cannot be changed later.
   #id: "lethe"
   # Address and port at which this node listens for the other nodes. Empty: its address in cluster.members. If that has a host name: all interfaces, with the same port.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #listen: ""
   # Host and port at which the other nodes reach this node. Empty: its address in cluster.members.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #advertise: ""
   # This node and the other nodes of the cluster, as ID@HOST:PORT. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.
-  # A list. Applied by a restart.
+  # Must be a list. Applied by a restart.
   #members: []
   # Number of replicas of each slot. A cluster with fewer nodes has one replica per node.
-  # 1 to 7 replicas. Cannot be changed later.
+  # Must be a whole number, from 1 to 7 replicas. Cannot be changed later.
   #replica_count: 3
   # Number of slots. Each channel belongs to one slot, and each slot is a Raft group.
-  # 1 to 4096 slots. Cannot be changed later.
+  # Must be a whole number, from 1 to 4096 slots. Cannot be changed later.
   #slot_count: 64
   # Length of a Raft tick. The leader sends a heartbeat every 3 ticks. Without one, an election starts after 15 to 29 ticks.
-  # A time, such as 250ms, 10s, 5m or 2h. Applied by a restart.
+  # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 10s. Applied by a restart.
   #tick: 100ms
   # Number of log entries by which a replica may lag before the metric replica_lag_count includes it.
-  # 1 to 1000000000 entries. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 1 to 1000000000 entries. Applied by a reload (SIGHUP).
   #replica_lag_threshold: 1000
   # Spread leaderships evenly over the nodes automatically.
-  # true or false. Applied by a reload (SIGHUP).
+  # Must be true or false. Applied by a reload (SIGHUP).
   #balance: true
-  # Maximum rate at which this node sends data to replicas that cannot catch up from the log. 0: unlimited.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
-  #catchup_bytes_per_second: 32MiB
+  # Maximum rate at which this node sends data to replicas that cannot catch up from the log. 0: it follows the size of the store, and is at least 32 MiB.
+  # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
+  #catchup_bytes_per_second: 0
   # Interval between consistency checks of the slots that this node leads. 0: no checks.
-  # A time, such as 250ms, 10s, 5m or 2h. Applied by a reload (SIGHUP).
+  # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 0ms to 3650d. Applied by a reload (SIGHUP).
   #check_interval: 1d
-  # Maximum rate at which consistency checks read from the disk of this node. 0: unlimited.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
-  #check_bytes_per_second: 8MiB
 
   # Mutual TLS between nodes. Needs authority, certificate and key, on all nodes.
   tls:
     # PEM file with the CA certificates that sign the certificates of the nodes.
-    # A string. Applied by a restart.
+    # Must be a string. Applied by a restart.
     #authority: ""
     # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). SIGHUP reads it again. Empty: no TLS between nodes.
-    # A string. Applied by a restart.
+    # Must be a string. Applied by a restart.
     #certificate: ""
     # PEM file with the private key of the certificate, without a passphrase.
-    # A string. Applied by a restart.
+    # Must be a string. Applied by a restart.
     #key: ""
     # PEM file with certificate revocation lists. SIGHUP reads it again, and closes connections to revoked nodes. Empty: none.
-    # A string. Applied by a restart.
+    # Must be a string. Applied by a restart.
     #revoked: ""
 
   # When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it.
   raft_log_retention:
     # Minimum number of applied entries to keep, so that a node that was down can catch up from the log.
-    # 0 to 1000000000 entries. Applied by a reload (SIGHUP).
+    # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #keep_applied_logs: 100000
     # Minimum time to keep entries.
-    # 0 to 87600 hours. Applied by a reload (SIGHUP).
+    # Must be a whole number, from 0 to 87600 hours. Applied by a reload (SIGHUP).
     #keep_hours: 48
     # Minimum number of entries to keep, applied or not. It has an effect only if it is above keep_applied_logs.
-    # 0 to 1000000000 entries. Applied by a reload (SIGHUP).
+    # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #min_keep_logs: 10000
     # Maximum size of the log of a slot. It takes precedence over the minimums.
-    # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+    # Must be a size like 8MiB or a number of bytes, from 1MiB to 1TiB. Applied by a reload (SIGHUP).
     #max_bytes: 64MiB
 
 # Records of deletes.
 delete_log:
   # Minimum time to keep a record. If a replica has not applied it, it is kept longer.
-  # 0 to 36500 days. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 0 to 36500 days. Applied by a reload (SIGHUP).
   #retention_days: 30
   # Maximum number of records per slot. The oldest are removed first; replicas that missed them need a full copy.
-  # 1 to 1000000000 records. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 1 to 1000000000 records. Applied by a reload (SIGHUP).
   #max_records: 1000000
 
 # Deleted messages in files.
 erasure:
   # Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time. Backups keep them until they expire.
-  # A time, such as 250ms, 10s, 5m or 2h. Applied by a reload (SIGHUP).
+  # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 1s to 3650d. Applied by a reload (SIGHUP).
   #deadline: 1d
 
 # Detection of repeated messages.
 dedup:
   # How long a repeated client_msg_no returns the first result instead of storing the message again.
-  # 1 to 8760 hours. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 1 to 8760 hours. Applied by a reload (SIGHUP).
   #window_hours: 24
 
 # Memory and disk space.
 storage:
-  # Memory for caching data read from disk.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a restart.
-  #block_cache_bytes: 32MiB
-  # Memory for new data that is not yet written to table files.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a restart.
-  #memtable_bytes: 128MiB
+  # Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.
+  # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a restart.
+  #memory_bytes: 0
   # With less free disk space, new messages are refused with 507. Reads and deletes continue.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+  # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #soft_free_bytes: 512MiB
   # With less free disk space, the node deletes its ballast file, so that deletes still work. It then also refuses new messages from other nodes. At most half of soft_free_bytes.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a reload (SIGHUP).
+  # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #hard_free_bytes: 64MiB
   # Size of the ballast file, which reserves disk space. The node deletes it when the disk is full. 0: none.
-  # A size, such as 64KiB, 8MiB or 1GiB. Applied by a restart.
+  # Must be a size like 8MiB or a number of bytes, from 0 to 64GiB. Applied by a restart.
   #ballast_bytes: 64MiB
-  # Directory for the backups of this node. Empty: a folder in node.data_dir. On the same file system, backups need little space, because they share files with the store.
-  # A string. Applied by a restart.
+  # Directory for backups, which nodes can share: each has a folder of its own in it. Empty: a folder in node.data_dir. On the same file system, backups need little space, because they share files with the store.
+  # Must be a string. Applied by a restart.
   #backup_dir: ""
   # Number of valid backups to keep. The oldest is deleted when a new one is complete. 0: keep all.
-  # 0 to 200 backups. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 0 to 200 backups. Applied by a reload (SIGHUP).
   #backup_keep: 7
   # Age at which a backup is deleted, because it still contains messages that were deleted later. 0: never.
-  # 0 to 36500 days. Applied by a reload (SIGHUP).
+  # Must be a whole number, from 0 to 36500 days. Applied by a reload (SIGHUP).
   #backup_expire_days: 30
 
 # Access control.
 auth:
   # File with access tokens, one per line, as made by 'lethed token'. SIGHUP reads it again. Empty: no authentication.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #tokens_file: ""
   # Allow other machines to connect without tokens (clients) and without TLS (nodes). Only for trusted networks.
-  # true or false. Applied by a restart.
+  # Must be true or false. Applied by a restart.
   #allow_insecure: false
 
 # Log messages on stderr.
 log:
   # Lowest level that is logged. Audit messages are always logged, unless log.modules sets their level.
-  # One of error|warn|info|debug. Applied by a reload (SIGHUP).
+  # Must be one of error|warn|info|debug. Applied by a reload (SIGHUP).
   #level: info
   # Levels of single modules as MODULE=LEVEL, such as net=debug.
-  # A list. Applied by a reload (SIGHUP).
+  # Must be a list. Applied by a reload (SIGHUP).
   #modules: []
   # Format of log messages.
-  # One of text|json. Applied by a reload (SIGHUP).
+  # Must be one of text|json. Applied by a reload (SIGHUP).
   #format: text
   # Log every request with its token, path, status, size and duration, up to 1,000 per second.
-  # true or false. Applied by a reload (SIGHUP).
+  # Must be true or false. Applied by a reload (SIGHUP).
   #access: false
   # Also write audit messages for admin requests that change nothing. Changes and refused requests always have one.
-  # true or false. Applied by a reload (SIGHUP).
+  # Must be true or false. Applied by a reload (SIGHUP).
   #audit_reads: false
 
 # Metrics for Prometheus.
 metrics:
   # Prefix of the metric names at /metrics.
-  # A string. Applied by a restart.
+  # Must be a string. Applied by a restart.
   #prefix: "lethe_"

@@ -28,6 +28,8 @@ die() {
     exit 1
 }
 
+command -v curl >/dev/null || die "curl is missing: run scripts/install-deps build"
+
 usage() {
     sed -n '3,/^[^#]/s/^# \{0,1\}//p' "$0" >&2
     exit 2

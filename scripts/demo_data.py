@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Creates and compares the data of scripts/demo.
 
@@ -6,6 +5,7 @@
     demo_data.py delete INPUT PLAN URL    delete ranges in many channels, and write them to PLAN
     demo_data.py compare INPUT PLAN FILE  compare an export with the input without the deletes ("-": none)
     demo_data.py holes PLAN URL           check that deleted messages return 410, and that pages list them
+    demo_data.py pick EXPORT              print channel, seq and a line of a message that its neighbours lack
     demo_data.py digests DUMP...          check that replicas with the same applied index have the same digest
     demo_data.py wait URL SECONDS         wait until the server is ready
     demo_data.py port                     print a free port on loopback
@@ -15,7 +15,6 @@ changelogs, such as most containers, use the file lists of the packages. Exits w
 """
 import glob
 import gzip
-import http.client
 import json
 import os
 import re
@@ -24,8 +23,7 @@ import time
 import urllib.parse
 import zlib
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "tests", "lib"))
-from ports import free_run  # noqa: E402  pylint: disable=wrong-import-position
+from tests.cluster.lib import NO_REPLY, Connection, Failure, ask, free_port, seconds_until, wait_until
 
 PATTERN = "/usr/share/doc/*/changelog.Debian.gz"
 LISTS = "/var/lib/dpkg/info/*.list"
@@ -96,7 +94,7 @@ def write(target, pattern, entries_in):
             for uid, payload in entries:
                 payload_bytes += len(json.dumps(payload, ensure_ascii=False).encode())
                 line = {"channel_type": CHANNEL_TYPE, "channel_id": package, "from_uid": uid,
-                        "payload": payload, "payload_encoding": "json"}
+                        "payload": payload}
                 out.write(json.dumps(line, ensure_ascii=False) + "\n")
     return channels, messages, payload_bytes, skipped
 
@@ -138,24 +136,15 @@ class Server:
     """A kept connection to a server."""
 
     def __init__(self, url):
-        self.host = urllib.parse.urlsplit(url).netloc
-        self.connection = http.client.HTTPConnection(self.host, timeout=30)
+        self.connection = Connection(urllib.parse.urlsplit(url).port, 30)
 
     def call(self, method, path, body=None):
         """Repeats a request after 503, for example during an election."""
-        until = time.monotonic() + RETRY_S
-        status, reply = self.call_once(method, path, body)
-        while status == 503 and time.monotonic() < until:
-            time.sleep(0.1)
-            status, reply = self.call_once(method, path, body)
-        return status, reply
-
-    def call_once(self, method, path, body=None):
-        headers = {"Content-Type": "application/json"} if body is not None else {}
-        self.connection.request(method, path, body=body, headers=headers)
-        reply = self.connection.getresponse()
-        data = reply.read()
-        return reply.status, json.loads(data) if data else None
+        def answer():
+            reply = self.connection.ask(method, path, body)
+            return reply.status != 503 and reply
+        reply = wait_until(answer, RETRY_S, f"{method} {path} is executed", pause=0.1)
+        return reply.status, reply.json if reply.body else None
 
 
 def channel_path(channel):
@@ -253,6 +242,26 @@ def holes(plan_path, url):
     print("  %d reads of deleted messages returned 410, and all pages list the deleted ranges" % asked)
 
 
+def pick(export):
+    with open(export, encoding="utf-8") as file:
+        messages = [one | one["payload"] for one in map(json.loads, file)]
+    letters = {}  # the demo indexes the channels that begin like the one that is picked
+    for one in messages:
+        letters.setdefault(one["channel_id"][0], []).append(one)
+    for group in sorted(letters.values(), key=len):
+        pick_in(group)
+    fail("no message has a line of its own")
+
+
+def pick_in(messages):
+    everything = "\n".join(one["text"] for one in messages)
+    for one in messages[:200]:
+        for line in re.findall(r"(?m)^[ */]*(\w[ -~]{30,80}\w)\.?$", one["text"], re.ASCII):
+            if len(one["text"]) < 2000 and everything.count(line) == 1:  # in one page of the index's file
+                print(f"{one['channel_type']}/{one['channel_id']}\n{one['message_seq']}\n{line}")
+                sys.exit()
+
+
 def digests(*dumps):
     slots, equal = {}, 0
     for path in dumps:
@@ -272,36 +281,26 @@ def digests(*dumps):
 
 
 def wait(url, seconds):
-    until = time.monotonic() + float(seconds)
-    started = time.monotonic()
-    why = "no answer"
-    while time.monotonic() < until:
-        try:
-            connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc, timeout=2)
-            connection.request("GET", "/readyz")
-            status = connection.getresponse().status
-            if status == 200:
-                print("  ready after %.2f s" % (time.monotonic() - started))
-                return
-            why = "readyz answers %d" % status
-        except OSError as error:
-            why = str(error)
-        time.sleep(0.05)
-    fail("%s is not ready after %s s: %s" % (url, seconds, why))
+    spent = seconds_until(lambda: ask(urllib.parse.urlsplit(url).port, "GET", "/readyz", expect=200, timeout=2),
+                          float(seconds), f"{url} is ready", ignore=(Failure, *NO_REPLY))
+    print("  ready after %.2f s" % spent)
 
 
 def port():
-    print(free_run(1))
+    print(free_port())
 
 
 def main():
     commands = {"make": (make, 1), "delete": (delete, 3), "compare": (compare, 3),
                 "holes": (holes, 2), "wait": (wait, 2), "port": (port, 0),
-                "digests": (digests, None)}
+                "digests": (digests, None), "pick": (pick, 1)}
     name, args = (sys.argv[1] if len(sys.argv) > 1 else ""), sys.argv[2:]
     if name not in commands or commands[name][1] not in (None, len(args)):
         sys.exit(__doc__)
-    commands[name][0](*args)
+    try:
+        commands[name][0](*args)
+    except Failure as fault:
+        fail(str(fault))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@
 #include "lethed.h"
 #include "msg/msg.h"
 #include "store/store.h"
+#include "text/jwrite.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,7 +25,7 @@ struct dump {
     struct msg *msg;     /* owned */
     struct buf line;
     uint64_t slots_used, unapplied; /* unapplied: entries of the Raft log */
-    bool has_misfit;
+    bool is_inconsistent;
 };
 
 /* ---- writing ----------------------------------------------------------------------------------- */
@@ -37,23 +38,18 @@ static enum err write_line(struct dump *dump, struct why *why)
     return is_written ? OK : why_set(why, ERR_IO, "cannot write to standard output");
 }
 
-/* Appends bytes as a JSON string. Every byte that is not printable ASCII becomes \u00XX. */
-static void put_bytes(struct buf *line, const char *key, struct bytes bytes)
-{
-    buf_printf(line, ",\"%s\":\"", key);
-    for (size_t i = 0; i < bytes.len; i++) {
-        uint8_t c = bytes.data[i];
-        if (c < 0x20 || c > 0x7e || c == '"' || c == '\\')
-            buf_printf(line, "\\u%04x", c);
-        else
-            buf_put_u8(line, c);
-    }
-    buf_append_string(line, "\"");
-}
-
 static void put_u64(struct buf *line, const char *key, uint64_t value)
 {
     buf_printf(line, ",\"%s\":%" PRIu64, key, value);
+}
+
+static void put_fields(struct buf *line, struct fields fields)
+{
+    for (uint32_t i = 0; i < fields.count; i++)
+        if (fields.table[i].type == FIELD_NUMBER)
+            put_u64(line, fields.table[i].name, fields_number(fields, i));
+        else
+            jwrite_member_bytes(line, fields.table[i].name, fields_content(fields, i));
 }
 
 static void put_hash(struct buf *line, const char *key, struct hash128 hash)
@@ -63,8 +59,7 @@ static void put_hash(struct buf *line, const char *key, struct hash128 hash)
     buf_printf(line, ",\"%s\":\"%s\"", key, text);
 }
 
-static void put_totals(struct buf *line, const char *bytes_key, const char *digest_key,
-                       const struct totals *totals)
+static void put_totals(struct buf *line, const char *bytes_key, const char *digest_key, const struct totals *totals)
 {
     put_u64(line, bytes_key, totals->bytes);
     put_hash(line, digest_key, totals->digest);
@@ -78,7 +73,7 @@ static void begin_row(struct buf *line, const char *kind, uint32_t slot)
 static void put_channel(struct buf *line, struct channel channel)
 {
     put_u64(line, "channel_type", channel.type);
-    put_bytes(line, "channel_id", channel.id);
+    jwrite_member_bytes(line, "channel_id", channel.id);
 }
 
 /* ---- rows: one function per kind, for a slot ----------------------------------------------------- */
@@ -95,15 +90,7 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "seq", store_iter_seq(iter));
         buf_printf(line, ",\"message_id\":\"%" PRIu64 "\"", row->message_id);
         put_u64(line, "timestamp", row->timestamp_ms);
-        put_bytes(line, "from_uid", row->from_uid);
-        put_bytes(line, "client_msg_no", row->client_msg_no);
-        put_u64(line, "encoding", row->payload_encoding);
-        put_bytes(line, "payload", row->payload);
-        put_bytes(line, "topic", row->topic);
-        buf_printf(line, ",\"header\":[%u,%u,%u]", row->header[0], row->header[1], row->header[2]);
-        put_u64(line, "setting", row->setting);
-        put_u64(line, "expire", row->expire_s);
-        put_bytes(line, "salt", bytes_of(row->salt, sizeof(row->salt)));
+        put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
         buf_append_string(line, "}");
         err = write_line(dump, why);
@@ -130,7 +117,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "deleted_count", row->deleted_count);
         put_u64(line, "deleted_bytes", row->deleted_bytes);
         put_u64(line, "delete_version", row->delete_version);
-        put_bytes(line, "retention", row->retention);
+        jwrite_member_bytes(line, "retention", row->retention);
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -171,14 +158,11 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
         put_u64(line, "deleted_at", row->deleted_at_ms);
         buf_append_string(line, ",\"ranges\":[");
         for (uint32_t i = 0; i < row->ranges_count; i++)
-            buf_printf(line, "%s[%" PRIu64 ",%" PRIu64 "]", i > 0 ? "," : "", row->ranges[i].start,
-                       row->ranges[i].end);
+            buf_printf(line, "%s[%" PRIu64 ",%" PRIu64 "]", i > 0 ? "," : "", row->ranges[i].start, row->ranges[i].end);
         buf_append_string(line, "]");
         put_u64(line, "deleted_count", row->deleted_count);
         put_u64(line, "already_deleted", row->already_deleted);
-        put_bytes(line, "operator", row->operator_name);
-        put_bytes(line, "reason", row->reason);
-        put_bytes(line, "request_id", row->request_id);
+        put_fields(line, delete_origin_fields(&row->origin));
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -193,19 +177,16 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
         uint64_t generation = 0;
-        struct bytes from_uid = BYTES_NONE, client_msg_no = BYTES_NONE;
-        const struct row_dedup *row =
-            store_iter_dedup_row(iter, &generation, &from_uid, &client_msg_no);
+        struct hash128 id;
+        const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
         begin_row(line, "dedup", slot);
         put_channel(line, store_iter_channel(iter));
         put_u64(line, "generation", generation);
-        put_bytes(line, "from_uid", from_uid);
-        put_bytes(line, "client_msg_no", client_msg_no);
+        put_hash(line, "id", id);
         put_u64(line, "seq", row->seq);
         put_u64(line, "log_index", row->log_index);
         put_u64(line, "position", row->position);
         put_u64(line, "timestamp", row->timestamp_ms);
-        put_hash(line, "request", row->request);
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -215,8 +196,7 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
 
 static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter =
-        store_iter_user_channels(dump->store, NULL, slot, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(dump->store, NULL, slot, BYTES_NONE, (struct channel){0});
     struct buf *line = &dump->line;
     enum err err = OK;
     while (err == OK && store_iter_next(iter)) {
@@ -224,7 +204,7 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
         begin_row(line, "user_channel", slot);
         put_channel(line, store_iter_channel(iter));
-        put_bytes(line, "from_uid", from_uid);
+        jwrite_member_bytes(line, "from_uid", from_uid);
         put_u64(line, "log_index", row->log_index);
         put_u64(line, "first_seq", row->first_seq);
         buf_append_string(line, "}");
@@ -244,9 +224,9 @@ static enum err dump_user_deletions(struct dump *dump, uint32_t slot, struct why
         const struct row_user_deletion *row = store_iter_user_deletion(iter);
         begin_row(line, "user_deletion", slot);
         put_u64(line, "log_index", row->log_index);
-        put_bytes(line, "job", row->job);
-        put_bytes(line, "state", bytes_of_string(states[row->state]));
-        put_bytes(line, "from_uid", row->from_uid);
+        jwrite_member_bytes(line, "job", row->job);
+        jwrite_member_bytes(line, "state", bytes_of_string(states[row->state]));
+        jwrite_member_bytes(line, "from_uid", row->selection.from_uid);
         put_u64(line, "blocks", row->blocks);
         put_u64(line, "deletes", row->deletes);
         put_u64(line, "messages", row->messages);
@@ -265,8 +245,7 @@ static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
         enum err err = kinds[i](dump, slot, why);
         if (err != OK)
-            return why_set(why, err, "the rows of slot %u cannot be read: %s", slot,
-                           err_sentence(err));
+            return why_set(why, err, "the rows of slot %u cannot be read: %s", slot, err_sentence(err));
     }
     return OK;
 }
@@ -289,11 +268,11 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
         err = msg_recompute(dump->msg, slot, &check, why);
     if (err != OK)
         return err;
-    bool fits = hash128_is_equal(check.stored, check.recomputed) && check.counts_fit;
+    bool fits = hash128_is_equal(check.stored, check.recomputed) && check.is_consistent;
     dump->slots_used++;
     if (last_index > check.applied_index)
         dump->unapplied += last_index - check.applied_index;
-    dump->has_misfit = dump->has_misfit || !fits;
+    dump->is_inconsistent = dump->is_inconsistent || !fits;
     struct buf *line = &dump->line;
     buf_printf(line, "{\"slot\":%u", slot);
     put_u64(line, "applied_index", check.applied_index);
@@ -318,7 +297,7 @@ static enum err dump_identity(struct dump *dump, struct why *why)
     const struct store_identity *identity = store_identity(dump->store);
     struct buf *line = &dump->line;
     buf_printf(line, "{\"identity\":{\"format\":%u", identity->format);
-    put_bytes(line, "cluster_id", bytes_of_string(identity->cluster_id));
+    jwrite_member_bytes(line, "cluster_id", bytes_of_string(identity->cluster_id));
     put_u64(line, "node_id", identity->node_id);
     buf_printf(line, ",\"incarnation\":\"%016" PRIx64 "\"", identity->incarnation);
     put_u64(line, "boot", identity->boot);
@@ -348,40 +327,24 @@ static enum err dump_all(struct dump *dump, const char *dir, bool with_rows, str
     if (err != OK)
         return err;
     buf_printf(&dump->line, "{\"slots\":%" PRIu64 ",\"fits\":%s}", dump->slots_used,
-               dump->has_misfit ? "false" : "true");
+               dump->is_inconsistent ? "false" : "true");
     return write_line(dump, why);
-}
-
-#define USAGE                                                                                      \
-    "usage: lethed dump --data-dir DIR [--rows]\n\nPrints the store of a stopped node as JSON "    \
-    "lines: digests, and with --rows all rows.\n"
-
-static int usage(const char *word)
-{
-    if (word != NULL)
-        fprintf(stderr, "lethed dump: unexpected argument '%s'\n", word);
-    fputs(USAGE, stderr);
-    return LETHED_BAD_CONFIG;
 }
 
 int lethed_dump(int argc, char **argv)
 {
     const char *dir = NULL;
     bool with_rows = false;
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--rows") == 0)
-            with_rows = true;
-        else if (strncmp(argv[i], "--data-dir=", 11) == 0)
-            dir = argv[i] + 11;
-        else if (strcmp(argv[i], "--data-dir") == 0 && i + 1 < argc)
-            dir = argv[++i];
-        else if (strcmp(argv[i], "--help") == 0)
-            return printf(USAGE) > 0 ? LETHED_OK : LETHED_CANNOT_START;
-        else
-            return usage(argv[i]);
-    }
+    const struct flag flags[] = {FLAG("data-dir", 0, TEXT, &dir, "DIR", "data directory of the node"),
+                                 FLAG("rows", 0, SWITCH, &with_rows, NULL, "print all rows, not only the digests")};
+    const struct subcommand command = {"usage: lethed dump --data-dir DIR [--rows]\n\n"
+                                       "Prints the store of a stopped node as JSON lines.\n",
+                                       flags, ARRAY_LEN(flags), NULL};
+    int code = LETHED_OK;
+    if (!subcommand_parse(&command, argc, argv, &code))
+        return code;
     if (dir == NULL)
-        return usage(NULL);
+        return subcommand_refuse(argv[0], "--data-dir is required; see --help");
     struct dump dump = {.line = BUF_INIT};
     struct why why = {0};
     enum err err = dump_all(&dump, dir, with_rows, &why);
@@ -397,5 +360,5 @@ int lethed_dump(int argc, char **argv)
     msg_free(dump.msg);
     store_close(dump.store);
     buf_done(&dump.line);
-    return err == OK && !dump.has_misfit ? LETHED_OK : LETHED_CANNOT_START;
+    return err == OK && !dump.is_inconsistent ? LETHED_OK : LETHED_CANNOT_START;
 }

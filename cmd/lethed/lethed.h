@@ -3,12 +3,30 @@
 #ifndef CMD_LETHED_LETHED_H
 #define CMD_LETHED_LETHED_H
 
+#include "text/flags.h"
+
 enum lethed_exit {
     LETHED_OK = 0,
     LETHED_CANNOT_START = 1, /* or a subcommand failed */
     LETHED_BAD_CONFIG = 2,   /* wrong file, environment or flags; nothing was changed */
-    LETHED_FATAL = 70        /* failed write or damaged data: read the log before a restart */
+    LETHED_FATAL = 70        /* failed write, damaged data or hung stop: read the log before a restart */
 };
+
+/* The command line of a subcommand. */
+struct subcommand {
+    const char *usage;        /* the text of --help, above the flags */
+    const struct flag *flags; /* --help is added */
+    size_t flags_count;
+    struct flag_words *words; /* NULL: it takes only flags */
+};
+
+/* Parses the words after argv[0], the name of the subcommand. Returns false if it has printed the help or an error: the
+ * program then exits with *ret_code. */
+bool subcommand_parse(const struct subcommand *command, int argc, char **argv, int *ret_code);
+/* Prints what is wrong with the command line. Returns LETHED_BAD_CONFIG. */
+int subcommand_refuse(const char *name, const char *text);
+/* Writes text to standard output, and frees it. Returns the exit code. */
+int lethed_print(struct buf *text);
 
 /* lethed dump: prints the store of a stopped node as JSON lines. */
 int lethed_dump(int argc, char **argv);

@@ -11,6 +11,7 @@
 #include "sys/log.h"
 #include "sys/notify.h"
 #include "sys/signal.h"
+#include "sys/thread.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -18,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000 };
+enum { REPLIES_TIMEOUT_MS = 2000, REPEATS_MS = 1000, STOP_GRACE_MS = 15000 };
 
 /* Read by jemalloc. Freed memory is kept for up to a minute, so that the next memtable uses the pages of the last one.
  * Page faults are expensive in virtual machines (docs/performance.md). */
@@ -26,12 +27,6 @@ extern const char *malloc_conf;
 const char *malloc_conf = "narenas:4,dirty_decay_ms:60000";
 
 /* ---- printing ---------------------------------------------------------------------------------- */
-
-static int print(const struct buf *text)
-{
-    bool is_written = fwrite(text->data, 1, text->len, stdout) == text->len && fflush(stdout) == 0;
-    return is_written ? LETHED_OK : LETHED_CANNOT_START;
-}
 
 static int answer(const struct config *config, enum config_action action)
 {
@@ -53,9 +48,7 @@ static int answer(const struct config *config, enum config_action action)
         buf_append_string(&text, "the configuration is valid\n");
     for (size_t i = 0; i < config->warnings.count; i++)
         fprintf(stderr, "lethed: %s\n", config->warnings.items[i]);
-    int code = print(&text);
-    buf_done(&text);
-    return code;
+    return lethed_print(&text);
 }
 
 /* ---- running ----------------------------------------------------------------------------------- */
@@ -72,12 +65,10 @@ static void start_again(char **argv)
 static void on_fatal(enum err err, const char *text, void *arg)
 {
     if (err == ERR_REOPEN) {
-        log_error("lethed", "a table is damaged: restarting the process to repair it", "detail=%s",
-                  LOG_QUOTED(text));
+        log_error("lethed", "a table is damaged: restarting the process to repair it", "detail=%s", LOG_QUOTED(text));
         start_again(arg);
     }
-    log_error("lethed", "fatal error, exiting", "code=%s detail=%s", err_slug(err),
-              LOG_QUOTED(text));
+    log_error("lethed", "fatal error, exiting", "code=%s detail=%s", err_slug(err), LOG_QUOTED(text));
     _exit(LETHED_FATAL);
 }
 
@@ -102,6 +93,50 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
     }
 }
 
+/* Ends the process if its stop takes too long. A thread that waits for a hung volume cannot be interrupted, and nothing
+ * that it uses can be freed. For the data, such an exit is like a kill. */
+struct stop_limit {
+    struct thread thread;
+    struct mutex lock;
+    struct cond stopped;
+    bool has_stopped;
+    uint32_t seconds; /* left; they do not pass while the process is paused */
+};
+
+static void stop_limit_run(void *arg)
+{
+    struct stop_limit *limit = arg;
+    mutex_lock(&limit->lock);
+    for (; !limit->has_stopped && limit->seconds > 0; limit->seconds--)
+        cond_wait_for(&limit->stopped, &limit->lock, 1000);
+    if (!limit->has_stopped) {
+        log_error("lethed", "the stop takes too long, exiting", "detail=%s",
+                  LOG_QUOTED("a thread has not ended: the backup volume may hang, or be slow"));
+        _exit(LETHED_FATAL);
+    }
+    mutex_unlock(&limit->lock);
+}
+
+static void stop(struct running *running)
+{
+    uint32_t timeout_ms = (uint32_t)running->config->node_stop_timeout_ms;
+    struct stop_limit limit = {.seconds = (timeout_ms + STOP_GRACE_MS) / 1000};
+    mutex_init(&limit.lock);
+    cond_init(&limit.stopped);
+    if (thread_start(&limit.thread, "lethe-stop", stop_limit_run, &limit) != OK)
+        log_warn("lethed", "cannot limit the time of the stop");
+    http_stop(running->http, REPLIES_TIMEOUT_MS);
+    shown_free(running->shown);
+    node_stop(running->node, timeout_ms);
+    mutex_lock(&limit.lock);
+    limit.has_stopped = true;
+    mutex_unlock(&limit.lock);
+    cond_signal(&limit.stopped);
+    thread_join(&limit.thread);
+    cond_done(&limit.stopped);
+    mutex_done(&limit.lock);
+}
+
 static int run(int argc, char **argv, struct config *config)
 {
     struct signal_source signals = {.fd = -1};
@@ -112,10 +147,9 @@ static int run(int argc, char **argv, struct config *config)
     running.shown = shown_new(config, NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)
-        log_warn("config", "suspicious configuration", "detail=%s",
-                 LOG_QUOTED(config->warnings.items[i]));
-    log_info("lethed", "starting", "version=%s node=%llu data_dir=%s", LETHE_VERSION,
-             (unsigned long long)config->node_id, LOG_QUOTED(config->node_data_dir));
+        log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(config->warnings.items[i]));
+    log_info("lethed", "starting", "version=%s node=%llu data_dir=%s", LETHE_VERSION, (unsigned long long)config->id,
+             LOG_QUOTED(config->data_dir));
 
     enum err err = signal_open(&signals, &why);
     if (err == OK) {
@@ -137,14 +171,10 @@ static int run(int argc, char **argv, struct config *config)
         log_info("lethed", "stopping");
         notify_manager(NOTIFY_STOPPING);
     } else {
-        log_error("lethed", "cannot start", "code=%s detail=%s", err_slug(err),
-                  LOG_QUOTED(why.text));
+        log_error("lethed", "cannot start", "code=%s detail=%s", err_slug(err), LOG_QUOTED(why.text));
     }
 
-    http_stop(running.http, REPLIES_TIMEOUT_MS);
-    shown_free(running.shown);
-    if (running.node != NULL)
-        node_stop(running.node, (uint32_t)config->node_stop_timeout_ms);
+    stop(&running);
     signal_close(&signals);
     log_report_repeats(true);
     if (err == OK)

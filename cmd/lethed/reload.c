@@ -5,15 +5,13 @@
 #include "reload.h"
 
 #include "base/alloc.h"
-#include "http/server/options.h"
 #include "setup.h"
 #include "sys/log.h"
 
 #include <stdlib.h>
 #include <unistd.h>
 
-static const char *text_of(const struct config *config, enum config_option option,
-                           struct arena *texts)
+static const char *text_of(const struct config *config, enum config_option option, struct arena *texts)
 {
     struct buf value = BUF_INIT;
     config_value_text(config, option, &value);
@@ -28,14 +26,13 @@ struct shown *shown_new(const struct config *config, const struct config *next)
     arena_init(&shown->texts);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         enum config_option option = (enum config_option)i;
-        bool is_other =
-            next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
-        shown->values[i] = (struct http_config_value){
-            .key = config_key(option),
-            .value = text_of(config, option, &shown->texts),
-            .source = config_source_name(config->sources[i]),
-            .is_reloadable = config_is_reloadable(option),
-            .after_restart = is_other ? text_of(next, option, &shown->texts) : NULL};
+        bool is_other = next != NULL && !config_is_reloadable(option) && !config_is_equal(config, next, option);
+        shown->values[i] =
+            (struct http_config_value){.key = config_key(option),
+                                       .value = text_of(config, option, &shown->texts),
+                                       .source = config_source_name(config->sources[i]),
+                                       .is_reloadable = config_is_reloadable(option),
+                                       .after_restart = is_other ? text_of(next, option, &shown->texts) : NULL};
     }
     return shown;
 }
@@ -48,8 +45,7 @@ void shown_free(struct shown *shown)
 
 /* ---- logging ------------------------------------------------------------------------------------- */
 
-static void log_changes(const struct config *before, const struct config *after,
-                        const struct config *configured)
+static void log_changes(const struct config *before, const struct config *after, const struct config *configured)
 {
     unsigned changed = 0, waiting = 0;
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
@@ -61,15 +57,13 @@ static void log_changes(const struct config *before, const struct config *after,
                      LOG_QUOTED(buf_string(&value)));
             changed++;
         } else if (!config_is_reloadable(option) && !config_is_equal(after, configured, option)) {
-            log_warn("lethed", "option not changed: it cannot be reloaded", "option=%s",
-                     config_key(option));
+            log_warn("lethed", "option not changed: it cannot be reloaded", "option=%s", config_key(option));
             waiting++;
         }
         buf_done(&value);
     }
     for (size_t i = 0; i < configured->warnings.count; i++)
-        log_warn("config", "suspicious configuration", "detail=%s",
-                 LOG_QUOTED(configured->warnings.items[i]));
+        log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(configured->warnings.items[i]));
     log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed, waiting);
 }
 
@@ -88,14 +82,11 @@ static enum err take(struct running *running, struct why *why)
 {
     struct http_options http = setup_http(running->config);
     struct node_options node = setup_node(running->config, NULL);
-    enum err err = options_check(&http, why);
-    if (err == OK)
-        err = take_files(running, why);
-    if (err == OK)
-        err = http_tune(running->http, &http, why);
-    if (err == OK)
-        err = node_tune(running->node, &node, why);
-    return err;
+    enum err err = take_files(running, why);
+    if (err != OK)
+        return err;
+    http_tune(running->http, &http);
+    return node_tune(running->node, &node, why);
 }
 
 static void show(struct running *running, const struct config *configured)
@@ -119,8 +110,7 @@ void reload(struct running *running)
             config_exchange_reloadable(running->config, &fresh);
     }
     if (err != OK) {
-        log_error("lethed", "cannot reload the configuration, nothing changed", "detail=%s",
-                  LOG_QUOTED(why.text));
+        log_error("lethed", "cannot reload the configuration, nothing changed", "detail=%s", LOG_QUOTED(why.text));
         config_done(&fresh);
         return;
     }

@@ -22,10 +22,8 @@
 enum { JOURNALS_MAX = 1024 };
 
 struct rescue_arguments {
-    const char *dirs[RESCUE_SOURCES_MAX];
-    uint32_t dirs_count;
-    const char *journals[JOURNALS_MAX];
-    uint32_t journals_count;
+    const char *dir_items[RESCUE_SOURCES_MAX], *journal_items[JOURNALS_MAX];
+    struct flag_words dirs, journals;
     const char *into, *address, *http_address, *reason;
     node_id lost[RESCUE_NODES_MAX];
     uint32_t lost_count;
@@ -35,134 +33,105 @@ struct rescue_arguments {
 
 /* ---- the command line ---------------------------------------------------------------------------------- */
 
-#define RESTORE_USAGE                                                                              \
-    "usage: lethed restore --from BACKUP --data-dir NEW --node-id N --journal FILE [FLAG ...]\n"   \
-    "\n"                                                                                           \
-    "Creates the data directory of a new cluster of one node from backups.\n"                      \
-    "\n"                                                                                           \
-    "  --from BACKUP             directory of a backup; can be repeated for other nodes\n"         \
-    "  --data-dir NEW            data directory to create\n"                                       \
-    "  --node-id N               id of the new node\n"                                             \
-    "  --address HOST:PORT       address at which other nodes reach the new node\n"                \
-    "  --http-address HOST:PORT  address at which clients reach the new node\n"                    \
-    "  --journal FILE            repeat the deletes in FILE, written by scripts/ops/journal\n"     \
-    "  --seq-margin N            skip N seqs in each channel, so that no lost seq is used again\n" \
-    "                            (default: 1000000)\n"                                             \
-    "  --accept-resurrection     continue if the journal lacks deletes: their messages return\n"   \
-    "  --accept-missing-slots    continue if some slots are in none of the backups\n"
-#define RECOVER_USAGE                                                                              \
-    "usage: lethed recover --survey [--json] DIR...\n"                                             \
-    "       lethed recover --commit --lost N,... --data-dir DIR --into NEW [FLAG ...]\n"           \
-    "\n"                                                                                           \
-    "After the loss of a majority: --survey shows the data of the remaining nodes, and --commit\n" \
-    "creates the data directory of a new cluster of one node from it. Data that only the lost\n"   \
-    "nodes had is lost permanently.\n"                                                             \
-    "\n"                                                                                           \
-    "  --lost N,...              ids of the lost nodes\n"                                          \
-    "  --data-dir DIR            data directory of a remaining node; can be repeated\n"            \
-    "  --into NEW                data directory to create\n"                                       \
-    "  --node-id N               id of the new node (default: that of the first --data-dir)\n"     \
-    "  --address HOST:PORT       address at which other nodes reach the new node\n"                \
-    "  --http-address HOST:PORT  address at which clients reach the new node\n"                    \
-    "  --journal FILE            repeat the deletes in FILE, written by scripts/ops/journal\n"     \
-    "  --seq-margin N            skip N seqs in each channel, so that no lost seq is used again\n" \
-    "                            (default: 1000000)\n"                                             \
-    "  --accept-resurrection     continue if the journal lacks deletes: their messages return\n"   \
-    "  --accept-missing-slots    continue if some slots are in none of the data directories\n"     \
-    "  --yes-i-know              do not ask for confirmation; needs --reason\n"                    \
-    "  --reason TEXT             reason of the recovery, for its report\n"
-
-static bool add(const char **list, uint32_t *count, uint32_t max, const char *value)
+static void arguments_init(struct rescue_arguments *arguments)
 {
-    if (*count == max)
-        return false;
-    list[(*count)++] = value;
-    return true;
+    *arguments = (struct rescue_arguments){.dirs = {.items = arguments->dir_items, .max = RESCUE_SOURCES_MAX},
+                                           .journals = {.items = arguments->journal_items, .max = JOURNALS_MAX},
+                                           .seq_margin = RESCUE_MARGIN,
+                                           .address = "",
+                                           .http_address = "",
+                                           .reason = ""};
+}
+
+/* Not a FLAG_LIST, because a path may contain commas. */
+static enum err add_path(const struct flag *flag, const char *text, struct why *why)
+{
+    struct flag_words *paths = flag->target;
+    if (paths->count == paths->max)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s can be given at most %zu times", flag->name, paths->max);
+    paths->items[paths->count++] = text;
+    return OK;
 }
 
 /* Parses a list of nodes such as "2,3". */
-static bool read_lost(const char *text, struct rescue_arguments *arguments)
+static enum err add_lost(const struct flag *flag, const char *text, struct why *why)
 {
+    struct rescue_arguments *arguments = flag->target;
     for (const char *at = text; *at != '\0';) {
         uint64_t id = 0;
         size_t len = strcspn(at, ",");
-        if (arguments->lost_count == RESCUE_NODES_MAX ||
-            !number_parse(bytes_of(at, len), UINT16_MAX, &id) || id == 0)
-            return false;
+        if (arguments->lost_count == RESCUE_NODES_MAX || !number_parse(bytes_of(at, len), UINT16_MAX, &id) || id == 0)
+            return why_set(why, ERR_BAD_PARAMETER, "--lost must be at most %d node ids, like 2,3, not '%.60s'",
+                           RESCUE_NODES_MAX, text);
         arguments->lost[arguments->lost_count++] = (node_id)id;
         at += len + (at[len] == ',' ? 1 : 0);
     }
-    return arguments->lost_count > 0;
+    return OK;
 }
 
-static bool read_flag(const char *word, struct rescue_arguments *arguments)
+/* clang-format off */
+#define SHARED_FLAGS(to) \
+    FLAG("address", 0, TEXT, &(to)->address, "HOST:PORT", "address at which other nodes reach the new node"), \
+    FLAG("http-address", 0, TEXT, &(to)->http_address, "HOST:PORT", "address at which clients reach the new node"), \
+    FLAG("journal", 0, TEXT, &(to)->journals, "FILE", "repeat the deletes in FILE, written by lethectl journal", .set = add_path), \
+    FLAG("seq-margin", 0, NUMBER, &(to)->seq_margin, "N", "skip N seqs in each channel, so that no lost seq is used again (default: 1000000)"), \
+    FLAG("accept-resurrection", 0, SWITCH, &(to)->accept_resurrection, NULL, "continue if the journal lacks deletes: their messages return"), \
+    FLAG("accept-missing-slots", 0, SWITCH, &(to)->accept_missing_slots, NULL, "continue if some slots are in none of the given directories")
+
+/* Both as subcommand_parse. */
+static bool parse_restore(int argc, char **argv, struct rescue_arguments *to, int *ret_code)
 {
-    static const struct {
-        const char *name;
-        size_t at;
-    } flags[] = {
-        {"--accept-resurrection", offsetof(struct rescue_arguments, accept_resurrection)},
-        {"--accept-missing-slots", offsetof(struct rescue_arguments, accept_missing_slots)},
-        {"--survey", offsetof(struct rescue_arguments, has_survey)},
-        {"--commit", offsetof(struct rescue_arguments, has_commit)},
-        {"--json", offsetof(struct rescue_arguments, is_json)},
-        {"--yes-i-know", offsetof(struct rescue_arguments, is_sure)}};
-    for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
-        if (strcmp(word, flags[i].name) == 0) {
-            *(bool *)((char *)arguments + flags[i].at) = true;
-            return true;
-        }
-    }
-    return false;
+    const struct flag flags[] = {
+        FLAG("from", 0, TEXT, &to->dirs, "BACKUP", "directory of a backup; can be repeated for other nodes", .set = add_path),
+        FLAG("data-dir", 0, TEXT, &to->into, "NEW", "data directory to create, or an empty one to fill"),
+        FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node", .min = 1, .max = UINT16_MAX),
+        SHARED_FLAGS(to),
+    };
+    const struct subcommand command = {
+        "usage: lethed restore --from BACKUP --data-dir NEW --node-id N --journal FILE [FLAG ...]\n\n"
+        "Creates the data directory of a new cluster of one node from backups.\n",
+        flags, ARRAY_LEN(flags), NULL};
+    arguments_init(to);
+    return subcommand_parse(&command, argc, argv, ret_code);
 }
 
-static bool read_value(const char *word, const char *value, bool is_restore,
-                       struct rescue_arguments *arguments)
+static bool parse_recover(int argc, char **argv, struct rescue_arguments *to, int *ret_code)
 {
-    const char *from = is_restore ? "--from" : "--data-dir",
-               *to = is_restore ? "--data-dir" : "--into";
-    if (strcmp(word, from) == 0)
-        return add(arguments->dirs, &arguments->dirs_count, RESCUE_SOURCES_MAX, value);
-    if (strcmp(word, "--journal") == 0)
-        return add(arguments->journals, &arguments->journals_count, JOURNALS_MAX, value);
-    if (strcmp(word, "--node-id") == 0)
-        return number_parse(bytes_of_string(value), UINT64_MAX, &arguments->node_id) &&
-               arguments->node_id != 0;
-    if (strcmp(word, "--seq-margin") == 0)
-        return number_parse(bytes_of_string(value), UINT64_MAX, &arguments->seq_margin);
-    if (strcmp(word, "--lost") == 0 && !is_restore)
-        return read_lost(value, arguments);
-    const char **texts[] = {&arguments->into, &arguments->address, &arguments->http_address,
-                            &arguments->reason};
-    const char *names[] = {to, "--address", "--http-address", is_restore ? "" : "--reason"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (strcmp(word, names[i]) == 0) {
-            *texts[i] = value;
-            return true;
-        }
-    }
-    return false;
+    const struct flag flags[] = {
+        FLAG("survey", 0, SWITCH, &to->has_survey, NULL, "show the data of the remaining nodes"),
+        FLAG("json", 0, SWITCH, &to->is_json, NULL, "with --survey: print JSON"),
+        FLAG("commit", 0, SWITCH, &to->has_commit, NULL, "create the new data directory"),
+        FLAG("lost", 0, TEXT, to, "N,...", "ids of the lost nodes", .set = add_lost),
+        FLAG("data-dir", 0, TEXT, &to->dirs, "DIR", "data directory of a remaining node; can be repeated", .set = add_path),
+        FLAG("into", 0, TEXT, &to->into, "NEW", "data directory to create"),
+        FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: that of the first --data-dir)", .min = 1, .max = UINT16_MAX),
+        SHARED_FLAGS(to),
+        FLAG("yes-i-know", 0, SWITCH, &to->is_sure, NULL, "do not ask for confirmation; needs --reason"),
+        FLAG("reason", 0, TEXT, &to->reason, "TEXT", "reason of the recovery, for its report"),
+    };
+    const struct subcommand command = {
+        "usage: lethed recover --survey [--json] DIR...\n"
+        "       lethed recover --commit [--lost N,...] --data-dir DIR --into NEW [FLAG ...]\n\n"
+        "After the loss of a majority, or of entries of its logs: creates the data directory of a new cluster of one\n"
+        "node from the data of the remaining nodes. Data that only the lost nodes had is lost permanently.\n",
+        flags, ARRAY_LEN(flags), &to->dirs};
+    arguments_init(to);
+    return subcommand_parse(&command, argc, argv, ret_code);
 }
+/* clang-format on */
 
-/* False, with a message, if an argument is wrong. */
-static bool parse(int argc, char **argv, bool is_restore, struct rescue_arguments *arguments)
+/* Returns why the flags of recover do not fit together, or NULL. */
+static const char *recover_fault(const struct rescue_arguments *arguments)
 {
-    *arguments = (struct rescue_arguments){
-        .seq_margin = RESCUE_MARGIN, .address = "", .http_address = "", .reason = ""};
-    for (int i = 1; i < argc; i++) {
-        bool is_folder = !is_restore && argv[i][0] != '-';
-        bool is_good =
-            is_folder
-                ? add(arguments->dirs, &arguments->dirs_count, RESCUE_SOURCES_MAX, argv[i])
-                : read_flag(argv[i], arguments) ||
-                      (i + 1 < argc && read_value(argv[i], argv[i + 1], is_restore, arguments));
-        if (!is_good) {
-            fprintf(stderr, "lethed %s: unexpected argument '%s'\n", argv[0], argv[i]);
-            return false;
-        }
-        i += is_folder || read_flag(argv[i], arguments) ? 0 : 1;
-    }
-    return true;
+    if (arguments->has_survey == arguments->has_commit || arguments->dirs.count == 0)
+        return "either --survey or --commit is required, and a data directory; see --help";
+    if (arguments->has_commit && arguments->into == NULL)
+        return "--commit needs --into";
+    if (arguments->has_commit && arguments->is_json)
+        return "--json needs --survey";
+    if (arguments->is_sure && arguments->reason[0] == '\0')
+        return "--yes-i-know needs --reason";
+    return NULL;
 }
 
 /* ---- output ---------------------------------------------------------------------------------------------- */
@@ -173,26 +142,30 @@ static int fail(const char *name, enum err err, const struct why *why)
     return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }
 
-static int print(struct buf *out)
-{
-    bool is_written = fwrite(out->data, 1, out->len, stdout) == out->len && fflush(stdout) == 0;
-    buf_done(out);
-    return is_written ? LETHED_OK : LETHED_CANNOT_START;
-}
-
-static void print_report(const struct rescue_options *options, const struct rescue_report *report,
-                         const char *path)
+static void print_report(const struct rescue_options *options, const struct rescue_report *report, const char *path)
 {
     const struct store_identity *from = &options->sources[0].identity;
     printf("created '%s': node %" PRIu64 " of cluster '%s', with the new identity %s\n"
            "  applied %" PRIu64 " log entries and %" PRIu64 " deletes of the journal\n"
-           "  raised the last seq of %" PRIu64 " channels by at least %" PRIu64 "\n",
+           "  raised the last seq of %" PRIu64 " channels by at least %" PRIu64 "\n"
+           "  other channels begin with seq %" PRIu64 "\n",
            options->data_dir, (uint64_t)options->node_id, from->cluster_id,
-           cluster_identity_text(&options->cluster).text, report->entries, report->deletes,
-           report->channels, options->seq_margin);
-    if (report->unknown_max > 0)
-        printf("  at least %" PRIu64 " deletes are missing: their messages can be read again\n",
-               report->unknown_min);
+           cluster_identity_text(&options->cluster).text, report->entries, report->deletes, report->channels,
+           options->seq_margin, report->seq_base + 1);
+    if (report->unknown_max > 0 && report->unknown_min == 0)
+        printf("  deletes may be missing: their messages can be read again\n");
+    else if (report->unknown_max > 0)
+        printf("  at least %" PRIu64 " deletes are missing: their messages can be read again\n", report->unknown_min);
+    if (report->backups > 0)
+        printf(
+            "  certificates will list %u backups of the old cluster until they expire: remove them yourself by then\n",
+            report->backups);
+    if (report->unknown_catalogs > 0)
+        printf("  the backups of %u nodes are not known: certificates will not list them\n", report->unknown_catalogs);
+    if (report->dropped > 0)
+        printf("  dropped %" PRIu64 " messages whose seqs are unknown: they follow a lost log entry, or may not have "
+               "been committed\n",
+               report->dropped);
     printf("  report: %s\n"
            "Next, start node %" PRIu64 " with this data directory, and the other nodes of "
            "'cluster.members' with empty ones.\n",
@@ -223,17 +196,16 @@ static int build(const char *name, struct rescue_options *options)
     return code;
 }
 
-static struct rescue_options options_of(const struct rescue_arguments *arguments,
-                                        const struct rescue_source *sources)
+static struct rescue_options options_of(const struct rescue_arguments *arguments, const struct rescue_source *sources)
 {
     return (struct rescue_options){.sources = sources,
-                                   .sources_count = arguments->dirs_count,
+                                   .sources_count = arguments->dirs.count,
                                    .data_dir = arguments->into,
                                    .node_id = (node_id)arguments->node_id,
                                    .address = arguments->address,
                                    .http_address = arguments->http_address,
-                                   .journals = arguments->journals,
-                                   .journals_count = arguments->journals_count,
+                                   .journals = arguments->journals.items,
+                                   .journals_count = arguments->journals.count,
                                    .accept_resurrection = arguments->accept_resurrection,
                                    .accept_missing_slots = arguments->accept_missing_slots,
                                    .seq_margin = arguments->seq_margin,
@@ -247,22 +219,19 @@ int lethed_restore(int argc, char **argv)
     struct rescue_arguments arguments;
     struct rescue_source *sources = NULL;
     struct why why = {0};
-    if (argc == 2 && strcmp(argv[1], "--help") == 0)
-        return printf(RESTORE_USAGE) > 0 ? LETHED_OK : LETHED_CANNOT_START;
-    if (!parse(argc, argv, true, &arguments) || arguments.has_survey || arguments.has_commit ||
-        arguments.is_json || arguments.is_sure || arguments.dirs_count == 0 ||
-        arguments.into == NULL || arguments.node_id == 0) {
-        fputs(RESTORE_USAGE, stderr);
-        return LETHED_BAD_CONFIG;
-    }
-    enum err err = rescue_open(arguments.dirs, arguments.dirs_count, &sources, &why);
+    int code = LETHED_OK;
+    if (!parse_restore(argc, argv, &arguments, &code))
+        return code;
+    if (arguments.dirs.count == 0 || arguments.into == NULL || arguments.node_id == 0)
+        return subcommand_refuse(argv[0], "--from, --data-dir and --node-id are required; see --help");
+    enum err err = rescue_open(arguments.dirs.items, arguments.dirs.count, &sources, &why);
     if (err != OK)
         return fail(argv[0], err, &why);
     struct rescue_options options = options_of(&arguments, sources);
     options.cause = "restore";
     options.needs_journal = true;
-    int code = build(argv[0], &options);
-    rescue_close(sources, arguments.dirs_count);
+    code = build(argv[0], &options);
+    rescue_close(sources, arguments.dirs.count);
     return code;
 }
 
@@ -272,31 +241,28 @@ static int survey(const struct rescue_arguments *arguments, const struct rescue_
 {
     struct buf out = BUF_INIT;
     if (arguments->is_json)
-        rescue_print_survey_json(sources, arguments->dirs_count, &out);
+        rescue_print_survey_json(sources, arguments->dirs.count, &out);
     else
-        rescue_print_survey(sources, arguments->dirs_count, &out);
-    return print(&out);
+        rescue_print_survey(sources, arguments->dirs.count, &out);
+    return lethed_print(&out);
 }
 
 /* Shows the survey, and asks the user to type the id of the cluster. */
-static bool is_confirmed(const struct rescue_arguments *arguments,
-                         const struct rescue_source *sources)
+static bool is_confirmed(const struct rescue_arguments *arguments, const struct rescue_source *sources)
 {
     const char *id = sources[0].identity.cluster_id;
     char line[128] = "";
     if (arguments->is_sure)
         return true;
     if (isatty(STDIN_FILENO) == 0) {
-        fputs("lethed recover: standard input is not a terminal: use --yes-i-know and --reason\n",
-              stderr);
+        fputs("lethed recover: standard input is not a terminal: use --yes-i-know and --reason\n", stderr);
         return false;
     }
     (void)survey(arguments, sources);
-    fprintf(
-        stderr,
-        "Data that only the lost nodes had is lost permanently, and these nodes cannot return.\n"
-        "To continue, type the id of the cluster, '%s': ",
-        id);
+    fprintf(stderr,
+            "Data that only the lost nodes had is lost permanently, and these nodes cannot return.\n"
+            "To continue, type the id of the cluster, '%s': ",
+            id);
     if (fgets(line, sizeof(line), stdin) == NULL)
         return false;
     line[strcspn(line, "\n")] = '\0';
@@ -309,8 +275,7 @@ static bool is_confirmed(const struct rescue_arguments *arguments,
 static int commit(struct rescue_arguments *arguments, const struct rescue_source *sources)
 {
     struct why why = {0};
-    enum err err = rescue_check_lost(sources, arguments->dirs_count, arguments->lost,
-                                     arguments->lost_count, &why);
+    enum err err = rescue_check_lost(sources, arguments->dirs.count, arguments->lost, arguments->lost_count, &why);
     if (err != OK)
         return fail("recover", err, &why);
     if (!is_confirmed(arguments, sources))
@@ -327,20 +292,16 @@ int lethed_recover(int argc, char **argv)
     struct rescue_arguments arguments;
     struct rescue_source *sources = NULL;
     struct why why = {0};
-    if (argc == 2 && strcmp(argv[1], "--help") == 0)
-        return printf(RECOVER_USAGE) > 0 ? LETHED_OK : LETHED_CANNOT_START;
-    if (!parse(argc, argv, false, &arguments) || arguments.has_survey == arguments.has_commit ||
-        arguments.dirs_count == 0 ||
-        (arguments.has_commit &&
-         (arguments.into == NULL || arguments.lost_count == 0 || arguments.is_json)) ||
-        (arguments.is_sure && arguments.reason[0] == '\0')) {
-        fputs(RECOVER_USAGE, stderr);
-        return LETHED_BAD_CONFIG;
-    }
-    enum err err = rescue_open(arguments.dirs, arguments.dirs_count, &sources, &why);
+    int code = LETHED_OK;
+    if (!parse_recover(argc, argv, &arguments, &code))
+        return code;
+    const char *fault = recover_fault(&arguments);
+    if (fault != NULL)
+        return subcommand_refuse(argv[0], fault);
+    enum err err = rescue_open(arguments.dirs.items, arguments.dirs.count, &sources, &why);
     if (err != OK)
         return fail(argv[0], err, &why);
-    int code = arguments.has_survey ? survey(&arguments, sources) : commit(&arguments, sources);
-    rescue_close(sources, arguments.dirs_count);
+    code = arguments.has_survey ? survey(&arguments, sources) : commit(&arguments, sources);
+    rescue_close(sources, arguments.dirs.count);
     return code;
 }

@@ -10,52 +10,30 @@
 #include "sys/file.h"
 
 #include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
-
-#define USAGE                                                                                      \
-    "usage: lethed token --name NAME --roles ROLE[@TYPE/PREFIX],... [--file FILE] [--stdin]\n"     \
-    "\n"                                                                                           \
-    "Creates an access token and its line for auth.tokens_file. The token is shown only once.\n"   \
-    "\n"                                                                                           \
-    "  --name NAME    name of the token in logs\n"                                                 \
-    "  --roles ROLES  read, write, delete, admin or metrics. ROLE@TYPE/PREFIX: only channels of\n" \
-    "                 this type whose id begins with PREFIX\n"                                     \
-    "  --file FILE    add the line to this file instead of printing it\n"                          \
-    "  --stdin        read the token from standard input instead of creating one\n"
 
 struct token_options {
     const char *name, *roles, *file;
     bool from_stdin;
 };
 
-/* Takes the value of "--name x" or "--name=x". False for other flags. */
-static bool take_flag(int argc, char **argv, int *at, const char *flag, const char **ret_value)
+/* As subcommand_parse. */
+static bool parse(int argc, char **argv, struct token_options *options, int *ret_code)
 {
-    size_t len = strlen(flag);
-    if (strncmp(argv[*at], flag, len) == 0 && argv[*at][len] == '=') {
-        *ret_value = argv[*at] + len + 1;
-        return true;
-    }
-    if (strcmp(argv[*at], flag) != 0 || *at + 1 >= argc)
-        return false;
-    *ret_value = argv[++*at];
-    return true;
-}
-
-static bool parse(int argc, char **argv, struct token_options *options)
-{
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--stdin") == 0) {
-            options->from_stdin = true;
-        } else if (!take_flag(argc, argv, &i, "--name", &options->name) &&
-                   !take_flag(argc, argv, &i, "--roles", &options->roles) &&
-                   !take_flag(argc, argv, &i, "--file", &options->file)) {
-            fprintf(stderr, "lethed token: unexpected argument '%s'\n", argv[i]);
-            return false;
-        }
-    }
-    return options->name != NULL && options->roles != NULL;
+    /* clang-format off */
+    const struct flag flags[] = {
+        FLAG("name", 0, TEXT, &options->name, "NAME", "name of the token in logs"),
+        FLAG("roles", 0, TEXT, &options->roles, "ROLES", "read, write, delete, admin or metrics. ROLE@TYPE/PREFIX: only channels of this type whose id begins with PREFIX"),
+        FLAG("file", 0, TEXT, &options->file, "FILE", "add the line to this file instead of printing it"),
+        FLAG("stdin", 0, SWITCH, &options->from_stdin, NULL, "read the token from standard input instead of creating one"),
+    };
+    /* clang-format on */
+    const struct subcommand command = {
+        "usage: lethed token --name NAME --roles ROLE[@TYPE/PREFIX],... [--file FILE] [--stdin]\n\n"
+        "Creates an access token and its line for auth.tokens_file. The token is shown only "
+        "once.\n",
+        flags, ARRAY_LEN(flags), NULL};
+    return subcommand_parse(&command, argc, argv, ret_code);
 }
 
 static enum err read_token(char *ret_token, size_t size, struct why *why)
@@ -95,12 +73,11 @@ int lethed_token(int argc, char **argv)
     struct buf line = BUF_INIT;
     struct why why = {0};
     char token[TOKEN_MAX_BYTES + 2] = "";
-    if (argc == 2 && strcmp(argv[1], "--help") == 0)
-        return printf(USAGE) > 0 ? LETHED_OK : LETHED_CANNOT_START;
-    if (!parse(argc, argv, &options)) {
-        fputs(USAGE, stderr);
-        return LETHED_BAD_CONFIG;
-    }
+    int code = LETHED_OK;
+    if (!parse(argc, argv, &options, &code))
+        return code;
+    if (options.name == NULL || options.roles == NULL)
+        return subcommand_refuse(argv[0], "--name and --roles are required; see --help");
     enum err err = OK;
     if (options.from_stdin) {
         err = read_token(token, sizeof(token), &why);
@@ -120,7 +97,5 @@ int lethed_token(int argc, char **argv)
     if (err == OK && fflush(stdout) != 0)
         err = ERR_IO;
     buf_done(&line);
-    return err == OK                         ? LETHED_OK
-           : err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG
-                                             : LETHED_CANNOT_START;
+    return err == OK ? LETHED_OK : err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }

@@ -10,7 +10,7 @@ x-node: &node
   build:
     context: ../..
     args:
-      BASE: ${LETHE_BASE:-lethe-base:bookworm}
+      BASE: ${LETHE_BASE:-lethe-base:trixie}
   restart: unless-stopped
   # A stopping node transfers its leaderships and completes open requests, for at most 10 s.
   stop_grace_period: 20s
@@ -41,7 +41,8 @@ x-environment: &environment
   # For lethectl in a container.
   LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
   LETHE_LOG_LEVEL: ${LETHE_LOG_LEVEL:-info}
-  LETHE_STORAGE_BLOCK_CACHE_BYTES: ${LETHE_BLOCK_CACHE:-32MiB}
+  # Of each node. The default is for a node that has a machine to itself.
+  LETHE_STORAGE_MEMORY_BYTES: ${LETHE_MEMORY:-256MiB}
 
 services:
   node1:
@@ -91,7 +92,7 @@ services:
     build:
       context: watch
       args:
-        BASE: ${LETHE_BASE:-lethe-base:bookworm}
+        BASE: ${LETHE_BASE:-lethe-base:trixie}
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus

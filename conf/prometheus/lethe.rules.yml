@@ -228,16 +228,14 @@ groups:
           summary: "A snapshot on {{ $labels.instance }} has been open for more than two hours"
           description: "Deleted data stays on the disk until it is closed."
           runbook_url: file:///usr/share/doc/lethe/operations.md#an-old-snapshot-is-open
-      - alert: LetheErasureLate
-        expr: >
-          lethe_erasure_oldest_pending_timestamp_seconds > 0
-          and time() - lethe_erasure_oldest_pending_timestamp_seconds > lethe_erasure_deadline_seconds
+      - alert: LetheWorkOverdue
+        expr: max without (blocked_by) (lethe_background_overdue_seconds) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} still has deleted messages in its files after erasure.deadline"
-          description: "No request returns them. lethe_erasure_blocked names what the node waits for."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#deleted-messages-stay-on-a-disk
+          summary: "Background work ({{ $labels.work }}) on {{ $labels.instance }} is {{ $value | humanizeDuration }} late"
+          description: "lethectl status shows the slot, and what blocks the work."
+          runbook_url: file:///usr/share/doc/lethe/operations.md#background-work-is-overdue
       - alert: LetheBackupOld
         expr: >
           up{job="lethe"}
@@ -251,6 +249,13 @@ groups:
 
   - name: lethe_machine
     rules:
+      - alert: LetheOtherCluster
+        expr: lethe_alarms{kind="other_cluster"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has the data of another cluster than the nodes that call it"
+          description: "It refuses writes. It may have started without its volume."
+          runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-belongs-to-another-cluster
       - alert: LetheClockWrong
         expr: lethe_alarms{kind="clock_wrong"} > 0
         for: 5m

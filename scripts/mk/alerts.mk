@@ -2,4 +2,4 @@
 # Tests of the Prometheus rules (with promtool) and of the Grafana dashboard.
 .PHONY: alerts-check
 alerts-check: $(BUILD)/bin/lethed ## test the alert rules and the dashboard, also with a live cluster
-	$(Q)LETHED=$(abspath $(BUILD))/bin/lethed $(PYTHON) tests/prometheus/run.py $(T)
+	$(Q)$(RUN_SUITE).prometheus.run $(T)

@@ -14,21 +14,18 @@ CLUSTER_RUN = BUILD=$(BUILD) $(PYTHON) tests/cluster/run.py $(CLUSTER_SEED) $(if
 
 # Edits rows in the store of a stopped node; only for tests.
 $(BUILD)/tools/edit-rows: $(PLAIN)/tests/tools/edit_rows.o $(call archives,store $(NEED_store))
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,store $(NEED_store))
+	$(call link,store $(NEED_store))
 
 # Adds an entry of a newer format to the log of a stopped node.
 $(BUILD)/tools/newer: $(PLAIN)/tests/tools/newer.o $(call archives,store $(NEED_store) wire)
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,store $(NEED_store))
+	$(call link,store $(NEED_store))
 
 # Preloaded into lethed: makes the n-th call of a function fail, or changes the clock.
 $(BUILD)/tools/preload.so: tests/tools/preload.c
 	@mkdir -p $(@D)
 	$(say) CC $@
-	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -fno-builtin -Wall -Wextra -Werror -fPIC -shared -o $@ $< -ldl
+	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -fno-builtin -Wall -Wextra $(filter -Werror,$(WARN)) \
+	    -fPIC -shared -o $@ $< -ldl
 
 .PHONY: cluster soak cluster-checkers failpoints cluster-tools
 cluster-tools: $(BUILD)/tools/edit-rows $(BUILD)/tools/newer $(BUILD)/tools/preload.so next

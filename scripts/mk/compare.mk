@@ -1,14 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 # Comparison with other systems, and the load generator for those.
 PEER_BENCH_OBJECTS := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/bench/peers/*.c))
-$(BUILD)/bin/peer-bench: $(PEER_BENCH_OBJECTS) $(call archives,bench)
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ $^ -levent_core
+$(BUILD)/bin/peer-bench: $(PEER_BENCH_OBJECTS) $(call archives,bench $(NEED_bench))
+	$(call link,bench $(NEED_bench))
 
-.PHONY: bench-compare bench-quick
-bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Redis and RabbitMQ; writes docs/benchmarks.md
-	$(Q)$(PYTHON) scripts/bench-compare $(ARGS)
+$(BUILD)/tools/slow-reads.so: tests/bench/slow_reads.c
+	@mkdir -p $(@D)
+	$(say) CC $@
+	$(Q)$(CC) -std=gnu11 -D_GNU_SOURCE -O2 -U_FORTIFY_SOURCE -Wall -Wextra $(filter -Werror,$(WARN)) -fPIC -shared -o $@ $<
+
+.PHONY: bench-compare bench-limits bench-quick
+bench-limits: all $(BUILD)/tools/slow-reads.so ## measure overload, failover, slow reads and other limits (ARGS=slow-reads)
+	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/limits.py $(ARGS)
+
+bench-compare: all $(BUILD)/bin/peer-bench ## compare Lethe with etcd, NATS, Redis, RabbitMQ and PostgreSQL (ARGS=--chat); writes docs/benchmarks.md
+	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/bench/compare.py $(ARGS)
 
 bench-quick: all ## measure Lethe for two minutes, and compare with the stored results
-	$(Q)$(PYTHON) scripts/bench-compare --quick $(ARGS)
+	$(Q)$(PYTHON) scripts/bench/compare.py --quick $(ARGS)

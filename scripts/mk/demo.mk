@@ -11,9 +11,13 @@ demo: ## install dependencies, build, and demonstrate Lethe with real data (NODE
 	$(Q)BIN=$(BUILD)/bin scripts/demo
 
 .PHONY: demo-check
-demo-check: all ## test the demonstration
-	$(Q)BIN=$(BUILD)/bin scripts/demo
+demo-check: all $(if $(EMULATOR),$(PROGRAMS:%=$(BUILD)/emulated/%)) ## test the demonstration
+	$(Q)BIN=$(if $(EMULATOR),$(BUILD)/emulated,$(BUILD)/bin) scripts/demo
 	@echo "1 passed, 0 failed"
+
+$(BUILD)/emulated/%: $(BUILD)/bin/%
+	@mkdir -p $(@D)
+	$(Q)printf '#!/bin/sh\nexec %s %s "$$@"\n' '$(EMULATOR)' '$(abspath $<)' >$@ && chmod +x $@
 
 run: all ## start a node on loopback, with its data in $(BUILD)/data
 	$(Q)exec $(BUILD)/bin/lethed --data-dir $(BUILD)/data

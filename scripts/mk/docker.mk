@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # The container image, and the tests of the tools for operators.
 #
-#   make docker BASE=lethe-base:bookworm     without a registry; create the base with scripts/base-image
-BASE ?= debian:12-slim
+#   make docker BASE=lethe-base:trixie     without a registry; create the base with scripts/base-image
+BASE ?= debian:13-slim
 TAG ?= lethe:$(VERSION)
 
 .PHONY: docker docker-check ops-check
@@ -11,10 +11,7 @@ docker: ## build the container image (BASE= TAG=)
 	    --build-arg REVISION=$(shell git rev-parse --short HEAD 2>/dev/null) -t $(TAG) .
 
 docker-check: ## test the container image and conf/compose; skipped without a container engine
-	$(Q)$(PYTHON) tests/docker/run.py
+	$(Q)$(RUN_SUITE).docker.run
 
 ops-check: all $(BUILD)/next/bin/lethed ## test scripts/ops and lethectl with three local nodes (T=word)
-	$(Q)LETHED=$(abspath $(BUILD))/bin/lethed NEXT_LETHED=$(abspath $(BUILD))/next/bin/lethed \
-	    $(PYTHON) tests/ops/run.py $(T)
-	$(Q)LETHED=$(abspath $(BUILD))/bin/lethed LETHECTL=$(abspath $(BUILD))/bin/lethectl \
-	    $(PYTHON) tests/ops/ctl.py $(T)
+	$(Q)$(RUN_SUITE).ops.run $(T)

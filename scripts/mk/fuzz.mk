@@ -13,25 +13,23 @@
 # run `build-address-undefined/fuzz/replay-<name> <file>`.
 SECONDS ?= 10
 FUZZ ?= $(sort $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c)))
-CLANG ?= $(firstword $(shell command -v clang-14 clang 2>/dev/null))
+CLANG ?= $(firstword $(shell command -v clang 2>/dev/null))
 FUZZ_SANITIZE := address,undefined
 FUZZ_HELPERS := tests/unit/node/helpers.c tests/unit/wire/values.c tests/unit/wire/probe.c tests/fuzz/judge.c \
                 $(addprefix tests/unit/msg/,history.c model.c model_compare.c remote_probe.c rig.c transfer.c)
 FUZZ_SOURCES := $(FUZZ_HELPERS) $(wildcard $(patsubst %,src/%/*.c,base text wire sys store config certificate)) \
                 $(addprefix src/http/,messages/batch.c messages/message_input.c messages/payload.c \
-                                      request/cursor.c request/json_fields.c request/path.c request/query.c request/reply.c request/tokens.c) \
-                $(filter-out src/node/real/%,$(wildcard src/msg/*.c src/raft/*.c src/node/*.c src/node/*/*.c)) \
+                                      request/cursor.c request/json_fields.c request/path.c request/position.c request/query.c request/reply.c request/tokens.c) \
+                $(filter-out src/node/real/%,$(wildcard src/msg/*.c src/msg/*/*.c src/raft/*.c src/node/*.c src/node/*/*.c)) \
                 src/rescue/journal.c $(wildcard tests/lib/mem*.c tests/lib/world*.c)
-# stdio.h and stdlib.h: in the other builds, base/banned.h includes them for all of src.
-FUZZ_CFLAGS := -include stdio.h -include stdlib.h -std=gnu11 -g -O1 -fno-omit-frame-pointer $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' $(TEST_FLAGS) \
-               -Isrc -I. -iquote tests/lib -MMD -MP \
-               -fno-sanitize-recover=all
-FUZZ_LIBS := -Wl,--as-needed $(call libs,base sys store config certificate) -ljansson -lgnutls
+FUZZ_CFLAGS = -std=gnu11 -g -O1 -fno-omit-frame-pointer $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' $(TEST_FLAGS) \
+              -Isrc -I. -iquote tests/lib $(PACKAGE_FLAGS) -MMD -MP -fno-sanitize-recover=all
+FUZZ_LIBS = -Wl,--as-needed $(call libs,base sys store config certificate http tests)
 FUZZ_OBJECTS := $(FUZZ_SOURCES:%.c=$(BUILD)/fuzz/clang/%.o)
 
 # Depends on this file, because a source added to the list may be older than the archive.
 $(BUILD)/fuzz/clang.a: $(FUZZ_OBJECTS) scripts/mk/fuzz.mk
-	$(Q)rm -f $@ && ar rcs $@ $(FUZZ_OBJECTS)
+	$(archive)
 
 $(BUILD)/fuzz/clang/%.o: %.c
 	@mkdir -p $(@D)
@@ -43,32 +41,25 @@ $(BUILD)/fuzz/fuzz-%: $(BUILD)/fuzz/clang/tests/fuzz/fuzz_%.o $(BUILD)/fuzz/clan
 	$(Q)$(CLANG) -fsanitize=fuzzer,$(FUZZ_SANITIZE) -o $@ $^ $(FUZZ_LIBS)
 
 FUZZ_NEEDS := $(BUILD)/fuzz/cc.a $(TEST_LIB) $(call archives,http $(NEED_http) config rescue certificate)
-FUZZ_LINK = $(Q)$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group \
-            $(call libs,http $(NEED_http) config certificate) -ljansson
 $(BUILD)/fuzz/cc.a: $(FUZZ_HELPERS:%.c=$(BUILD)/%.o) scripts/mk/fuzz.mk
-	@mkdir -p $(@D)
-	$(Q)rm -f $@ && ar rcs $@ $(filter %.o,$^)
+	$(archive)
 
 $(BUILD)/fuzz/replay-%: $(BUILD)/tests/fuzz/fuzz_%.o $(BUILD)/tests/fuzz/standalone.o $(FUZZ_NEEDS)
-	$(say) LINK $@
-	$(FUZZ_LINK)
+	$(call link,http $(NEED_http) config tests)
 
 $(BUILD)/fuzz/seed: $(BUILD)/tests/fuzz/seed.o $(FUZZ_NEEDS)
-	$(say) LINK $@
-	$(FUZZ_LINK)
+	$(call link,http $(NEED_http) config tests)
 
 # Uses $(BUILD)/bin/lethed, or the program in LETHED=.
 LIVE_SECONDS ?= 20
 .PHONY: fuzz-live
 fuzz-live: $(BUILD)/bin/lethed ## send damaged requests and frames to running nodes (LIVE_SECONDS= for each, SEED=)
-	$(Q)for what in http peer link; do \
-	    LETHED=$(abspath $(BUILD))/bin/lethed $(PYTHON) tests/fuzz/live.py $$what --seconds $(LIVE_SECONDS) --seed $(SEED) || exit 1; \
-	done
+	$(Q)$(RUN_SUITE).fuzz.live --seconds $(LIVE_SECONDS) --seed $(SEED)
 
 .PHONY: fuzz fuzz-merge fuzz-replay fuzz-seed
 ifeq ($(CLANG),)
 fuzz fuzz-merge:
-	@echo "SKIP $@: no clang"
+	@echo "SKIP $@: no clang; run scripts/install-deps fuzz"
 else
 fuzz: $(FUZZ:%=$(BUILD)/fuzz/fuzz-%) ## run the fuzzers (SECONDS= for each, FUZZ= names)
 	$(Q)set -e; for name in $(FUZZ); do \

@@ -2,4 +2,4 @@
 # Tests of the commands in the documentation.
 .PHONY: guide-check
 guide-check: all ## run the commands of README.md and docs/api-guide.md, and compare their output (T= pages)
-	$(Q)LETHED=$(abspath $(BUILD))/bin/lethed $(PYTHON) tests/guide/run.py $(T)
+	$(Q)$(RUN_SUITE).guide.run $(T)

@@ -5,7 +5,8 @@
 $(PLAIN)/tools/openapi-json: scripts/tools/openapi-json.c
 	@mkdir -p $(@D)
 	$(say) HOSTCC $<
-	$(Q)$(CC) -std=gnu11 -O1 -Wall -Wextra -o $@ $< -lyaml
+	$(Q)$(CC_FOR_BUILD) -std=gnu11 -O1 -Wall -Wextra $(CPPFLAGS_FOR_BUILD) $(CFLAGS_FOR_BUILD) $(LDFLAGS_FOR_BUILD) -o $@ $< \
+	    $$($(PKG_CONFIG_FOR_BUILD) --cflags --libs yaml-0.1)
 
 $(PLAIN)/gen/openapi_json.h: api/openapi.yaml $(PLAIN)/tools/openapi-json
 	@mkdir -p $(@D)

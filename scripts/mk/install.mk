@@ -13,6 +13,7 @@ INSTALL_SHARE = $(DESTDIR)$(PREFIX)/share
 INSTALL_CONFIG = $(DESTDIR)$(SYSCONFDIR)/lethe/lethe.yaml
 
 INSTALL_OPS := $(filter-out %.md,$(wildcard scripts/ops/*))
+INSTALL_EXAMPLES := $(wildcard docs/examples/*.py)
 INSTALL_DOCS := README.md ARCHITECTURE.md CHANGELOG.md LICENSE api/openapi.yaml $(filter-out docs/README.md,$(wildcard docs/*.md))
 INSTALL_MAN = $(foreach page,$(notdir $(MAN_PAGES)),man/man$(patsubst .%,%,$(suffix $(page)))/$(page))
 INSTALL_SAMPLES := conf/lethe.yaml conf/prometheus/lethe.rules.yml conf/prometheus/prometheus.yml conf/grafana/lethe.json
@@ -39,6 +40,7 @@ install: install-programs man $(BUILD)/install/lethe.yaml ## install programs, m
 	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(INSTALL_SHARE)/lethe/lethe.rules.yml
 	install -D -m 755 -t $(INSTALL_SHARE)/lethe/ops $(INSTALL_OPS)
 	install -D -m 644 -t $(INSTALL_SHARE)/doc/lethe $(INSTALL_DOCS)
+	install -D -m 755 -t $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_EXAMPLES)
 	install -D -m 644 conf/systemd/lethe.sysusers $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	install -d $(DESTDIR)$(UNITDIR) $(dir $(INSTALL_CONFIG))
 	sed -e 's|/usr/local/|$(PREFIX)/|' -e 's|/etc/lethe/|$(SYSCONFDIR)/lethe/|' conf/systemd/lethed.service \
@@ -50,9 +52,10 @@ uninstall: $(BUILD)/install/lethe.yaml ## remove installed files, but not data a
 	rm -f $(foreach file,$(INSTALL_SAMPLES),$(INSTALL_SHARE)/lethe/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_OPS),$(INSTALL_SHARE)/lethe/ops/$(notdir $(file)))
 	rm -f $(foreach file,$(INSTALL_DOCS),$(INSTALL_SHARE)/doc/lethe/$(notdir $(file)))
+	rm -f $(INSTALL_EXAMPLES:docs/%=$(INSTALL_SHARE)/doc/lethe/%)
 	rm -f $(DESTDIR)$(UNITDIR)/lethed.service $(DESTDIR)$(SYSUSERSDIR)/lethe.conf
 	if cmp -s $(BUILD)/install/lethe.yaml $(INSTALL_CONFIG); then rm -f $(INSTALL_CONFIG); fi
-	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe $(INSTALL_SHARE)/doc/lethe
+	-rmdir $(INSTALL_SHARE)/lethe/ops $(INSTALL_SHARE)/lethe $(INSTALL_SHARE)/doc/lethe/examples $(INSTALL_SHARE)/doc/lethe
 	if [ -d $(dir $(INSTALL_CONFIG)) ]; then rmdir --ignore-fail-on-non-empty $(dir $(INSTALL_CONFIG)); fi
 
 install-check: all man ## test install and uninstall in an empty folder
@@ -78,9 +81,7 @@ $(BUILD)/next/src/http/cluster/health.o: $(PLAIN)/gen/openapi_json.h
 # These objects take precedence over those in the archives.
 define next_rules
 $(BUILD)/next/bin/$(1): $$(patsubst %.c,$(BUILD)/next/%.o,$$(call next_needs,$(1))) $$(call archives,$$(NEED_$(1)))
-	@mkdir -p $$(@D)
-	$$(say) LINK $$@
-	$$(Q)$$(CC) $$(LDFLAGS_ALL) -o $$@ -Wl,--start-group $$^ -Wl,--end-group $$(call libs,$(1) $$(NEED_$(1)))
+	$$(call link,$(1) $$(NEED_$(1)))
 endef
 $(foreach program,$(PROGRAMS),$(eval $(call next_rules,$(program))))
 
@@ -88,17 +89,26 @@ $(foreach program,$(PROGRAMS),$(eval $(call next_rules,$(program))))
 next: $(NEXT_PROGRAMS) ## build the programs with another version, for testing upgrades (NEXT_VERSION= NEXT_FEATURE_LEVEL=)
 
 # ---- the Debian package -----------------------------------------------------------------------
-ARCHITECTURE = $(shell dpkg --print-architecture)
+# $(call build_deb,VERSION,ENVIRONMENT): builds in a copy of the tree, with conf/debian as debian. The settings of this make
+# are not passed on.
+define build_deb
+$(Q)scripts/install-deps build deb
+$(Q)rm -rf $(BUILD)/deb/lethe && mkdir -p $(BUILD)/deb/lethe
+$(Q)cp -R Makefile LICENSE *.md api cmd conf docs scripts src tests $(BUILD)/deb/lethe
+$(Q)cd $(BUILD)/deb/lethe && cp -R conf/debian debian && echo '$(1)' >VERSION && \
+    sed -i '1s/(.*)/($(subst -,~,$(1)))/' debian/changelog && \
+    env -u MAKEFLAGS -u MAKELEVEL -u BUILD -u SANITIZE -u FAILPOINTS $(2) DEB_BUILD_OPTIONS="$${DEB_BUILD_OPTIONS:-nocheck terse}" \
+    dpkg-buildpackage --build=binary --no-sign
+endef
+
 .PHONY: deb deb-next deb-check
-deb: ## build the Debian package, in $(BUILD)/deb
-	$(Q)rm -rf $(BUILD)/deb/tree && mkdir -p $(BUILD)/deb
-	$(Q)$(MAKE) --no-print-directory install DESTDIR=$(abspath $(BUILD))/deb/tree PREFIX=/usr SYSCONFDIR=/etc >$(BUILD)/deb.log
-	$(Q)scripts/make-deb $(BUILD)/deb/tree $(VERSION) $(BUILD)/deb/lethe_$(VERSION)_$(ARCHITECTURE).deb
+deb: ## build the Debian package in $(BUILD)/deb, and check it with lintian
+	$(call build_deb,$(VERSION))
+	$(Q)lintian --fail-on error $(BUILD)/deb/lethe_$(subst -,~,$(VERSION))_*.changes
 
 # The package of the next version, for tests.
-deb-next: deb next
-	$(Q)cp $(NEXT_PROGRAMS) $(BUILD)/deb/tree/usr/bin
-	$(Q)scripts/make-deb $(BUILD)/deb/tree $(NEXT_VERSION) $(BUILD)/deb/lethe_$(NEXT_VERSION)_$(ARCHITECTURE).deb
+deb-next: deb
+	$(call build_deb,$(NEXT_VERSION),DEB_CPPFLAGS_APPEND=-DLETHE_FEATURE_LEVEL=$(NEXT_FEATURE_LEVEL))
 
 deb-check: deb-next ## test the Debian package with systemd in a container; skipped without a container engine
-	$(Q)BUILD=$(BUILD) $(PYTHON) tests/package/run.py
+	$(Q)$(RUN_SUITE).package.run

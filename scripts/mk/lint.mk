@@ -2,12 +2,15 @@
 # Static checks. Some read objects and programs, so everything is built first.
 .PHONY: lint format
 
-# The functions in src/base/banned.h are errors in src/ and cmd/, but not in tests.
-INCLUDE_src := -include src/base/banned.h
-INCLUDE_cmd := -include src/base/banned.h
-
 lint: all ## check includes, sizes, format, headers, links and scripts
-	$(Q)scripts/lint $(BUILD)
+	$(Q)CC="$(CC)" CPPFLAGS="$(PACKAGE_FLAGS) $(CPPFLAGS)" scripts/lint/run $(BUILD)
 
-format: ## format all C files with clang-format 14
-	$(Q)scripts/check-format --fix
+format: ## format all C files with clang-format 19
+	$(Q)scripts/lint/check-format --fix
+
+# The commands are those that make would run.
+.PHONY: compile_commands.json
+compile_commands.json: $(PLAIN)/gen/openapi_json.h $(PLAIN)/gen/ui_files.h ## write the compilation database for clangd
+	$(Q)$(DRY_RUN) $(patsubst %.c,$(BUILD)/%.o,$(shell find src cmd tests -name '*.c')) | \
+	    $(PYTHON) scripts/tools/compile-commands >$@
+DRY_RUN = $(MAKE) --no-print-directory --always-make --dry-run

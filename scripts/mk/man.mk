@@ -5,17 +5,17 @@ MAN_PAGES := $(BUILD)/man/lethectl.1 $(BUILD)/man/lethe-bench.1 $(BUILD)/man/let
 $(BUILD)/man/lethectl.1: $(BUILD)/bin/lethectl
 	@mkdir -p $(@D)
 	$(say) MAN $@
-	$(Q)$< help man >$@
+	$(Q)$(EMULATOR) $< help man >$@
 
 $(BUILD)/man/lethe-bench.1: $(BUILD)/bin/lethe-bench scripts/tools/help-to-man
 	@mkdir -p $(@D)
 	$(say) MAN $@
-	$(Q)$< --help | scripts/tools/help-to-man lethe-bench 1 $(VERSION) "measure and verify a Lethe cluster" >$@
+	$(Q)$(EMULATOR) $< --help | scripts/tools/help-to-man lethe-bench 1 $(VERSION) "measure and verify a Lethe cluster" >$@
 
 $(BUILD)/man/lethed.8: $(BUILD)/bin/lethed scripts/tools/help-to-man
 	@mkdir -p $(@D)
 	$(say) MAN $@
-	$(Q)$< --help | scripts/tools/help-to-man lethed 8 $(VERSION) "server of a Lethe cluster" >$@
+	$(Q)$(EMULATOR) $< --help | scripts/tools/help-to-man lethed 8 $(VERSION) "server of a Lethe cluster" >$@
 
 # Where each shell looks for the files of conf/completion, below share.
 COMPLETIONS := bash-completion/completions/lethectl zsh/site-functions/_lethectl \
@@ -24,5 +24,5 @@ COMPLETIONS := bash-completion/completions/lethectl zsh/site-functions/_lethectl
 .PHONY: man man-check
 man: $(MAN_PAGES) ## generate the manual pages, in $(BUILD)/man
 
-man-check: $(MAN_PAGES) ## test the manual pages and the shell completion
+man-check: $(MAN_PAGES) ## test the manual pages, the shell completion and the syntax of flags
 	$(Q)BUILD=$(BUILD) tests/ops/man.sh

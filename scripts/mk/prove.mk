@@ -3,7 +3,7 @@
 COVERED_MODULES := raft wire msg
 .PHONY: coverage valgrind
 coverage: ## list lines of raft, wire and msg that their tests do not reach
-	$(Q)$(MAKE) --no-print-directory CFLAGS=--coverage LDFLAGS=--coverage BUILD=$(BUILD)-coverage WERROR=0 \
+	$(Q)$(MAKE) --no-print-directory CFLAGS=--coverage BUILD=$(BUILD)-coverage \
 	    $(COVERED_MODULES:%=$(BUILD)-coverage/unit/%) $(BUILD)-coverage/sim/scenario \
 	    $(BUILD)-coverage/sim/sim-core $(BUILD)-coverage/sim/sim-node
 	$(Q)find $(BUILD)-coverage -name '*.gcda' -delete
@@ -14,4 +14,4 @@ coverage: ## list lines of raft, wire and msg that their tests do not reach
 	$(Q)$(PYTHON) scripts/coverage $(BUILD)-coverage $(COVERED_MODULES)
 
 valgrind: $(BUILD)/bin/lethed ## run lethed with a few requests under valgrind
-	$(Q)BUILD=$(BUILD) $(PYTHON) scripts/valgrind-lethed
+	$(Q)$(RUN_SUITE).valgrind.run

@@ -6,22 +6,18 @@ N ?= 400
 SIM_SHARED := language scenario simulate tally
 SIM_CORE := core_model core_disk core_checks core_backend core_expect
 SIM_NODE := node_sim node_witness node_clients node_checks node_expect \
-            node_converge node_members node_versions node_audit node_damage node_rescue node_purge node_users \
-            node_backend
+            node_converge node_members node_versions node_audit node_damage node_rescue node_purge node_users node_forget node_expiry \
+            node_space node_readers node_consumers node_progress node_backend
 sim_objs = $(patsubst %,$(PLAIN)/tests/sim/%.o,$(1))
 SIM_CORE_LIBS := $(call archives,raft base)
 SIM_NODE_LIBS := $(TEST_LIB) $(call archives,rescue text node $(NEED_node))
 SCENARIOS := $(sort $(wildcard tests/scenario/*.txt))
 
 $(BUILD)/sim/scenario: $(call sim_objs,run $(SIM_SHARED) $(SIM_CORE) $(SIM_NODE) founding_backend) $(SIM_NODE_LIBS)
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,node $(NEED_node))
+	$(call link,node $(NEED_node))
 
 $(BUILD)/sim/sim-core: $(call sim_objs,sim_core $(SIM_SHARED) $(SIM_CORE)) $(SIM_CORE_LIBS)
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,base)
+	$(call link,base)
 
 .PHONY: scenario sim sim-core
 scenario: $(BUILD)/sim/scenario ## run the scenarios of tests/scenario (T=name, UPDATE=1)
@@ -35,14 +31,10 @@ SIM_NODE_OBJS := $(call sim_objs,sim_node $(SIM_SHARED) $(SIM_NODE))
 SIM_NODE_PROGRAMS := $(BUILD)/sim/sim-node $(BUILD)/sim/sim-founding
 
 $(BUILD)/sim/sim-node: $(SIM_NODE_OBJS) $(SIM_NODE_LIBS)
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,node $(NEED_node))
+	$(call link,node $(NEED_node))
 
 $(BUILD)/sim/sim-founding: $(call sim_objs,sim_founding founding_backend $(SIM_SHARED)) $(SIM_NODE_LIBS)
-	@mkdir -p $(@D)
-	$(say) LINK $@
-	$(Q)$(CC) $(LDFLAGS_ALL) -o $@ -Wl,--start-group $^ -Wl,--end-group $(call libs,node $(NEED_node))
+	$(call link,node $(NEED_node))
 
 .PHONY: sim-node sim-rocks sim-founding
 sim-founding: $(BUILD)/sim/sim-founding

@@ -10,6 +10,12 @@ THREADED_MODULES := sys net http
 # Of these modules only one suite has more than one thread.
 THREADED_SUITES := store/threads msg/threads node/real
 
+# Servers that scripts/install-deps has unpacked for the tests. An ordinary user's PATH lacks the sbin folders.
+export SERVERS ?= $(CURDIR)/build/servers
+export PATH := $(PATH):/usr/sbin:/sbin:$(SERVERS)/usr/bin:$(SERVERS)/usr/sbin
+
+check test: export WERROR ?= 1
+
 .PHONY: check test unit-threads help
 check: ## two minutes: lint, unit, scenario, a short simulation
 	$(Q)MAKE="$(MAKE)" scripts/run-tests lint "unit -j$(JOBS)" "scenario" "sim N=50"
@@ -20,9 +26,8 @@ test-programs: all cluster-tools man $(UNIT_MODULES:%=$(BUILD)/unit/%) $(addpref
 
 # The numbers are small, because more of the same finds little: `make soak` runs more. The unit tests run with
 # sanitizers only; `make check` runs them without. They share the machine with the cluster tests, so they get more time.
-test: ## everything that CI runs; the last line is "N passed, N failed"
-	$(Q)scripts/install-deps build lint fuzz test
-	$(Q)scripts/install-deps ui || echo "no browser: ui-check will be skipped"
+test: ## install the tools, and run the tests of CI; the last line is "N passed, N failed" (THEN= more targets)
+	$(Q)scripts/install-deps build test
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) test-programs
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) failpoints
 	$(Q)CK_TIMEOUT_MULTIPLIER=4 MAKE="$(MAKE)" scripts/run-tests \
@@ -32,7 +37,8 @@ test: ## everything that CI runs; the last line is "N passed, N failed"
 	    install-check valgrind \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
 	    "$(ASAN) -j$(JOBS) scenario" "$(ASAN) -j$(JOBS) sim N=50" \
-	    --nice lint scenario "sim N=300" "sim-rocks N=20"
+	    --nice lint scenario "sim N=300" "sim-rocks N=20" \
+	    --then $(THEN)
 
 unit-threads: $(THREADED_MODULES:%=$(BUILD)/unit/%) | $(foreach suite,$(THREADED_SUITES),$(BUILD)/unit/$(patsubst %/,%,$(dir $(suite))))
 	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" scripts/run-programs $$((2 * $(JOBS))) $^
@@ -42,4 +48,4 @@ unit-threads: $(THREADED_MODULES:%=$(BUILD)/unit/%) | $(foreach suite,$(THREADED
 
 help: ## every target in one line
 	@sed -n 's/^\([a-z][a-z-]*\):.*## \(.*\)/  \1\t\2/p' Makefile scripts/mk/*.mk | sort | expand -t 20
-	@sed -n '4,13s/^#//p' Makefile
+	@sed -n '3,/^$$/s/^#//p' Makefile

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 
 #include <assert.h>
+#include <stdlib.h>
 #include <string.h>
 
 static void *or_abort(void *ptr)
@@ -35,9 +36,8 @@ void *alloc_resize(void *ptr, size_t count, size_t size)
 
 void *alloc_grow(void *array, uint32_t count, uint32_t *capacity, size_t size)
 {
-    if (count < *capacity) {
+    if (count < *capacity)
         return array;
-    }
     *capacity = *capacity == 0 ? 8 : *capacity * 2;
     return alloc_resize(array, *capacity, size);
 }

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/arena.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "base/check.h"
 
@@ -99,4 +102,13 @@ char *arena_string(struct arena *arena, struct bytes bytes)
         memcpy(ret, bytes.data, bytes.len);
     ret[bytes.len] = '\0';
     return ret;
+}
+
+void *arena_grow(struct arena *arena, void *old, uint32_t count, uint32_t *capacity, size_t size)
+{
+    *capacity = *capacity == 0 ? 64 : *capacity * 2;
+    void *array = arena_alloc(arena, *capacity * size);
+    if (count != 0)
+        memcpy(array, old, count * size);
+    return array;
 }

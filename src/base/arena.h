@@ -19,5 +19,7 @@ void *arena_alloc(struct arena *arena, size_t size); /* aligned to 16; not zeroe
 void *arena_zero(struct arena *arena, size_t size);
 struct bytes arena_copy(struct arena *arena, struct bytes bytes);
 char *arena_string(struct arena *arena, struct bytes bytes); /* copy with a NUL */
+/* Doubles the capacity of an array of count items of `size` bytes. Returns the new array. */
+void *arena_grow(struct arena *arena, void *old, uint32_t count, uint32_t *capacity, size_t size);
 
 #endif

@@ -17,7 +17,7 @@ struct blob {
 struct blob *blob_new(size_t len);          /* one reference, bytes uninitialized; len < 2^31 */
 struct blob *blob_copy(struct bytes bytes); /* one reference */
 struct blob *blob_ref(struct blob *blob);   /* returns blob */
-void blob_unref(struct blob *blob); /* frees the blob with the last reference; NULL is allowed */
+void blob_unref(struct blob *blob);         /* frees the blob with the last reference; NULL is allowed */
 static inline struct bytes blob_bytes(const struct blob *blob)
 {
     return bytes_of(blob->data, blob->len);

@@ -4,6 +4,8 @@
 #include <endian.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 
@@ -105,11 +107,11 @@ void buf_put_u8(struct buf *buf, uint8_t value)
     *buf_extend(buf, 1) = value;
 }
 
-#define PUT(name, type, order)                                                                     \
-    void buf_put_##name(struct buf *buf, type value)                                               \
-    {                                                                                              \
-        type ordered = order(value);                                                               \
-        memcpy(buf_extend(buf, sizeof(ordered)), &ordered, sizeof(ordered));                       \
+#define PUT(name, type, order)                                                                                         \
+    void buf_put_##name(struct buf *buf, type value)                                                                   \
+    {                                                                                                                  \
+        type ordered = order(value);                                                                                   \
+        memcpy(buf_extend(buf, sizeof(ordered)), &ordered, sizeof(ordered));                                           \
     }
 PUT(le16, uint16_t, htole16)
 PUT(le32, uint32_t, htole32)
@@ -171,14 +173,14 @@ uint8_t reader_u8(struct reader *reader)
     return one.len == 0 ? 0 : one.data[0];
 }
 
-#define GET(name, type, order)                                                                     \
-    type reader_##name(struct reader *reader)                                                      \
-    {                                                                                              \
-        type value = 0;                                                                            \
-        struct bytes raw = reader_bytes(reader, sizeof(value));                                    \
-        if (raw.len > 0)                                                                           \
-            memcpy(&value, raw.data, sizeof(value));                                               \
-        return order(value);                                                                       \
+#define GET(name, type, order)                                                                                         \
+    type reader_##name(struct reader *reader)                                                                          \
+    {                                                                                                                  \
+        type value = 0;                                                                                                \
+        struct bytes raw = reader_bytes(reader, sizeof(value));                                                        \
+        if (raw.len > 0)                                                                                               \
+            memcpy(&value, raw.data, sizeof(value));                                                                   \
+        return order(value);                                                                                           \
     }
 GET(le16, uint16_t, le16toh)
 GET(le32, uint32_t, le32toh)

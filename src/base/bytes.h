@@ -46,4 +46,11 @@ static inline bool bytes_has_prefix(struct bytes a, struct bytes prefix)
     return a.len >= prefix.len && (prefix.len == 0 || memcmp(a.data, prefix.data, prefix.len) == 0);
 }
 
+/* For qsort and bsearch: compares two uint64_t. */
+static inline int compare_u64s(const void *a, const void *b)
+{
+    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+    return left < right ? -1 : left > right;
+}
+
 #endif

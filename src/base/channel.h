@@ -23,6 +23,26 @@ static inline bool channel_is_equal(struct channel a, struct channel b)
     return a.type == b.type && bytes_is_equal(a.id, b.id);
 }
 
+/* Holds the rows of forgotten channels in a slot. channel_check refuses this id, so no client can name it. */
+#define CHANNEL_FORGOTTEN ((struct channel){0, bytes_of(".", 1)})
+/* 16 bits of a hash of type and id: too few to tell the name. */
+uint32_t channel_short_hash(struct channel channel);
+/* 52 bits of a hash of type and id, never 0. For tables in memory. */
+uint64_t channel_hash(struct channel channel);
+
+/* Like channel_is_equal, for delete records: one without an id may be of any channel of its type. */
+static inline bool channel_may_be_equal(struct channel a, struct channel b)
+{
+    return a.type == b.type && (a.id.len == 0 || b.id.len == 0 || bytes_is_equal(a.id, b.id));
+}
+
+/* What a delete record has in place of the name of a forgotten channel. A restore finds the channel by it. */
+struct channel_trace {
+    uint64_t number; /* row_channel.number: unique in the slot, and not derived from the name */
+    uint32_t hash;   /* channel_short_hash */
+    bool is_last;    /* this record removed the channel */
+};
+
 /* A message id is made of the slot (12 bits), the log index of the entry (40) and the position in the entry (11). */
 enum { MESSAGE_ID_POSITION_BITS = 11, MESSAGE_ID_INDEX_BITS = 40, ENTRY_MESSAGES_MAX = 2048 };
 static inline uint64_t message_id_of(uint32_t slot, uint64_t log_index, uint32_t position)

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/codec.h"
 
+#include <string.h>
+
 enum { SLUG_MAX_BYTES = 64 };
 
 void codec_u64(struct codec *codec, uint64_t *value, uint64_t max)
@@ -133,6 +135,13 @@ void codec_channel(struct codec *codec, struct channel *value, bool may_be_none)
         codec_check(codec, channel_check(*value, NULL) == OK);
 }
 
+void codec_trace(struct codec *codec, struct channel_trace *value)
+{
+    CODEC_NUMBERS(codec, &value->number);
+    codec_u32(codec, &value->hash, UINT16_MAX);
+    codec_bool(codec, &value->is_last);
+}
+
 void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
 {
     codec_u32(codec, count, max);
@@ -146,8 +155,7 @@ void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max)
 {
     codec_count(codec, count, max);
-    struct range *read =
-        codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*read)) : NULL;
+    struct range *read = codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*read)) : NULL;
     uint64_t before = 0;
     for (uint32_t i = 0; i < *count && !codec->in.failed; i++) {
         uint64_t gap = 0, more = 0;
@@ -156,8 +164,7 @@ void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *co
             more = (*ranges)[i].end - (*ranges)[i].start;
         }
         CODEC_NUMBERS(codec, &gap, &more);
-        codec_check(codec, (i == 0 || gap > 0) && gap <= UINT64_MAX - before &&
-                               more <= UINT64_MAX - before - gap);
+        codec_check(codec, (i == 0 || gap > 0) && gap <= UINT64_MAX - before && more <= UINT64_MAX - before - gap);
         if (read != NULL)
             read[i] = (struct range){before + gap, before + gap + more};
         before += gap + more;

@@ -64,8 +64,8 @@ void codec_u16(struct codec *codec, uint16_t *value, uint16_t max);
 void codec_u32(struct codec *codec, uint32_t *value, uint32_t max);
 void codec_u64(struct codec *codec, uint64_t *value, uint64_t max);
 /* Numbers without a limit: CODEC_NUMBERS(codec, &page->first_seq, &page->last_seq). */
-#define CODEC_NUMBERS(codec, ...)                                                                  \
-    codec_numbers(codec, (uint64_t *const[]){__VA_ARGS__},                                         \
+#define CODEC_NUMBERS(codec, ...)                                                                                      \
+    codec_numbers(codec, (uint64_t *const[]){__VA_ARGS__},                                                             \
                   sizeof((uint64_t *const[]){__VA_ARGS__}) / sizeof(uint64_t *))
 void codec_numbers(struct codec *codec, uint64_t *const *values, size_t count);
 void codec_hash(struct codec *codec, struct hash128 *value);
@@ -81,21 +81,23 @@ void codec_string(struct codec *codec, char *value, size_t size);
 void codec_err(struct codec *codec, enum err *value);
 /* may_be_none: an empty id is accepted and means no channel. */
 void codec_channel(struct codec *codec, struct channel *value, bool may_be_none);
+/* Only after a channel without an id. */
+void codec_trace(struct codec *codec, struct channel_trace *value);
 /* Ascending ranges that do not overlap. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max);
 
 /* The number of elements that follow, each of at least one byte. */
 void codec_count(struct codec *codec, uint32_t *count, uint32_t max);
 /* An array of `count` elements: fields(codec, element) visits each. Reading allocates it in the arena. */
-#define CODEC_ARRAY(codec, items, count, max, fields)                                              \
-    do {                                                                                           \
-        codec_count(codec, &(count), max);                                                         \
-        if (codec_is_reading(codec)) {                                                             \
-            (items) = arena_zero((codec)->arena, (count) * sizeof(*(items)));                      \
-        }                                                                                          \
-        for (uint32_t at_ = 0; at_ < (count) && !(codec)->in.failed; at_++) {                      \
-            fields(codec, (void *)&(items)[at_]);                                                  \
-        }                                                                                          \
+#define CODEC_ARRAY(codec, items, count, max, fields)                                                                  \
+    do {                                                                                                               \
+        codec_count(codec, &(count), max);                                                                             \
+        if (codec_is_reading(codec)) {                                                                                 \
+            (items) = arena_zero((codec)->arena, (count) * sizeof(*(items)));                                          \
+        }                                                                                                              \
+        for (uint32_t at_ = 0; at_ < (count) && !(codec)->in.failed; at_++) {                                          \
+            fields(codec, (void *)&(items)[at_]);                                                                      \
+        }                                                                                                              \
     } while (0)
 
 #endif

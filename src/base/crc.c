@@ -1,8 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* CRC32C with the SSE 4.2 instruction if the processor has it, else with a table. */
+/* CRC32C with the instructions of x86-64 (SSE 4.2) or arm64 if the processor has them, else with a table. */
 #include "base/crc.h"
 
+#include <string.h>
 #include <zlib.h>
+
+#if defined(__x86_64__)
+#define CRC_TARGET "sse4.2"
+#define CRC_IS_SUPPORTED() __builtin_cpu_supports("sse4.2")
+#define CRC_WORD __builtin_ia32_crc32di
+#define CRC_BYTE __builtin_ia32_crc32qi
+#elif defined(__AARCH64EL__)
+#include <sys/auxv.h>
+#define CRC_IS_SUPPORTED() ((getauxval(AT_HWCAP) & HWCAP_CRC32) != 0)
+#if defined(__clang__)
+#define CRC_TARGET "crc"
+#define CRC_WORD __builtin_arm_crc32cd
+#define CRC_BYTE __builtin_arm_crc32cb
+#else
+#include <arm_acle.h>
+#define CRC_TARGET "+crc"
+#define CRC_WORD __crc32cd
+#define CRC_BYTE __crc32cb
+#endif
+#endif
 
 /* Remainders for the reflected polynomial 0x82f63b78. */
 /* clang-format off */
@@ -50,8 +71,8 @@ uint32_t crc32c_portable(uint32_t crc, struct bytes bytes)
     return ~crc;
 }
 
-#if defined(__x86_64__)
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, struct bytes bytes)
+#ifdef CRC_TARGET
+__attribute__((target(CRC_TARGET))) static uint32_t crc32c_hardware(uint32_t crc, struct bytes bytes)
 {
     const uint8_t *at = bytes.data;
     size_t left = bytes.len;
@@ -59,20 +80,20 @@ __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, str
     for (; left >= 8; left -= 8, at += 8) {
         uint64_t word;
         memcpy(&word, at, sizeof(word));
-        wide = __builtin_ia32_crc32di(wide, word);
+        wide = CRC_WORD(wide, word);
     }
     uint32_t narrow = (uint32_t)wide;
     for (; left > 0; left--, at++)
-        narrow = __builtin_ia32_crc32qi(narrow, *at);
+        narrow = CRC_BYTE(narrow, *at);
     return ~narrow;
 }
 #endif
 
 uint32_t crc32c_more(uint32_t crc, struct bytes bytes)
 {
-#if defined(__x86_64__)
-    if (__builtin_cpu_supports("sse4.2"))
-        return crc32c_sse42(crc, bytes);
+#ifdef CRC_TARGET
+    if (CRC_IS_SUPPORTED())
+        return crc32c_hardware(crc, bytes);
 #endif
     return crc32c_portable(crc, bytes);
 }

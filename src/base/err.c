@@ -34,9 +34,8 @@ enum err_kind err_kind(enum err err)
 
 enum err err_from_slug(const char *slug)
 {
-    for (int i = 0; i < ERR_COUNT; i++) {
+    for (int i = 0; i < ERR_COUNT; i++)
         if (strcmp(rows[i].slug, slug) == 0)
             return (enum err)i;
-    }
     return ERR_INTERNAL;
 }

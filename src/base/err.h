@@ -10,79 +10,72 @@
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
-#define ERR_TABLE(X) /* symbol, slug, kind, sentence */                                            \
-    /* INPUT */                                                                                    \
-    X(BAD_REQUEST, "bad_request", INPUT, "the request is malformed")                               \
-    X(BAD_JSON, "bad_json", INPUT, "the request body is not valid JSON for this route")            \
-    X(BAD_PARAMETER, "bad_parameter", INPUT, "a parameter is missing, unknown or out of range")    \
-    X(BAD_CHANNEL, "bad_channel", INPUT, "the channel name is not valid")                          \
-    X(UNAUTHORIZED, "unauthorized", INPUT, "a valid token is required")                            \
-    X(FORBIDDEN, "forbidden", INPUT, "this request is not allowed")                                \
-    X(NO_ROUTE, "no_route", INPUT, "no such route")                                                \
-    X(METHOD_NOT_ALLOWED, "method_not_allowed", INPUT, "this route does not support this method")  \
-    X(NOT_ACCEPTABLE, "not_acceptable", INPUT,                                                     \
-      "this route has no media type that 'Accept' allows")                                         \
-    X(TOO_LARGE, "too_large", INPUT, "a value exceeds its size limit")                             \
-    X(UNSUPPORTED_MEDIA, "unsupported_media_type", INPUT,                                          \
-      "this route does not support this content type")                                             \
-    X(UPGRADE_REQUIRED, "upgrade_required", INPUT,                                                 \
-      "this route needs an upgrade of the connection")                                             \
-    X(HEADERS_TOO_LARGE, "headers_too_large", INPUT, "the request headers are too large")          \
-    X(BAD_RANGE, "bad_range", INPUT, "invalid range")                                              \
-    X(NOT_SUPPORTED, "not_supported", INPUT, "not supported by this version")                      \
-    X(BAD_CONFIG, "bad_config", INPUT, "the configuration is not valid")                           \
-    X(BAD_FORMAT, "bad_format", INPUT, "the data does not have the expected format")               \
-    /* STATE */                                                                                    \
-    X(NOT_FOUND, "not_found", STATE, "not found")                                                  \
-    X(SEQ_NOT_FOUND, "seq_not_found", STATE, "no message has this seq yet")                        \
-    X(SEQ_DELETED, "seq_deleted", STATE, "this message was deleted")                               \
-    X(COLLECTED, "collected", STATE, "the record of this delete has expired")                      \
-    X(CONFLICT, "conflict", STATE, "the request conflicts with the current state")                 \
-    X(SEQ_MISMATCH, "seq_mismatch", STATE, "expected_last_seq is not the last seq")                \
-    X(END_BEYOND_LAST, "end_beyond_last", STATE, "the range ends after the last message")          \
-    X(CLIENT_MSG_NO_REUSED, "client_msg_no_reused", STATE,                                         \
-      "this client_msg_no was used with another payload")                                          \
-    X(BATCH_FAILED, "batch_failed", STATE, "another message of the atomic batch failed")           \
-    X(USER_BLOCKED, "user_blocked", STATE, "messages of this user are refused")                    \
-    X(NEEDS_MAINTENANCE, "needs_quorum", STATE,                                                    \
-      "a slot would lose its majority without this node")                                          \
-    /* REFUSED: certainly not applied */                                                           \
-    X(NO_LEADER, "no_leader", REFUSED, "the slot has no leader at the moment")                     \
-    X(NOT_LEADER, "not_leader", REFUSED, "this node does not lead the slot")                       \
-    X(BUSY, "busy", REFUSED, "the server is busy: too many requests in progress")                  \
-    X(QUEUE_FULL, "queue_full", REFUSED, "a queue is full")                                        \
-    X(TRANSFERRING, "transferring", REFUSED, "leadership of the slot is being transferred")        \
-    X(CONFIG_PENDING, "config_pending", REFUSED, "a membership change is in progress")             \
-    X(IGNORED, "ignored", REFUSED, "the operation does not apply in this state")                   \
-    X(STARTING, "starting", REFUSED, "this node is starting")                                      \
-    X(DRAINING, "draining", REFUSED, "this node is stopping")                                      \
-    X(REMOVED, "node_removed", REFUSED, "this node was removed from the cluster")                  \
-    X(NEW_DIRECTORY, "new_data_directory", REFUSED,                                                \
-      "the cluster knows this node id with a different data directory")                            \
-    X(OLD_DIRECTORY, "old_data_directory", REFUSED,                                                \
-      "this node's data directory is an outdated copy")                                            \
-    X(TOO_STALE, "too_stale", REFUSED, "this node has not applied the requested log index yet")    \
-    X(PROVEN_LOST, "proven_lost", REFUSED,                                                         \
-      "another leader replaced the command before it was committed")                               \
-    X(UNREADY, "unready", REFUSED, "this replica is not ready to serve requests")                  \
-    X(TOO_MANY_REQUESTS, "too_many_requests", REFUSED, "a limit on requests was reached")          \
-    X(DISK_FULL, "disk_full", REFUSED, "the disk is nearly full: appends are refused")             \
-    /* UNKNOWN */                                                                                  \
-    X(OUTCOME_UNKNOWN, "outcome_unknown", UNKNOWN, "the write may or may not have happened")       \
-    /* BROKEN */                                                                                   \
-    X(INTERNAL, "internal", BROKEN, "an internal error of the server")                             \
-    X(CORRUPT, "corrupt", BROKEN, "stored data fails its checksum")                                \
-    X(DISK_FAILED, "disk_failed", BROKEN, "the disk failed: the outcome is unknown")               \
-    X(REOPEN, "reopen", BROKEN,                                                                    \
-      "a table of the database is damaged: the database must be reopened")                         \
-    X(WRONG_IDENTITY, "wrong_identity", BROKEN, "the data belongs to another node or cluster")     \
-    X(WRONG_FORMAT, "wrong_format", BROKEN, "the data has a format this version does not know")    \
-    X(LOG_TOO_SHORT, "log_too_short", BROKEN,                                                      \
-      "the log ends before the last entry that this node acknowledged")                            \
-    X(LOCKED, "locked", BROKEN, "in use by another process")                                       \
-    X(IO, "io", BROKEN, "a system call failed")                                                    \
-    X(CLOSED, "closed", BROKEN, "the peer closed the connection")                                  \
-    X(TIMEOUT, "timeout", BROKEN, "timed out")
+#define ERR_TABLE(X) /* symbol, slug, kind, sentence */                                                                \
+    /* INPUT */                                                                                                        \
+    X(BAD_REQUEST, "bad_request", INPUT, "the request is malformed")                                                   \
+    X(BAD_JSON, "bad_json", INPUT, "the request body is not valid JSON for this route")                                \
+    X(BAD_PARAMETER, "bad_parameter", INPUT, "a parameter is missing, unknown or out of range")                        \
+    X(BAD_CHANNEL, "bad_channel", INPUT, "the channel name is not valid")                                              \
+    X(BAD_POSITION, "bad_position", INPUT, "the position is not valid for this channel")                               \
+    X(UNAUTHORIZED, "unauthorized", INPUT, "a valid token is required")                                                \
+    X(FORBIDDEN, "forbidden", INPUT, "this request is not allowed")                                                    \
+    X(NO_ROUTE, "no_route", INPUT, "no such route")                                                                    \
+    X(METHOD_NOT_ALLOWED, "method_not_allowed", INPUT, "this route does not support this method")                      \
+    X(NOT_ACCEPTABLE, "not_acceptable", INPUT, "this route has no media type that 'Accept' allows")                    \
+    X(TOO_LARGE, "too_large", INPUT, "a value exceeds its size limit")                                                 \
+    X(UNSUPPORTED_MEDIA, "unsupported_media_type", INPUT, "this route does not support this content type")             \
+    X(UPGRADE_REQUIRED, "upgrade_required", INPUT, "this route needs an upgrade of the connection")                    \
+    X(HEADERS_TOO_LARGE, "headers_too_large", INPUT, "the request headers are too large")                              \
+    X(BAD_RANGE, "bad_range", INPUT, "invalid range")                                                                  \
+    X(NOT_SUPPORTED, "not_supported", INPUT, "not supported by this version")                                          \
+    X(BAD_CONFIG, "bad_config", INPUT, "the configuration is not valid")                                               \
+    X(BAD_FORMAT, "bad_format", INPUT, "the data does not have the expected format")                                   \
+    /* STATE */                                                                                                        \
+    X(NOT_FOUND, "not_found", STATE, "not found")                                                                      \
+    X(SEQ_NOT_FOUND, "seq_not_found", STATE, "no message has this seq yet")                                            \
+    X(SEQ_DELETED, "seq_deleted", STATE, "this message was deleted")                                                   \
+    X(COLLECTED, "collected", STATE, "the record of this delete has expired")                                          \
+    X(UNKNOWN_HISTORY, "unknown_history", STATE, "the position is of another cluster")                                 \
+    X(CONFLICT, "conflict", STATE, "the request conflicts with the current state")                                     \
+    X(SEQ_MISMATCH, "seq_mismatch", STATE, "expected_last_seq is not the last seq")                                    \
+    X(END_BEYOND_LAST, "end_beyond_last", STATE, "the range ends after the last message")                              \
+    X(CLIENT_MSG_NO_REUSED, "client_msg_no_reused", STATE, "this client_msg_no was used with another payload")         \
+    X(BATCH_FAILED, "batch_failed", STATE, "another message of the atomic batch failed")                               \
+    X(USER_BLOCKED, "user_blocked", STATE, "messages of this user are refused")                                        \
+    X(NEEDS_MAINTENANCE, "needs_quorum", STATE, "a slot would lose its majority without this node")                    \
+    /* REFUSED: certainly not applied */                                                                               \
+    X(NO_LEADER, "no_leader", REFUSED, "the slot has no leader at the moment")                                         \
+    X(NOT_LEADER, "not_leader", REFUSED, "this node does not lead the slot")                                           \
+    X(BUSY, "busy", REFUSED, "the server is busy: too many requests in progress")                                      \
+    X(QUEUE_FULL, "queue_full", REFUSED, "a queue is full")                                                            \
+    X(TRANSFERRING, "transferring", REFUSED, "leadership of the slot is being transferred")                            \
+    X(CONFIG_PENDING, "config_pending", REFUSED, "a membership change is in progress")                                 \
+    X(IGNORED, "ignored", REFUSED, "the operation does not apply in this state")                                       \
+    X(STARTING, "starting", REFUSED, "this node is starting")                                                          \
+    X(DRAINING, "draining", REFUSED, "this node is stopping")                                                          \
+    X(REMOVED, "node_removed", REFUSED, "this node was removed from the cluster")                                      \
+    X(NEW_DIRECTORY, "new_data_directory", REFUSED, "the cluster knows this node id with a different data directory")  \
+    X(OLD_DIRECTORY, "old_data_directory", REFUSED, "this node's data directory is an outdated copy")                  \
+    X(TOO_STALE, "too_stale", REFUSED, "this node has not applied the requested log index yet")                        \
+    X(PROVEN_LOST, "proven_lost", REFUSED, "another leader replaced the command before it was committed")              \
+    X(UNREADY, "unready", REFUSED, "this replica is not ready to serve requests")                                      \
+    X(TOO_MANY_REQUESTS, "too_many_requests", REFUSED, "a limit on requests was reached")                              \
+    X(DISK_FULL, "disk_full", REFUSED, "the disk is nearly full: appends are refused")                                 \
+    /* UNKNOWN */                                                                                                      \
+    X(OUTCOME_UNKNOWN, "outcome_unknown", UNKNOWN, "the write may or may not have happened")                           \
+    /* BROKEN */                                                                                                       \
+    X(INTERNAL, "internal", BROKEN, "an internal error of the server")                                                 \
+    X(CORRUPT, "corrupt", BROKEN, "stored data fails its checksum")                                                    \
+    X(DISK_FAILED, "disk_failed", BROKEN, "the disk failed: the outcome is unknown")                                   \
+    X(REOPEN, "reopen", BROKEN, "a table of the database is damaged: the database must be reopened")                   \
+    X(WRONG_IDENTITY, "wrong_identity", BROKEN, "the data belongs to another node or cluster")                         \
+    X(WRONG_FORMAT, "wrong_format", BROKEN, "the data has a format this version does not know")                        \
+    X(LOG_TOO_SHORT, "log_too_short", BROKEN, "the log ends before the last entry that this node acknowledged")        \
+    X(LOCKED, "locked", BROKEN, "in use by another process")                                                           \
+    X(IO, "io", BROKEN, "a system call failed")                                                                        \
+    X(CLOSED, "closed", BROKEN, "the peer closed the connection")                                                      \
+    X(TIMEOUT, "timeout", BROKEN, "timed out")                                                                         \
+    X(WOULD_WAIT, "would_wait", BROKEN, "the data is not in memory, and this thread must not wait for the disk")
 
 enum err {
     OK = 0,
@@ -92,14 +85,7 @@ enum err {
         ERR_COUNT
 };
 
-enum err_kind {
-    ERR_KIND_NONE,
-    ERR_KIND_INPUT,
-    ERR_KIND_STATE,
-    ERR_KIND_REFUSED,
-    ERR_KIND_UNKNOWN,
-    ERR_KIND_BROKEN
-};
+enum err_kind { ERR_KIND_NONE, ERR_KIND_INPUT, ERR_KIND_STATE, ERR_KIND_REFUSED, ERR_KIND_UNKNOWN, ERR_KIND_BROKEN };
 
 /* Slug of err, "ok" for OK. Static string. */
 const char *err_slug(enum err err);

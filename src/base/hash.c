@@ -17,6 +17,5 @@ uint64_t hash64_of(struct bytes bytes, uint64_t key)
 
 void hash128_hex(struct hash128 hash, char ret_text[HASH128_HEX_SIZE])
 {
-    snprintf(ret_text, HASH128_HEX_SIZE, "%016llx%016llx", (unsigned long long)hash.high,
-             (unsigned long long)hash.low);
+    snprintf(ret_text, HASH128_HEX_SIZE, "%016llx%016llx", (unsigned long long)hash.high, (unsigned long long)hash.low);
 }

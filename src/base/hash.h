@@ -16,8 +16,7 @@ struct hash128 hash128_of(struct bytes bytes, uint64_t key);
 uint64_t hash64_of(struct bytes bytes, uint64_t key);
 static inline struct hash128 hash128_add(struct hash128 a, struct hash128 b)
 {
-    unsigned __int128 sum =
-        (((unsigned __int128)a.high << 64) | a.low) + (((unsigned __int128)b.high << 64) | b.low);
+    unsigned __int128 sum = (((unsigned __int128)a.high << 64) | a.low) + (((unsigned __int128)b.high << 64) | b.low);
     return (struct hash128){(uint64_t)sum, (uint64_t)(sum >> 64)};
 }
 static inline struct hash128 hash128_sub(struct hash128 a, struct hash128 b)

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/heap.h"
 
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "base/check.h"
 
@@ -58,10 +60,7 @@ static void sift_down(struct heap *heap, struct heap_node *node)
 void heap_push(struct heap *heap, struct heap_node *node, uint64_t key)
 {
     assert(node->place == 0);
-    if (heap->count == heap->capacity) {
-        heap->capacity = heap->capacity == 0 ? 16 : heap->capacity * 2;
-        heap->nodes = alloc_resize(heap->nodes, heap->capacity, sizeof(struct heap_node *));
-    }
+    heap->nodes = alloc_grow(heap->nodes, heap->count, &heap->capacity, sizeof(struct heap_node *));
     node->key = key;
     node->order = heap->next_order++;
     heap->count++;

@@ -15,15 +15,14 @@ struct heap_node {
 
 struct heap {
     struct heap_node **nodes; /* owned array of borrowed nodes */
-    size_t count, capacity;
+    uint32_t count, capacity;
     uint64_t next_order;
 };
 
 void heap_init(struct heap *heap);
 void heap_done(struct heap *heap); /* frees the array, not the nodes */
 void heap_push(struct heap *heap, struct heap_node *node, uint64_t key);
-struct heap_node *heap_peek(const struct heap *heap); /* NULL when empty */
-void heap_remove(struct heap *heap,
-                 struct heap_node *node); /* does nothing if node is not in a heap */
+struct heap_node *heap_peek(const struct heap *heap);        /* NULL when empty */
+void heap_remove(struct heap *heap, struct heap_node *node); /* does nothing if node is not in a heap */
 
 #endif

@@ -4,6 +4,9 @@
  * have memory of their own. */
 #include "base/map.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "base/check.h"
 #include "base/hash.h"
@@ -104,10 +107,9 @@ static void rebuild(struct map *map)
         size *= 2;
     assert(size <= (size_t)1 << 31);
     size_t kept = 0;
-    for (size_t i = 0; i < map->len; i++) {
+    for (size_t i = 0; i < map->len; i++)
         if (map->entries[i].value != NULL)
             map->entries[kept++] = map->entries[i];
-    }
     map->len = kept;
     map->capacity = size / 4 * 3;
     map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct entry));

@@ -10,8 +10,7 @@ enum { ORIGIN_ID_MAX_BYTES = 64, ORIGIN_TRACE_BYTES = 32 };
 
 /* Format and arguments for the last fields of a log line. id and trace are strings, "" if unknown. */
 #define ORIGIN_FIELDS "request_id=%s%s%s"
-#define ORIGIN_ARGS(id, trace)                                                                     \
-    (id)[0] == '\0' ? "-" : (id), (trace)[0] == '\0' ? "" : " trace_id=", (trace)
+#define ORIGIN_ARGS(id, trace) (id)[0] == '\0' ? "-" : (id), (trace)[0] == '\0' ? "" : " trace_id=", (trace)
 
 /* 1-64 of A-Z a-z 0-9 . _ - */
 bool origin_is_id(struct bytes text);

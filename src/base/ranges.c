@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/check.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 void ranges_init(struct ranges *ranges)

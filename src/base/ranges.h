@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/check.h"
+
 /* Ranges of one delete. The same limit holds wherever a delete is carried: HTTP, log, record, journal. */
 enum { DELETE_RANGES_MAX = 10000 };
 
@@ -17,7 +19,7 @@ struct range {
 /* The number of values that are in both. */
 static inline uint64_t range_overlap(struct range a, struct range b)
 {
-    uint64_t start = a.start > b.start ? a.start : b.start, end = a.end < b.end ? a.end : b.end;
+    uint64_t start = MAX(a.start, b.start), end = MIN(a.end, b.end);
     return start > end ? 0 : end - start + 1;
 }
 

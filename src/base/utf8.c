@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/utf8.h"
 
+#include <string.h>
+
 /* Length of the first code point, 0 if it is invalid. The bounds of the second byte depend on the first byte
  * (RFC 3629, section 4). */
 static size_t point_len(const uint8_t *at, size_t left)
@@ -15,10 +17,9 @@ static size_t point_len(const uint8_t *at, size_t left)
     uint8_t high = first == 0xed ? 0x9f : first == 0xf4 ? 0x8f : 0xbf;
     if (at[1] < low || at[1] > high)
         return 0;
-    for (size_t i = 2; i < len; i++) {
+    for (size_t i = 2; i < len; i++)
         if ((at[i] & 0xc0) != 0x80)
             return 0;
-    }
     return len;
 }
 
@@ -41,6 +42,13 @@ bool utf8_is_valid(struct bytes bytes)
         i += len;
     }
     return true;
+}
+
+void utf8_repair(uint8_t *data, size_t len)
+{
+    for (size_t i = 0; i < len; i += point_len(data + i, len - i))
+        if (point_len(data + i, len - i) == 0)
+            data[i] = '?';
 }
 
 bool utf8_has_control(struct bytes bytes)

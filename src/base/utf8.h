@@ -7,6 +7,8 @@
 #include "base/bytes.h"
 
 bool utf8_is_valid(struct bytes bytes);
+/* Replaces each byte that is not part of a valid character with '?'. */
+void utf8_repair(uint8_t *data, size_t len);
 /* True if bytes are valid UTF-8 and contain a C0 or C1 control character or DEL. */
 bool utf8_has_control(struct bytes bytes);
 

@@ -13,6 +13,8 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 static volatile int is_interrupted;
 
@@ -62,8 +64,7 @@ static enum err check_reachable(struct bench *bench, struct why *why)
 {
     const struct client_request request = {
         .method = CLIENT_GET, .path = "/livez", .accept = "text/plain", .may_repeat = true};
-    struct client *client =
-        bench_client_new(&bench->options, 0, bench->options.targets.count, 5000);
+    struct client *client = bench_client_new(&bench->options, 0, bench->options.targets.count, 5000);
     struct client_reply reply;
     client_reply_init(&reply);
     enum err err = client_call(client, &request, &reply, why);
@@ -99,13 +100,11 @@ static enum err run_part(struct bench *bench, unsigned part, struct why *why)
     struct load load;
     struct greedy *greedy = NULL;
     bool is_preload = part == PART_PRELOAD;
-    enum err err = load_init(&load, &bench->options, &bench->head, bench->journal, bench->last_seqs,
-                             is_preload, why);
+    enum err err = load_init(&load, &bench->options, &bench->head, bench->journal, bench->last_seqs, is_preload, why);
     if (err == OK && part >= PART_GREEDY)
         err = greedy_start(&load, (enum greedy_kind)(part - PART_GREEDY), &greedy, why);
     if (err == OK)
-        err = load_run(&load, bench->next_numbers, &is_interrupted, bench->counts, &bench->seconds,
-                       why);
+        err = load_run(&load, bench->next_numbers, &is_interrupted, bench->counts, &bench->seconds, why);
     bench->greedy_ended = greedy_stop(greedy);
     if (load.tls != NULL && tls_fault(load.tls)[0] != '\0')
         fprintf(stderr, "lethe-bench: %s\n", tls_fault(load.tls));
@@ -113,14 +112,13 @@ static enum err run_part(struct bench *bench, unsigned part, struct why *why)
     if (err == OK && load.sample[0] != '\0')
         fprintf(stderr, "lethe-bench: first unsuccessful reply: %s\n", load.sample);
     if (err == OK && is_preload && faults != 0)
-        err =
-            why_set(why, ERR_IO, "%llu requests of the preload failed", (unsigned long long)faults);
+        err = why_set(why, ERR_IO, "%llu requests of the preload failed", (unsigned long long)faults);
     load_done(&load);
     return err;
 }
 
-static int verify_parts(const struct bench_options *options, const char *path,
-                        struct journal *journal, struct buf *out, struct verify_result *ret_result)
+static int verify_parts(const struct bench_options *options, const char *path, struct journal *journal, struct buf *out,
+                        struct verify_result *ret_result)
 {
     struct verify_result local;
     struct why why = {0};
@@ -140,12 +138,6 @@ static int verify_parts(const struct bench_options *options, const char *path,
         return fail(BENCH_FAILED, "verify: %s", why.text);
     report_verify("verified on each replica", &local, out);
     return verify_faults(&local) != 0 ? BENCH_FAILED : code;
-}
-
-static int compare_latencies(const void *a, const void *b)
-{
-    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
-    return left < right ? -1 : left > right;
 }
 
 /* Runs the load alone and then beside greedy clients, for each kind of them. The machine may become faster or slower
@@ -168,16 +160,16 @@ static int run_greedy(struct bench *bench)
             err = run_part(bench, PART_GREEDY + kind, &why);
         if (err != OK || is_interrupted)
             break;
-        rows[kind] = (struct report_greedy){
-            .text = greedy_text((enum greedy_kind)kind),
-            .requests = bench->counts->requests,
-            .unsuccessful = bench->counts->refused + bench->counts->unknown + bench->counts->failed,
-            .ended = bench->greedy_ended,
-            .p50_us = histogram_percentile(&bench->counts->latency, 50),
-            .p99_us = histogram_percentile(&bench->counts->latency, 99)};
+        rows[kind] = (struct report_greedy){.text = greedy_text((enum greedy_kind)kind),
+                                            .requests = bench->counts->requests,
+                                            .unsuccessful =
+                                                bench->counts->refused + bench->counts->unknown + bench->counts->failed,
+                                            .ended = bench->greedy_ended,
+                                            .p50_us = histogram_percentile(&bench->counts->latency, 50),
+                                            .p99_us = histogram_percentile(&bench->counts->latency, 99)};
     }
     if (kind > 0) {
-        qsort(quiet_us, kind, sizeof(quiet_us[0]), compare_latencies);
+        qsort(quiet_us, kind, sizeof(quiet_us[0]), compare_u64s);
         report_greedy(rows, kind, quiet_us[kind / 2], bench->options.is_json, &out);
     }
     int written = write_out(&out);
@@ -209,16 +201,14 @@ static int run_load(struct bench *bench)
     report_run(options, bench->counts, bench->seconds, &out);
     int code = bench->counts->failed != 0 || bench->counts->requests == 0 ? BENCH_FAILED : BENCH_OK;
     if (has_verified) {
-        int verified_code =
-            verify_parts(options, options->journal, bench->journal, &out, &verified);
+        int verified_code = verify_parts(options, options->journal, bench->journal, &out, &verified);
         code = verified_code != BENCH_OK ? verified_code : code;
     } else if (bench->journal != NULL && journal_close(bench->journal, &why) != OK) {
         code = fail(BENCH_FAILED, "%s", why.text);
     }
     if (options->is_json) {
         buf_clear(&out);
-        report_run_json(options, bench->counts, bench->seconds, has_verified ? &verified : NULL,
-                        &out);
+        report_run_json(options, bench->counts, bench->seconds, has_verified ? &verified : NULL, &out);
     }
     int written = write_out(&out);
     return code != BENCH_OK ? code : written;
@@ -232,7 +222,6 @@ static int run_verify(const struct bench_options *options)
     if (options->is_json) {
         buf_clear(&out);
         report_verify_json(&result, &out);
-        buf_append_string(&out, "\n");
     }
     int written = write_out(&out);
     return code != BENCH_OK ? code : written;

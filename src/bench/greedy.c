@@ -11,6 +11,8 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 enum {
@@ -22,8 +24,7 @@ enum {
     TICK_MS = 100, /* slow clients read once per tick */
     SLOW_BYTES = 4096,
     READ_BYTES = 256 * 1024,
-    NICE =
-        19 /* greedy clients should delay others only at the servers, not on the machine of the clients */
+    NICE = 19 /* greedy clients should delay others only at the servers, not on the machine of the clients */
 };
 
 enum reading { READS_NOTHING, READS_SLOWLY, READS_ALL };
@@ -74,8 +75,8 @@ static void put_path(struct buf *out, const struct journal_head *head, const cha
     buf_printf(out, "greedy-%s", which);
 }
 
-static enum err store(struct client *client, const struct journal_head *head, const char *which,
-                      struct buf *body, bool is_batch, struct why *why)
+static enum err store(struct client *client, const struct journal_head *head, const char *which, struct buf *body,
+                      bool is_batch, struct why *why)
 {
     struct buf path = BUF_INIT;
     struct client_reply reply;
@@ -84,21 +85,18 @@ static enum err store(struct client *client, const struct journal_head *head, co
     buf_append_string(&path, is_batch ? "/messages:batch" : "/messages");
     const struct client_request request = {.method = CLIENT_POST,
                                            .path = buf_string(&path),
-                                           .content_type =
-                                               is_batch ? "application/x-ndjson" : "text/plain",
+                                           .content_type = is_batch ? "application/x-ndjson" : "text/plain",
                                            .body = buf_bytes(body),
                                            .may_repeat = true};
     enum err err = client_call(client, &request, &reply, why);
     if (err == OK && reply.status >= 300)
-        err = why_set(why, ERR_IO, "storing messages failed: %d %.200s", reply.status,
-                      buf_string(&reply.body));
+        err = why_set(why, ERR_IO, "storing messages failed: %d %.200s", reply.status, buf_string(&reply.body));
     client_reply_done(&reply);
     buf_done(&path);
     return err;
 }
 
-enum err greedy_prepare(const struct bench_options *options, const struct journal_head *head,
-                        struct why *why)
+enum err greedy_prepare(const struct bench_options *options, const struct journal_head *head, struct why *why)
 {
     const struct client_options how = {.servers = (const char *const *)options->targets.items,
                                        .servers_count = options->targets.count,
@@ -127,8 +125,7 @@ static void put_seqs(struct buf *out, uint32_t first, uint32_t count, uint32_t s
         buf_printf(out, "%s%u", i == 0 ? "" : ",", first + i * step);
 }
 
-static void put_request(const struct load *load, enum greedy_kind kind, const char *host,
-                        struct buf *out)
+static void put_request(const struct load *load, enum greedy_kind kind, const char *host, struct buf *out)
 {
     struct buf body = BUF_INIT;
     if (kind == GREEDY_IDLE)
@@ -182,8 +179,7 @@ static void connect_again(struct greedy *greedy, struct greedy_client *client, u
     const struct load_target *target = &greedy->load->targets[client->target];
     client->sent = 0;
     client->fd = socket(target->address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (client->fd >= 0 &&
-        connect(client->fd, (const struct sockaddr *)&target->address, target->address_len) != 0 &&
+    if (client->fd >= 0 && connect(client->fd, (const struct sockaddr *)&target->address, target->address_len) != 0 &&
         errno != EINPROGRESS)
         end_connection(greedy, client, now_ms + TICK_MS);
 }
@@ -194,8 +190,7 @@ static bool serve(struct greedy *greedy, struct greedy_client *client, short eve
     const struct buf *request = &greedy->requests[client->target];
     ssize_t len = 1;
     if ((events & POLLOUT) != 0) {
-        len = send(client->fd, request->data + client->sent, request->len - client->sent,
-                   MSG_NOSIGNAL);
+        len = send(client->fd, request->data + client->sent, request->len - client->sent, MSG_NOSIGNAL);
         client->sent += len > 0 ? (size_t)len : 0;
     } else if ((events & POLLIN) != 0) {
         len = read(client->fd, greedy->data, READ_BYTES);
@@ -214,8 +209,8 @@ static void prepare_polls(struct greedy *greedy, uint64_t now_ms)
             connect_again(greedy, client, now_ms);
         bool has_more = client->sent < greedy->requests[client->target].len;
         bool reads = kinds[greedy->kind].reading == READS_ALL;
-        greedy->polls[i] = (struct pollfd){
-            .fd = client->fd, .events = (short)((has_more ? POLLOUT : 0) | (reads ? POLLIN : 0))};
+        greedy->polls[i] =
+            (struct pollfd){.fd = client->fd, .events = (short)((has_more ? POLLOUT : 0) | (reads ? POLLIN : 0))};
     }
 }
 
@@ -238,11 +233,9 @@ static void run(void *arg)
         prepare_polls(greedy, now_ms);
         (void)poll(greedy->polls, kinds[greedy->kind].clients, TICK_MS);
         now_ms = clock_mono_ms();
-        for (uint32_t i = 0; i < kinds[greedy->kind].clients; i++) {
-            if (greedy->clients[i].fd >= 0 &&
-                !serve(greedy, &greedy->clients[i], greedy->polls[i].revents))
+        for (uint32_t i = 0; i < kinds[greedy->kind].clients; i++)
+            if (greedy->clients[i].fd >= 0 && !serve(greedy, &greedy->clients[i], greedy->polls[i].revents))
                 end_connection(greedy, &greedy->clients[i], now_ms);
-        }
         if (kinds[greedy->kind].reading == READS_SLOWLY && now_ms >= tick_ms) {
             tick_ms = now_ms + TICK_MS;
             read_slowly(greedy, now_ms);
@@ -252,10 +245,9 @@ static void run(void *arg)
 
 static void greedy_free(struct greedy *greedy)
 {
-    for (uint32_t i = 0; i < kinds[greedy->kind].clients; i++) {
+    for (uint32_t i = 0; i < kinds[greedy->kind].clients; i++)
         if (greedy->clients[i].fd >= 0)
             (void)close(greedy->clients[i].fd);
-    }
     for (size_t i = 0; i < greedy->load->targets_count; i++)
         buf_done(&greedy->requests[i]);
     free(greedy->requests);
@@ -265,8 +257,7 @@ static void greedy_free(struct greedy *greedy)
     free(greedy);
 }
 
-enum err greedy_start(const struct load *load, enum greedy_kind kind, struct greedy **ret,
-                      struct why *why)
+enum err greedy_start(const struct load *load, enum greedy_kind kind, struct greedy **ret, struct why *why)
 {
     if (load->tls != NULL)
         return why_set(why, ERR_NOT_SUPPORTED, "greedy clients need targets without TLS");

@@ -22,12 +22,10 @@ struct greedy;
 /* What the clients do, for reports. */
 const char *greedy_text(enum greedy_kind kind);
 /* Stores the messages that the clients read and delete. Errors: ERR_IO */
-MUST_USE enum err greedy_prepare(const struct bench_options *options,
-                                 const struct journal_head *head, struct why *why);
+MUST_USE enum err greedy_prepare(const struct bench_options *options, const struct journal_head *head, struct why *why);
 /* Starts the clients in a thread of their own. load is borrowed until greedy_stop.
  * Errors: ERR_IO, ERR_NOT_SUPPORTED  a target uses TLS */
-MUST_USE enum err greedy_start(const struct load *load, enum greedy_kind kind, struct greedy **ret,
-                               struct why *why);
+MUST_USE enum err greedy_start(const struct load *load, enum greedy_kind kind, struct greedy **ret, struct why *why);
 /* Closes all connections. Returns how many the servers have ended, after a reply or without one. */
 uint64_t greedy_stop(struct greedy *greedy); /* NULL is allowed: 0 */
 

@@ -4,9 +4,11 @@
 #include "base/alloc.h"
 #include "base/rng.h"
 #include "sys/thread.h"
+#include "text/jwrite.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { LINE_MAX_BYTES = 512, FILLER_BYTES = 4096 };
@@ -18,13 +20,13 @@ struct journal {
     FILE *file; /* owned; under mutex */
 };
 
-enum err journal_create(const char *path, const struct journal_head *head,
-                        struct journal **ret_journal, struct why *why)
+enum err journal_create(const char *path, const struct journal_head *head, struct journal **ret_journal,
+                        struct why *why)
 {
     FILE *file = path != NULL ? fopen(path, "w+e") : tmpfile();
     if (file == NULL)
-        return why_set(why, ERR_IO, "cannot create the journal '%s': %s",
-                       path != NULL ? path : "(temporary)", strerror(errno));
+        return why_set(why, ERR_IO, "cannot create the journal '%s': %s", path != NULL ? path : "(temporary)",
+                       strerror(errno));
     struct journal *journal = alloc_zero(sizeof(*journal));
     mutex_init(&journal->mutex);
     journal->file = file;
@@ -36,14 +38,8 @@ enum err journal_create(const char *path, const struct journal_head *head,
 
 static void put_number(struct buf *lines, uint64_t number)
 {
-    char digits[24];
-    size_t at = sizeof(digits);
-    do {
-        digits[--at] = (char)('0' + number % 10);
-        number /= 10;
-    } while (number != 0);
-    digits[--at] = ' ';
-    buf_append(lines, digits + at, sizeof(digits) - at);
+    buf_put_u8(lines, ' ');
+    jwrite_u64(lines, number);
 }
 
 void journal_print(struct buf *lines, const struct journal_event *event)
@@ -62,8 +58,7 @@ void journal_print(struct buf *lines, const struct journal_event *event)
 enum err journal_write(struct journal *journal, struct buf *lines)
 {
     mutex_lock(&journal->mutex);
-    bool is_written = fwrite(lines->data, 1, lines->len, journal->file) == lines->len &&
-                      fflush(journal->file) == 0;
+    bool is_written = fwrite(lines->data, 1, lines->len, journal->file) == lines->len && fflush(journal->file) == 0;
     mutex_unlock(&journal->mutex);
     buf_clear(lines);
     return is_written ? OK : ERR_IO;
@@ -108,8 +103,8 @@ static enum err read_head(FILE *file, const char *name, struct journal_head *hea
     unsigned long long size = 0, channels = 0, type = 0;
     memset(head, 0, sizeof(*head));
     if (fgets(line, sizeof(line), file) == NULL ||
-        sscanf(line, HEAD_SCAN, head->run, head->prefix, &size, &channels, &type) != 5 ||
-        channels > 10000000 || type > 255)
+        sscanf(line, HEAD_SCAN, head->run, head->prefix, &size, &channels, &type) != 5 || channels > 10000000 ||
+        type > 255)
         return why_set(why, ERR_BAD_FORMAT, "'%s' is not a journal of lethe-bench", name);
     head->size = size;
     head->channels = channels;
@@ -118,8 +113,7 @@ static enum err read_head(FILE *file, const char *name, struct journal_head *hea
 }
 
 enum err journal_read(const char *path, struct journal *journal, struct journal_head *head,
-                      void (*on_event)(const struct journal_event *event, void *arg), void *arg,
-                      struct why *why)
+                      void (*on_event)(const struct journal_event *event, void *arg), void *arg, struct why *why)
 {
     const char *name = path != NULL ? path : "(temporary)";
     FILE *file = path != NULL ? fopen(path, "re") : journal->file;
@@ -127,8 +121,7 @@ enum err journal_read(const char *path, struct journal *journal, struct journal_
         return why_set(why, ERR_IO, "cannot read the journal '%s': %s", name, strerror(errno));
     enum err err = read_head(file, name, head, why);
     char line[LINE_MAX_BYTES];
-    for (unsigned long long number = 2; err == OK && fgets(line, sizeof(line), file) != NULL;
-         number++) {
+    for (unsigned long long number = 2; err == OK && fgets(line, sizeof(line), file) != NULL; number++) {
         struct journal_event event;
         if (!parse_event(line, &event) || event.channel >= head->channels)
             err = why_set(why, ERR_BAD_FORMAT, "line %llu of '%s' is not an event", number, name);
@@ -160,8 +153,7 @@ static const char *filler(void)
     return text;
 }
 
-void journal_payload(const char *run, uint32_t client, uint64_t number, size_t size,
-                     struct buf *out)
+void journal_payload(const char *run, uint32_t client, uint64_t number, size_t size, struct buf *out)
 {
     static __thread const char *letters;
     size_t start = out->len;
@@ -192,14 +184,12 @@ static bool take_digits(struct bytes text, size_t *at, uint64_t *ret)
     return *at > start && *at - start < 20 && *at < text.len && text.data[(*at)++] == ' ';
 }
 
-bool journal_parse_payload(const char *run, struct bytes payload, uint32_t *ret_client,
-                           uint64_t *ret_number)
+bool journal_parse_payload(const char *run, struct bytes payload, uint32_t *ret_client, uint64_t *ret_number)
 {
     size_t at = strlen(run);
     uint64_t client = 0, number = 0;
     if (payload.len <= at || memcmp(payload.data, run, at) != 0 || payload.data[at++] != ' ' ||
-        !take_digits(payload, &at, &client) || !take_digits(payload, &at, &number) ||
-        client > UINT32_MAX)
+        !take_digits(payload, &at, &client) || !take_digits(payload, &at, &number) || client > UINT32_MAX)
         return false;
     *ret_client = (uint32_t)client;
     *ret_number = number;

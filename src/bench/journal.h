@@ -30,8 +30,8 @@ struct journal_event {
 };
 
 /* path NULL: a temporary file. */
-MUST_USE enum err journal_create(const char *path, const struct journal_head *head,
-                                 struct journal **ret_journal, struct why *why);
+MUST_USE enum err journal_create(const char *path, const struct journal_head *head, struct journal **ret_journal,
+                                 struct why *why);
 /* journal_print appends an event to lines; journal_write appends lines to the file and clears them.
  * Thread: any. */
 void journal_print(struct buf *lines, const struct journal_event *event);
@@ -42,15 +42,13 @@ void journal_free(struct journal *journal);
 
 /* Reads from path, or from journal if path is NULL. ERR_BAD_FORMAT names the line. */
 MUST_USE enum err journal_read(const char *path, struct journal *journal, struct journal_head *head,
-                               void (*on_event)(const struct journal_event *event, void *arg),
-                               void *arg, struct why *why);
+                               void (*on_event)(const struct journal_event *event, void *arg), void *arg,
+                               struct why *why);
 
 /* Appends the payload of a message: run, client and number, then letters computed from them; size bytes
  * of ASCII. */
-void journal_payload(const char *run, uint32_t client, uint64_t number, size_t size,
-                     struct buf *out);
+void journal_payload(const char *run, uint32_t client, uint64_t number, size_t size, struct buf *out);
 /* Extracts client and number. False if it is not a payload of this run. */
-bool journal_parse_payload(const char *run, struct bytes payload, uint32_t *ret_client,
-                           uint64_t *ret_number);
+bool journal_parse_payload(const char *run, struct bytes payload, uint32_t *ret_client, uint64_t *ret_number);
 
 #endif

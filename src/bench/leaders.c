@@ -7,11 +7,10 @@
 #include "base/channel.h"
 #include "bench/load.h"
 #include "client/client.h"
-#include "client/json.h"
+#include "text/jtree.h"
 
 /* The caller owns *ret. */
-static enum err get_json(struct client *client, const char *path, struct jvalue **ret,
-                         struct why *why)
+static enum err get_json(struct client *client, const char *path, json_t **ret, struct why *why)
 {
     const struct client_request request = {
         .method = CLIENT_GET, .path = path, .accept = "application/json", .may_repeat = true};
@@ -21,44 +20,41 @@ static enum err get_json(struct client *client, const char *path, struct jvalue 
     if (err == OK && reply.status != 200)
         err = why_set(why, ERR_IO, "--leaders: GET %s returned status %d", path, reply.status);
     if (err == OK)
-        err = client_json_read(buf_bytes(&reply.body), ret, why);
+        err = jtree_parse(buf_bytes(&reply.body), ret, why);
     client_reply_done(&reply);
     return err;
 }
 
-static enum err read_node(struct client *client, uint64_t *ret_id, uint32_t *ret_slot_count,
-                          struct why *why)
+static enum err read_node(struct client *client, uint64_t *ret_id, uint32_t *ret_slot_count, struct why *why)
 {
-    struct jvalue *cluster = NULL;
+    json_t *cluster = NULL;
     enum err err = get_json(client, "/v1/cluster", &cluster, why);
     if (err != OK)
         return err;
-    uint64_t count = client_json_u64(client_json_find(cluster, "slots"), "total", 0);
+    uint64_t count = jtree_get_u64(json_object_get(cluster, "slots"), "total", 0);
     *ret_id = 0;
-    JSON_EACH (node, client_json_find(cluster, "nodes")) {
-        if (client_json_bool(node, "self", false))
-            *ret_id = client_json_u64(node, "id", 0);
+    JTREE_EACH (node, json_object_get(cluster, "nodes")) {
+        if (jtree_get_bool(node, "self", false))
+            *ret_id = jtree_get_u64(node, "id", 0);
     }
-    client_json_free(cluster);
+    json_decref(cluster);
     if (*ret_id == 0 || count == 0 || count > SLOTS_MAX)
-        return why_set(why, ERR_BAD_FORMAT,
-                       "--leaders: GET /v1/cluster has no valid node id or number of slots");
+        return why_set(why, ERR_BAD_FORMAT, "--leaders: GET /v1/cluster has no valid node id or number of slots");
     *ret_slot_count = (uint32_t)count;
     return OK;
 }
 
-static enum err read_leads(struct client *client, bool ret_leads[SLOTS_MAX],
-                           uint32_t *ret_slot_count, struct why *why)
+static enum err read_leads(struct client *client, bool ret_leads[SLOTS_MAX], uint32_t *ret_slot_count, struct why *why)
 {
     uint64_t id = 0;
     enum err err = read_node(client, &id, ret_slot_count, why);
     for (uint32_t i = 0; err == OK && i < *ret_slot_count; i++) {
         char path[32];
-        struct jvalue *slot = NULL;
+        json_t *slot = NULL;
         snprintf(path, sizeof(path), "/v1/slots/%u", i);
         err = get_json(client, path, &slot, why);
-        ret_leads[i] = client_json_u64(slot, "leader", 0) == id;
-        client_json_free(slot);
+        ret_leads[i] = jtree_get_u64(slot, "leader", 0) == id;
+        json_decref(slot);
     }
     return err;
 }

@@ -14,7 +14,6 @@
 #include "bench/tls.h"
 #include "client/url.h"
 #include "sys/clock.h"
-#include "sys/random.h"
 #include "sys/thread.h"
 
 #include <arpa/inet.h>
@@ -25,6 +24,8 @@
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 enum {
@@ -98,9 +99,20 @@ static void fill_popularity(struct load *load)
         load->popularity[i] /= sum;
 }
 
-enum err load_init(struct load *load, const struct bench_options *options,
-                   const struct journal_head *head, struct journal *journal,
-                   atomic_uint_fast64_t *last_seqs, bool is_preload, struct why *why)
+/* The length of each room follows from the number of stored messages. */
+static enum err init_chat(struct load *load, struct why *why)
+{
+    const struct bench_options *options = load->options;
+    load->chat = (struct chat){
+        .seed = options->seed, .rooms = (uint32_t)load->head->channels, .is_uniform = options->is_uniform};
+    load->next_message = options->stored;
+    for (uint64_t i = 0; i < options->stored && options->mix.append < 100; i++)
+        atomic_fetch_add_explicit(&load->last_seqs[chat_room(&load->chat, i)], 1, memory_order_relaxed);
+    return options->mix.append > 0 ? chat_load_sentences(&load->chat, options->sentences, why) : OK;
+}
+
+enum err load_init(struct load *load, const struct bench_options *options, const struct journal_head *head,
+                   struct journal *journal, atomic_uint_fast64_t *last_seqs, bool is_preload, struct why *why)
 {
     memset(load, 0, sizeof(*load));
     load->options = options;
@@ -123,7 +135,7 @@ enum err load_init(struct load *load, const struct bench_options *options,
         if (err != OK)
             return err;
     }
-    return OK;
+    return options->workload == BENCH_CHAT ? init_chat(load, why) : OK;
 }
 
 void load_done(struct load *load)
@@ -132,6 +144,7 @@ void load_done(struct load *load)
         free(load->targets[i].channels);
     free(load->targets);
     free(load->popularity);
+    chat_done(&load->chat);
     buf_done(&load->encoded_prefix);
     tls_free(load->tls);
     memset(load, 0, sizeof(*load));
@@ -177,10 +190,8 @@ static void open_connection(struct connection *connection)
     connection->state = CONNECTION_OPENING;
     if (target->is_tls)
         connection->session = tls_open(load->tls, fd, target->name);
-    connection->read_event =
-        event_new(connection->worker->base, fd, EV_READ | EV_PERSIST, on_readable, connection);
-    connection->write_event =
-        event_new(connection->worker->base, fd, EV_WRITE, on_writable, connection);
+    connection->read_event = event_new(connection->worker->base, fd, EV_READ | EV_PERSIST, on_readable, connection);
+    connection->write_event = event_new(connection->worker->base, fd, EV_WRITE, on_writable, connection);
     if (connection->read_event == NULL || connection->write_event == NULL)
         abort(); /* out of memory */
     event_add(connection->read_event, NULL);
@@ -203,9 +214,8 @@ static void keep_sample(struct load *load, int status, struct bytes body)
 {
     if (status == 0 || atomic_flag_test_and_set(&load->has_sample))
         return; /* no reply */
-    size_t len = body.len < 400 ? body.len : 400;
-    snprintf(load->sample, sizeof(load->sample), "%d %.*s", status, (int)len,
-             (const char *)body.data);
+    size_t len = MIN(body.len, 400);
+    snprintf(load->sample, sizeof(load->sample), "%d %.*s", status, (int)len, (const char *)body.data);
 }
 
 static void flush_lines(struct worker *worker)
@@ -254,8 +264,7 @@ static enum load_outcome settle(struct connection *connection, int status, struc
 static void settle_line(struct connection *connection, int status, struct bytes answer)
 {
     const struct load_line *line = &connection->lines[connection->lines_first];
-    connection->lines_first =
-        (connection->lines_first + 1) % connection->worker->load->options->batch;
+    connection->lines_first = (connection->lines_first + 1) % connection->worker->load->options->batch;
     connection->lines_count--;
     connection->planned_us = line->begun_us;
     connection->request = (struct load_request){
@@ -300,8 +309,7 @@ static uint64_t refused_pause_us(struct worker *worker, uint32_t retry_after_s)
 {
     if (retry_after_s == 0 || worker->load->options->is_impatient)
         return PAUSE_US;
-    uint64_t asked_us =
-        (retry_after_s < RETRY_AFTER_MAX_S ? retry_after_s : RETRY_AFTER_MAX_S) * (uint64_t)1000000;
+    uint64_t asked_us = (MIN(retry_after_s, RETRY_AFTER_MAX_S)) * (uint64_t)1000000;
     return asked_us + rng_below(&worker->rng, asked_us / 2);
 }
 
@@ -321,8 +329,7 @@ static void begin_stream(struct connection *connection, const struct reply *repl
     connection->sent = 0;
     for (size_t i = 0; i < connection->lines_count; i++) /* of the connection before */
         load_put_line(connection->worker->load, connection,
-                      &connection->lines[(connection->lines_first + i) %
-                                         connection->worker->load->options->batch]);
+                      &connection->lines[(connection->lines_first + i) % connection->worker->load->options->batch]);
     start_next(connection);
 }
 
@@ -364,11 +371,10 @@ static void take_reply(struct connection *connection, const struct reply *reply)
     struct load_request *request = &connection->request;
     request->is_in_doubt |= is_unknown && request->is_repeatable;
     /* A refusal says nothing about an earlier attempt of unknown outcome. */
-    bool wants_again = (is_unknown && request->is_repeatable) ||
-                       (is_refused && (request->is_in_doubt || worker->load->is_preload));
+    bool wants_again =
+        (is_unknown && request->is_repeatable) || (is_refused && (request->is_in_doubt || worker->load->is_preload));
     if (wants_again && !is_over(worker->load, now)) {
-        connection->not_before_us =
-            now + (is_refused ? refused_pause_us(worker, reply->retry_after_s) : PAUSE_US);
+        connection->not_before_us = now + (is_refused ? refused_pause_us(worker, reply->retry_after_s) : PAUSE_US);
     } else {
         int status = is_refused && request->is_in_doubt ? 504 : reply->status;
         enum load_outcome outcome = settle(connection, status, reply->body);
@@ -376,10 +382,14 @@ static void take_reply(struct connection *connection, const struct reply *reply)
             connection->not_before_us = now + refused_pause_us(worker, reply->retry_after_s);
         else if (outcome == LOAD_FAILED)
             connection->not_before_us = now + PAUSE_US;
+        /* --stored relies on a chat without gaps. A batch may also have been refused in part. */
+        connection->has_request = worker->load->options->workload == BENCH_CHAT && request->kind == LOAD_APPEND &&
+                                  (outcome == LOAD_REFUSED || outcome == LOAD_UNKNOWN) && !is_over(worker->load, now);
+        if (connection->has_request)
+            connection->not_before_us = MAX(connection->not_before_us, now + PAUSE_US);
     }
     bool is_last = reply->is_last;
-    memmove(connection->in.data, connection->in.data + reply->used,
-            connection->in.len - reply->used);
+    memmove(connection->in.data, connection->in.data + reply->used, connection->in.len - reply->used);
     connection->in.len -= reply->used;
     if (is_last)
         close_connection(connection);
@@ -426,8 +436,7 @@ static void on_readable(evutil_socket_t fd, short what, void *arg)
         return;
     }
     struct reply reply;
-    enum reply_state state =
-        reply_parse(buf_bytes(&connection->in), &connection->worker->scratch, &reply);
+    enum reply_state state = reply_parse(buf_bytes(&connection->in), &connection->worker->scratch, &reply);
     if (state == REPLY_BROKEN)
         break_connection(connection);
     else if (state == REPLY_COMPLETE)
@@ -485,15 +494,13 @@ static void on_writable(evutil_socket_t fd, short what, void *arg)
 /* The scheduled time of the next request. */
 static uint64_t due_us(const struct worker *worker)
 {
-    return worker->load->start_us +
-           (uint64_t)((double)worker->planned * 1000000 / (double)worker->rate);
+    return worker->load->start_us + (uint64_t)((double)worker->planned * 1000000 / (double)worker->rate);
 }
 
 /* True if no further request may start. */
 static bool is_over(struct load *load, uint64_t now)
 {
-    return atomic_load_explicit(&load->is_stopping, memory_order_relaxed) ||
-           (load->end_us != 0 && now >= load->end_us);
+    return atomic_load_explicit(&load->is_stopping, memory_order_relaxed) || (load->end_us != 0 && now >= load->end_us);
 }
 
 /* Takes one of the --count requests. False if none is left. */
@@ -538,8 +545,7 @@ static void continue_stream(struct connection *connection, uint64_t now)
         buf_clear(&connection->out);
         connection->sent = 0;
     }
-    while (connection->lines_count < load->options->batch && now >= connection->not_before_us &&
-           take_turn(load)) {
+    while (connection->lines_count < load->options->batch && now >= connection->not_before_us && take_turn(load)) {
         size_t at = (connection->lines_first + connection->lines_count++) % load->options->batch;
         connection->lines[at] = load_next_line(load, connection);
         load_put_line(load, connection, &connection->lines[at]);
@@ -578,13 +584,11 @@ static void begin_request(struct connection *connection, uint64_t now)
 static void start_next(struct connection *connection)
 {
     uint64_t now = clock_mono_us();
-    bool is_under_way =
-        connection->state == CONNECTION_BUSY || connection->state == CONNECTION_OPENING;
+    bool is_under_way = connection->state == CONNECTION_BUSY || connection->state == CONNECTION_OPENING;
     if (connection->is_finished || connection->is_aside || is_under_way)
         return;
     bool over = is_over(connection->worker->load, now);
-    if (connection->is_stream && connection->lines_count > 0 &&
-        (over || now < connection->not_before_us))
+    if (connection->is_stream && connection->lines_count > 0 && (over || now < connection->not_before_us))
         connection->state = CONNECTION_BUSY; /* until the answers have arrived */
     else if (over)
         wind_up(connection);
@@ -614,8 +618,7 @@ static void on_schedule(evutil_socket_t fd, short what, void *arg)
     uint64_t now = clock_mono_us(), due = due_us(worker);
     /* If no connection is idle, the next one that becomes free checks the schedule itself. */
     uint64_t wait = due > now ? due - now : 1000;
-    struct timeval delay = {.tv_sec = (time_t)(wait / 1000000),
-                            .tv_usec = (suseconds_t)(wait % 1000000)};
+    struct timeval delay = {.tv_sec = (time_t)(wait / 1000000), .tv_usec = (suseconds_t)(wait % 1000000)};
     event_add(worker->schedule, &delay);
 }
 
@@ -668,6 +671,18 @@ static void run_worker(void *arg)
     event_free(worker->schedule);
 }
 
+/* The same command makes the same choices. A run that differs makes others, so that it finds no cache warmed for it. */
+static struct rng rng_of_worker(const struct bench_options *options, size_t index)
+{
+    const uint64_t parts[] = {
+        options->stored,     options->count, options->duration_ms, options->workload, options->mix.page,
+        options->mix.delete, index};
+    struct rng rng = rng_of(options->seed);
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+        rng = rng_of(rng_next(&rng) + parts[i]);
+    return rng;
+}
+
 static void init_worker(struct load *load, size_t index, uint64_t *next_numbers)
 {
     struct worker *worker = &load->workers[index];
@@ -675,7 +690,7 @@ static void init_worker(struct load *load, size_t index, uint64_t *next_numbers)
     size_t threads = options->threads;
     struct event_config *config = event_config_new();
     worker->load = load;
-    worker->rng = rng_of(random_u64());
+    worker->rng = rng_of_worker(options, index);
     if (!load->is_preload)
         worker->rate = options->rate / threads + (index < options->rate % threads);
     event_config_set_flag(config, EVENT_BASE_FLAG_NOLOCK | EVENT_BASE_FLAG_EPOLL_USE_CHANGELIST);
@@ -732,8 +747,8 @@ static void show_progress(struct load *load, uint64_t shown[4], double seconds, 
     double count = (double)(requests - shown[0]);
     fprintf(stderr, "%4llu s  %9.0f requests/s  %10.0f messages/s  mean %8.2f ms  %llu errors%s\n",
             (unsigned long long)elapsed_s, count / seconds, (double)(messages - shown[1]) / seconds,
-            count > 0 ? (double)(latency_us - shown[3]) / count / 1000 : 0,
-            (unsigned long long)(faults - shown[2]), load->is_preload ? "  (preload)" : "");
+            count > 0 ? (double)(latency_us - shown[3]) / count / 1000 : 0, (unsigned long long)(faults - shown[2]),
+            load->is_preload ? "  (preload)" : "");
     shown[0] = requests;
     shown[1] = messages;
     shown[2] = faults;

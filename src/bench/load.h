@@ -6,6 +6,7 @@
 #ifndef BENCH_LOAD_H
 #define BENCH_LOAD_H
 
+#include "bench/chat.h"
 #include "bench/histogram.h"
 #include "bench/journal.h"
 #include "bench/options.h"
@@ -85,12 +86,14 @@ struct load {
     const struct journal_head *head;     /* borrowed: run id, prefix */
     struct journal *journal;             /* borrowed; NULL: none */
     bool is_preload;
-    struct load_target *targets; /* owned */
-    struct tls *tls;             /* owned; NULL: no target uses TLS */
+    struct chat chat;                  /* owned; of the workload chat */
+    atomic_uint_fast64_t next_message; /* of the chat */
+    struct load_target *targets;       /* owned */
+    struct tls *tls;                   /* owned; NULL: no target uses TLS */
     size_t targets_count;
-    struct buf encoded_prefix;       /* owned; of channel ids in paths */
-    double *popularity;              /* owned; cumulative; NULL: uniform */
-    atomic_uint_fast64_t *last_seqs; /* borrowed; highest acknowledged seq of each channel */
+    struct buf encoded_prefix;               /* owned; of channel ids in paths */
+    double *popularity;                      /* owned; cumulative; NULL: uniform */
+    atomic_uint_fast64_t *last_seqs;         /* borrowed; highest acknowledged seq of each channel */
     atomic_uint_fast64_t next_delete, taken; /* taken: requests started, for --count */
     struct worker *workers;                  /* owned */
     uint64_t start_us, measure_us, end_us;   /* end_us: no request starts later; 0: by count */
@@ -100,15 +103,13 @@ struct load {
     char sample[512]; /* the first unsuccessful reply */
 };
 
-MUST_USE enum err load_init(struct load *load, const struct bench_options *options,
-                            const struct journal_head *head, struct journal *journal,
-                            atomic_uint_fast64_t *last_seqs, bool is_preload, struct why *why);
+MUST_USE enum err load_init(struct load *load, const struct bench_options *options, const struct journal_head *head,
+                            struct journal *journal, atomic_uint_fast64_t *last_seqs, bool is_preload, struct why *why);
 /* Runs the load to its end, or until *is_interrupted is set by a signal. *ret_counts is the sum over
  * all workers, *ret_seconds the measured time. next_numbers has a counter per client, which continues
  * from run to run. */
-MUST_USE enum err load_run(struct load *load, uint64_t *next_numbers,
-                           const volatile int *is_interrupted, struct load_counts *ret_counts,
-                           double *ret_seconds, struct why *why);
+MUST_USE enum err load_run(struct load *load, uint64_t *next_numbers, const volatile int *is_interrupted,
+                           struct load_counts *ret_counts, double *ret_seconds, struct why *why);
 void load_done(struct load *load);
 
 /* ---- leaders.c ---------------------------------------------------------------------------------- */
@@ -127,8 +128,7 @@ struct load_line load_next_line(struct load *load, struct connection *connection
 void load_put_line(struct load *load, struct connection *connection, const struct load_line *line);
 /* Evaluates a reply; status 0: none arrived. Appends journal events to lines. */
 enum load_outcome { LOAD_GOOD, LOAD_REFUSED, LOAD_UNKNOWN, LOAD_FAILED };
-enum load_outcome load_take_answer(struct load *load, struct connection *connection, int status,
-                                   struct bytes body, struct buf *lines, uint64_t *ret_messages,
-                                   uint64_t *ret_duplicates);
+enum load_outcome load_take_answer(struct load *load, struct connection *connection, int status, struct bytes body,
+                                   struct buf *lines, uint64_t *ret_messages, uint64_t *ret_duplicates);
 
 #endif

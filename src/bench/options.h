@@ -4,7 +4,7 @@
 #define BENCH_OPTIONS_H
 
 #include "base/buf.h"
-#include "client/flags.h"
+#include "text/flags.h"
 
 enum bench_workload {
     BENCH_SINGLE,
@@ -16,17 +16,18 @@ enum bench_workload {
     BENCH_POINT,
     BENCH_DELETE,
     BENCH_MIXED,
+    BENCH_CHAT,
     BENCH_WORKLOADS
 };
 
-/* Percentages of `mixed`. */
+/* Percentages of `mixed` and `chat`. */
 struct bench_mix {
-    uint32_t append, page, point, delete;
+    uint32_t append, page, recent, point, delete;
 };
 
 struct bench_options {
     enum bench_workload workload;
-    struct client_list targets; /* owned; URLs */
+    struct flag_list targets; /* owned; URLs */
     uint64_t clients, threads;
     uint64_t duration_ms, count; /* count 0: by time */
     uint64_t warmup_ms;
@@ -47,7 +48,11 @@ struct bench_options {
     struct bench_mix mix;
     uint64_t timeout_ms; /* of one request */
     bool is_json, is_quiet, is_verify, is_verify_local;
-    bool is_greedy; /* run greedy clients beside the load */
+    uint64_t seed;         /* of the messages of chat, and of all random choices */
+    uint64_t stored;       /* chat: messages that earlier runs have sent */
+    const char *sentences; /* chat: a file; NULL: the installed changelogs */
+    bool is_uniform;       /* chat: the rooms take turns */
+    bool is_greedy;        /* run greedy clients beside the load */
 };
 
 enum bench_command { BENCH_RUN, BENCH_VERIFY, BENCH_HELP, BENCH_VERSION };
@@ -56,8 +61,7 @@ MUST_USE enum err bench_options_parse(struct bench_options *options, int argc, c
                                       enum bench_command *ret_command, struct why *why);
 void bench_options_done(struct bench_options *options);
 /* A client for `count` of the targets, from `first` on. The caller owns it; it borrows options. */
-struct client *bench_client_new(const struct bench_options *options, size_t first, size_t count,
-                                uint32_t timeout_ms);
+struct client *bench_client_new(const struct bench_options *options, size_t first, size_t count, uint32_t timeout_ms);
 void bench_options_help(struct buf *out);
 const char *bench_workload_name(enum bench_workload workload);
 /* True for workloads that only store messages. */

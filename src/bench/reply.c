@@ -153,8 +153,7 @@ static uint64_t number_at(struct bytes text, size_t at)
     return ret;
 }
 
-static void take_member(struct bytes text, size_t start, size_t end, size_t value,
-                        struct reply_item *ret)
+static void take_member(struct bytes text, size_t start, size_t end, size_t value, struct reply_item *ret)
 {
     if (is_key(text, start, end, "message_seq"))
         ret->seq = number_at(text, value);
@@ -203,8 +202,7 @@ size_t reply_items_start(struct bytes text)
 {
     static const char key[] = "\"results\"";
     size_t skip = 0;
-    while (skip < text.len &&
-           (text.data[skip] == '{' || text.data[skip] == ' ' || text.data[skip] == '\n'))
+    while (skip < text.len && (text.data[skip] == '{' || text.data[skip] == ' ' || text.data[skip] == '\n'))
         skip++;
     if (text.len - skip < strlen(key) || memcmp(text.data + skip, key, strlen(key)) != 0)
         return 0;

@@ -6,10 +6,9 @@
 #include "bench/load.h"
 #include "bench/verify.h"
 
-void report_run(const struct bench_options *options, const struct load_counts *counts,
-                double seconds, struct buf *out);
-void report_run_json(const struct bench_options *options, const struct load_counts *counts,
-                     double seconds, const struct verify_result *verified, struct buf *out);
+void report_run(const struct bench_options *options, const struct load_counts *counts, double seconds, struct buf *out);
+void report_run_json(const struct bench_options *options, const struct load_counts *counts, double seconds,
+                     const struct verify_result *verified, struct buf *out);
 void report_verify(const char *label, const struct verify_result *result, struct buf *out);
 void report_verify_json(const struct verify_result *result, struct buf *out);
 
@@ -21,7 +20,6 @@ struct report_greedy {
 };
 
 /* quiet_us: p99 without greedy clients */
-void report_greedy(const struct report_greedy *rows, size_t count, uint64_t quiet_us, bool is_json,
-                   struct buf *out);
+void report_greedy(const struct report_greedy *rows, size_t count, uint64_t quiet_us, bool is_json, struct buf *out);
 
 #endif

@@ -6,6 +6,7 @@
 #include "bench/reply.h"
 #include "sys/clock.h"
 #include "text/base64.h"
+#include "text/jwrite.h"
 
 #include <string.h>
 
@@ -15,29 +16,17 @@ enum { PRELOAD_BATCH = 500, PRELOAD_BATCH_BYTES = 2 * 1024 * 1024, MESSAGE_OVERH
 
 #define PUT(buf, literal) buf_append((buf), (literal), sizeof(literal) - 1)
 
-static void put_u64(struct buf *out, uint64_t value)
-{
-    char digits[20];
-    size_t at = sizeof(digits);
-    do {
-        digits[--at] = (char)('0' + value % 10);
-        value /= 10;
-    } while (value != 0);
-    buf_append(out, digits + at, sizeof(digits) - at);
-}
-
 static void put_channel(struct load *load, struct buf *out, uint32_t channel)
 {
     PUT(out, "/v1/channels/");
-    put_u64(out, load->head->channel_type);
+    jwrite_u64(out, load->head->channel_type);
     PUT(out, "/");
     buf_append_bytes(out, buf_bytes(&load->encoded_prefix));
-    put_u64(out, channel);
+    jwrite_u64(out, channel);
 }
 
 /* Writes the rest of the request. type NULL: no body. */
-static void put_rest(struct load *load, struct connection *connection, const char *type,
-                     const struct buf *body)
+static void put_rest(struct load *load, struct connection *connection, const char *type, const struct buf *body)
 {
     struct buf *out = &connection->out;
     PUT(out, " HTTP/1.1\r\nHost: ");
@@ -50,7 +39,7 @@ static void put_rest(struct load *load, struct connection *connection, const cha
         PUT(out, "\r\nContent-Type: ");
         buf_append_string(out, type);
         PUT(out, "\r\nContent-Length: ");
-        put_u64(out, body->len);
+        jwrite_u64(out, body->len);
     }
     PUT(out, "\r\n\r\n");
     if (type != NULL)
@@ -67,14 +56,13 @@ static void put_number_name(struct load *load, struct buf *out, uint32_t client,
 {
     buf_append_string(out, load->head->run);
     PUT(out, "-");
-    put_u64(out, client);
+    jwrite_u64(out, client);
     PUT(out, "-");
-    put_u64(out, number);
+    jwrite_u64(out, number);
 }
 
 /* Appends the members of a message, and the end of its object. */
-static void put_members(struct load *load, struct connection *connection, uint64_t number,
-                        struct buf *out)
+static void put_members(struct load *load, struct connection *connection, uint64_t number, struct buf *out)
 {
     PUT(out, "\"payload\":\"");
     if (load->options->is_base64) {
@@ -85,10 +73,10 @@ static void put_members(struct load *load, struct connection *connection, uint64
         PUT(out, "\",\"payload_encoding\":\"base64\"");
     } else {
         journal_payload(load->head->run, connection->client, number, load->options->size, out);
-        PUT(out, "\",\"payload_encoding\":\"utf8\"");
+        PUT(out, "\"");
     }
     PUT(out, ",\"from_uid\":\"client-");
-    put_u64(out, connection->client);
+    jwrite_u64(out, connection->client);
     PUT(out, "\"");
     if (load->options->has_numbers) {
         PUT(out, ",\"client_msg_no\":\"");
@@ -98,8 +86,7 @@ static void put_members(struct load *load, struct connection *connection, uint64
     PUT(out, "}");
 }
 
-static void put_message(struct load *load, struct connection *connection, uint64_t number,
-                        struct buf *out)
+static void put_message(struct load *load, struct connection *connection, uint64_t number, struct buf *out)
 {
     PUT(out, "{");
     put_members(load, connection, number, out);
@@ -113,6 +100,8 @@ static uint32_t pick_channel(struct load *load, const struct connection *connect
     struct rng *rng = connection->rng;
     if (target->channels != NULL)
         return target->channels[rng_below(rng, target->channels_count)];
+    if (load->options->workload == BENCH_CHAT)
+        return chat_room(&load->chat, rng_next(rng));
     uint32_t count = (uint32_t)load->head->channels;
     if (load->popularity == NULL)
         return (uint32_t)rng_below(rng, count);
@@ -128,8 +117,7 @@ static uint32_t pick_channel(struct load *load, const struct connection *connect
     return low;
 }
 
-static void begin_append(struct load *load, struct connection *connection, uint32_t channel,
-                         uint32_t messages)
+static void begin_append(struct load *load, struct connection *connection, uint32_t channel, uint32_t messages)
 {
     connection->request = (struct load_request){.kind = LOAD_APPEND,
                                                 .channel = channel,
@@ -165,8 +153,8 @@ static void append_raw(struct load *load, struct connection *connection, uint32_
     put_rest(load, connection, "application/octet-stream", body);
 }
 
-static void append_many(struct load *load, struct connection *connection, uint32_t channel,
-                        uint32_t messages, bool is_ndjson)
+static void append_many(struct load *load, struct connection *connection, uint32_t channel, uint32_t messages,
+                        bool is_ndjson)
 {
     struct buf *body = empty_body(connection);
     begin_append(load, connection, channel, messages);
@@ -185,6 +173,58 @@ static void append_many(struct load *load, struct connection *connection, uint32
     put_rest(load, connection, is_ndjson ? "application/x-ndjson" : "application/json", body);
 }
 
+/* Appends the members that name a channel, and a comma. */
+static void put_channel_members(struct load *load, struct buf *out, uint32_t channel)
+{
+    PUT(out, "\"channel_type\":");
+    jwrite_u64(out, load->head->channel_type);
+    PUT(out, ",\"channel_id\":\"");
+    buf_append_string(out, load->head->prefix);
+    jwrite_u64(out, channel);
+    PUT(out, "\",");
+}
+
+static void put_chat_message(struct load *load, uint64_t number, bool names_room, struct buf *out)
+{
+    struct chat_message message = chat_message(&load->chat, number);
+    PUT(out, "{");
+    if (names_room)
+        put_channel_members(load, out, message.room);
+    PUT(out, "\"from_uid\":\"user-");
+    jwrite_u64(out, message.user);
+    PUT(out, "\",\"client_msg_no\":\"");
+    buf_append(out, message.client_msg_no, sizeof(message.client_msg_no));
+    PUT(out, "\",\"payload\":");
+    buf_append_bytes(out, message.payload);
+    PUT(out, "}");
+}
+
+/* Sends the next messages of the chat: one to its room, or a batch over all rooms. */
+static void append_chat(struct load *load, struct connection *connection)
+{
+    struct buf *out = &connection->out, *body = empty_body(connection);
+    uint32_t count = (uint32_t)load->options->batch;
+    uint64_t first = atomic_fetch_add_explicit(&load->next_message, count, memory_order_relaxed);
+    connection->request =
+        (struct load_request){.kind = LOAD_APPEND, .messages = count, .first_number = first, .is_repeatable = true};
+    buf_clear(out);
+    if (count == 1) {
+        PUT(out, "POST ");
+        put_channel(load, out, chat_room(&load->chat, first));
+        PUT(out, "/messages");
+        put_chat_message(load, first, false, body);
+    } else {
+        PUT(out, "POST /v1/messages:batch");
+        PUT(body, "{\"messages\":[");
+        for (uint32_t i = 0; i < count; i++) {
+            jwrite_comma(body);
+            put_chat_message(load, first + i, true, body);
+        }
+        PUT(body, "]}");
+    }
+    put_rest(load, connection, "application/json", body);
+}
+
 void load_ask_stream(struct load *load, struct connection *connection)
 {
     buf_clear(&connection->out);
@@ -196,20 +236,15 @@ void load_ask_stream(struct load *load, struct connection *connection)
 
 struct load_line load_next_line(struct load *load, struct connection *connection)
 {
-    return (struct load_line){.channel = pick_channel(load, connection),
-                              .number = connection->next_number++,
-                              .begun_us = clock_mono_us()};
+    return (struct load_line){
+        .channel = pick_channel(load, connection), .number = connection->next_number++, .begun_us = clock_mono_us()};
 }
 
 void load_put_line(struct load *load, struct connection *connection, const struct load_line *line)
 {
     struct buf *out = &connection->out;
-    PUT(out, "{\"channel_type\":");
-    put_u64(out, load->head->channel_type);
-    PUT(out, ",\"channel_id\":\"");
-    buf_append_string(out, load->head->prefix);
-    put_u64(out, line->channel);
-    PUT(out, "\",");
+    PUT(out, "{");
+    put_channel_members(load, out, line->channel);
     put_members(load, connection, line->number, out);
     PUT(out, "\n");
 }
@@ -223,8 +258,8 @@ static void put_consistency(struct load *load, struct buf *out, char separator)
     buf_append_string(out, load->options->consistency);
 }
 
-static void begin_read(struct load *load, struct connection *connection,
-                       enum load_request_kind kind, const char *method)
+static void begin_read(struct load *load, struct connection *connection, enum load_request_kind kind,
+                       const char *method)
 {
     uint32_t channel = pick_channel(load, connection);
     connection->request = (struct load_request){.kind = kind, .channel = channel};
@@ -247,9 +282,19 @@ static void read_page(struct load *load, struct connection *connection)
     uint64_t limit = load->options->page_limit;
     uint64_t places = last > limit ? last - limit + 1 : 1;
     PUT(out, "?from_seq=");
-    put_u64(out, 1 + rng_below(connection->rng, places));
+    jwrite_u64(out, 1 + rng_below(connection->rng, places));
     PUT(out, "&limit=");
-    put_u64(out, limit);
+    jwrite_u64(out, limit);
+    put_consistency(load, out, '&');
+    put_rest(load, connection, NULL, NULL);
+}
+
+static void read_recent(struct load *load, struct connection *connection)
+{
+    struct buf *out = &connection->out;
+    begin_read(load, connection, LOAD_PAGE, "GET ");
+    PUT(out, "?order=desc&limit=");
+    jwrite_u64(out, load->options->page_limit);
     put_consistency(load, out, '&');
     put_rest(load, connection, NULL, NULL);
 }
@@ -260,27 +305,24 @@ static void read_point(struct load *load, struct connection *connection)
     begin_read(load, connection, LOAD_POINT, "GET ");
     uint64_t last = last_seq_of(load, connection->request.channel);
     PUT(out, "/");
-    put_u64(out, 1 + rng_below(connection->rng, last == 0 ? 1 : last));
+    jwrite_u64(out, 1 + rng_below(connection->rng, last == 0 ? 1 : last));
     put_consistency(load, out, '?');
     put_rest(load, connection, NULL, NULL);
 }
 
-static void put_delete(struct load *load, struct connection *connection, uint32_t channel,
-                       uint64_t start_seq, uint64_t end_seq)
+static void put_delete(struct load *load, struct connection *connection, uint32_t channel, uint64_t start_seq,
+                       uint64_t end_seq)
 {
     struct buf *out = &connection->out;
-    connection->request = (struct load_request){.kind = LOAD_DELETE,
-                                                .channel = channel,
-                                                .start_seq = start_seq,
-                                                .end_seq = end_seq,
-                                                .is_repeatable = true};
+    connection->request = (struct load_request){
+        .kind = LOAD_DELETE, .channel = channel, .start_seq = start_seq, .end_seq = end_seq, .is_repeatable = true};
     buf_clear(out);
     PUT(out, "DELETE ");
     put_channel(load, out, channel);
     PUT(out, "/messages?start_seq=");
-    put_u64(out, start_seq);
+    jwrite_u64(out, start_seq);
     PUT(out, "&end_seq=");
-    put_u64(out, end_seq);
+    jwrite_u64(out, end_seq);
     put_rest(load, connection, NULL, NULL);
 }
 
@@ -297,32 +339,33 @@ static bool delete_next(struct load *load, struct connection *connection)
     return true;
 }
 
-/* Deletes a random range of acknowledged messages, or appends if there is none. */
-static void delete_somewhere(struct load *load, struct connection *connection)
+/* Deletes a random range of acknowledged messages. False if the chosen channel has none. */
+static bool delete_somewhere(struct load *load, struct connection *connection)
 {
     uint32_t channel = pick_channel(load, connection);
     uint64_t last = last_seq_of(load, channel);
-    if (last == 0) {
-        append_single(load, connection, channel);
-        return;
-    }
+    if (last == 0)
+        return false;
     uint64_t end = 1 + rng_below(connection->rng, last);
     uint64_t size = 1 + rng_below(connection->rng, load->options->delete_size);
     put_delete(load, connection, channel, end >= size ? end - size + 1 : 1, end);
+    return true;
 }
 
 static void next_mixed(struct load *load, struct connection *connection)
 {
     const struct bench_mix *mix = &load->options->mix;
     uint64_t dice = rng_below(connection->rng, 100);
-    if (dice < mix->append)
+    if (dice < mix->append && load->options->workload == BENCH_CHAT)
+        append_chat(load, connection);
+    else if (dice < mix->append)
         append_single(load, connection, pick_channel(load, connection));
     else if (dice < mix->append + mix->page)
         read_page(load, connection);
     else if (dice < mix->append + mix->page + mix->point)
         read_point(load, connection);
-    else
-        delete_somewhere(load, connection);
+    else if (dice < mix->append + mix->page + mix->point + mix->recent || !delete_somewhere(load, connection))
+        read_recent(load, connection); /* also if there is nothing to delete */
 }
 
 /* Preload: client N fills channels N, N + clients, N + 2 * clients ... */
@@ -336,8 +379,8 @@ static bool next_preload(struct load *load, struct connection *connection)
         return false;
     uint64_t most = PRELOAD_BATCH_BYTES / (load->options->size * 4 / 3 + MESSAGE_OVERHEAD) + 1;
     uint64_t count = load->options->preload - connection->fill_done;
-    count = count < PRELOAD_BATCH ? count : PRELOAD_BATCH;
-    count = count < most ? count : most;
+    count = MIN(count, PRELOAD_BATCH);
+    count = MIN(count, most);
     append_many(load, connection, (uint32_t)connection->fill_channel, (uint32_t)count, true);
     connection->fill_done += count;
     return true;
@@ -369,6 +412,7 @@ bool load_next_request(struct load *load, struct connection *connection)
     case BENCH_DELETE:
         return delete_next(load, connection);
     case BENCH_MIXED:
+    case BENCH_CHAT:
         next_mixed(load, connection);
         break;
     case BENCH_STREAM:
@@ -397,12 +441,13 @@ static void raise_last_seq(struct load *load, uint32_t channel, uint64_t seq)
     }
 }
 
-static void note_message(struct load *load, const struct connection *connection, char kind,
-                         uint32_t index, uint64_t seq, struct buf *lines)
+static void note_message(struct load *load, const struct connection *connection, char kind, uint32_t index,
+                         uint64_t seq, struct buf *lines)
 {
     const struct load_request *request = &connection->request;
+    bool is_chat = load->options->workload == BENCH_CHAT;
     if (kind == 'A')
-        raise_last_seq(load, request->channel, seq);
+        raise_last_seq(load, is_chat ? chat_room(&load->chat, request->first_number + index) : request->channel, seq);
     if (load->journal == NULL)
         return;
     const struct journal_event event = {.kind = kind,
@@ -414,23 +459,22 @@ static void note_message(struct load *load, const struct connection *connection,
 }
 
 /* Records the outcome of all messages of the request, starting with `from`. */
-static void note_rest(struct load *load, const struct connection *connection, uint32_t from,
-                      enum load_outcome outcome, struct buf *lines)
+static void note_rest(struct load *load, const struct connection *connection, uint32_t from, enum load_outcome outcome,
+                      struct buf *lines)
 {
     char kind = outcome == LOAD_UNKNOWN ? 'U' : 'R';
     for (uint32_t i = from; i < connection->request.messages; i++)
         note_message(load, connection, kind, i, 0, lines);
 }
 
-static enum load_outcome take_append(struct load *load, struct connection *connection, int status,
-                                     struct bytes body, struct buf *lines, uint64_t *ret_messages,
-                                     uint64_t *ret_duplicates)
+static enum load_outcome take_append(struct load *load, struct connection *connection, int status, struct bytes body,
+                                     struct buf *lines, uint64_t *ret_messages, uint64_t *ret_duplicates)
 {
     const struct load_request *request = &connection->request;
     enum load_outcome outcome = outcome_of_status(status);
     enum bench_workload workload = load->options->workload;
     bool is_many = load->is_preload || workload == BENCH_BATCH || workload == BENCH_NDJSON ||
-                   workload == BENCH_STREAM;
+                   workload == BENCH_STREAM || request->messages > 1;
     if (outcome != LOAD_GOOD) {
         note_rest(load, connection, 0, outcome, lines);
         return outcome;
@@ -445,11 +489,7 @@ static enum load_outcome take_append(struct load *load, struct connection *conne
         enum load_outcome here = is_many ? outcome_of_status(item.status) : LOAD_GOOD;
         if (here == LOAD_GOOD && item.seq == 0)
             here = LOAD_UNKNOWN;
-        note_message(load, connection,
-                     here == LOAD_GOOD      ? 'A'
-                     : here == LOAD_UNKNOWN ? 'U'
-                                            : 'R',
-                     i, item.seq, lines);
+        note_message(load, connection, here == LOAD_GOOD ? 'A' : here == LOAD_UNKNOWN ? 'U' : 'R', i, item.seq, lines);
         *ret_messages += here == LOAD_GOOD;
         *ret_duplicates += item.is_duplicate;
         if (here > outcome)
@@ -458,8 +498,7 @@ static enum load_outcome take_append(struct load *load, struct connection *conne
     return outcome;
 }
 
-static enum load_outcome take_delete(struct load *load, struct connection *connection, int status,
-                                     struct buf *lines)
+static enum load_outcome take_delete(struct load *load, struct connection *connection, int status, struct buf *lines)
 {
     const struct load_request *request = &connection->request;
     enum load_outcome outcome = outcome_of_status(status);
@@ -473,9 +512,8 @@ static enum load_outcome take_delete(struct load *load, struct connection *conne
     return outcome;
 }
 
-enum load_outcome load_take_answer(struct load *load, struct connection *connection, int status,
-                                   struct bytes body, struct buf *lines, uint64_t *ret_messages,
-                                   uint64_t *ret_duplicates)
+enum load_outcome load_take_answer(struct load *load, struct connection *connection, int status, struct bytes body,
+                                   struct buf *lines, uint64_t *ret_messages, uint64_t *ret_duplicates)
 {
     enum load_outcome outcome = LOAD_GOOD;
     switch (connection->request.kind) {
@@ -484,16 +522,14 @@ enum load_outcome load_take_answer(struct load *load, struct connection *connect
         break;
     case LOAD_DELETE:
         outcome = take_delete(load, connection, status, lines);
-        *ret_messages += outcome == LOAD_GOOD
-                             ? connection->request.end_seq - connection->request.start_seq + 1
-                             : 0;
+        *ret_messages += outcome == LOAD_GOOD ? connection->request.end_seq - connection->request.start_seq + 1 : 0;
         break;
     case LOAD_PAGE:
     case LOAD_POINT:
         outcome = outcome_of_status(status);
-        /* The mixed load may have deleted the message. */
+        /* A mix of requests may have deleted the message. */
         if (connection->request.kind == LOAD_POINT && (status == 410 || status == 404) &&
-            load->options->workload == BENCH_MIXED)
+            load->options->workload != BENCH_POINT)
             outcome = LOAD_GOOD;
         if (outcome == LOAD_UNKNOWN) /* a read changes nothing */
             outcome = status == 500 ? LOAD_FAILED : LOAD_REFUSED;

@@ -41,8 +41,7 @@ enum err tls_new(const char *ca_file, bool is_insecure, struct tls **ret_tls, st
         abort(); /* out of memory */
     (void)SSL_CTX_set_min_proto_version(tls->context, TLS1_2_VERSION);
     (void)SSL_CTX_set_session_cache_mode(tls->context, SSL_SESS_CACHE_OFF);
-    (void)SSL_CTX_set_mode(tls->context, SSL_MODE_ENABLE_PARTIAL_WRITE |
-                                             SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
+    (void)SSL_CTX_set_mode(tls->context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                              SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_verify(tls->context, is_insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
     bool is_read = ca_file != NULL ? SSL_CTX_load_verify_locations(tls->context, ca_file, NULL) == 1
@@ -76,8 +75,7 @@ const char *tls_fault(const struct tls *tls)
 static bool expect_host(SSL *ssl, const char *host)
 {
     unsigned char address[sizeof(struct in6_addr)];
-    bool is_address =
-        inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1;
+    bool is_address = inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1;
     if (is_address)
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host) == 1;
     return SSL_set1_host(ssl, host) == 1 && SSL_set_tlsext_host_name(ssl, host) == 1;
@@ -88,8 +86,7 @@ struct tls_session *tls_open(struct tls *tls, int fd, const char *host)
     struct tls_session *session = alloc_zero(sizeof(*session));
     session->tls = tls;
     session->ssl = SSL_new(tls->context);
-    if (session->ssl == NULL || SSL_set_fd(session->ssl, fd) != 1 ||
-        !expect_host(session->ssl, host))
+    if (session->ssl == NULL || SSL_set_fd(session->ssl, fd) != 1 || !expect_host(session->ssl, host))
         abort(); /* out of memory */
     SSL_set_connect_state(session->ssl);
     return session;

@@ -15,8 +15,7 @@ struct tls_session;
 
 /* ca_file: CA certificates, PEM; NULL: the system's. is_insecure: do not verify certificates.
  * Errors: ERR_BAD_PARAMETER  ca_file cannot be read, or has no certificate */
-MUST_USE enum err tls_new(const char *ca_file, bool is_insecure, struct tls **ret_tls,
-                          struct why *why);
+MUST_USE enum err tls_new(const char *ca_file, bool is_insecure, struct tls **ret_tls, struct why *why);
 void tls_free(struct tls *tls); /* after all sessions; may be NULL */
 
 /* host: name or address expected in the certificate. Borrows fd; the caller owns the session. */

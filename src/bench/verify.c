@@ -21,6 +21,8 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 enum { PAGE_MESSAGES = 1000, TOLD_MAX = 20, CATCH_UP_MS = 60000, AGAIN_MS = 300 };
@@ -35,7 +37,7 @@ struct note {
 /* One channel of the journal. */
 struct book {
     struct note *notes; /* owned; sorted by client and number */
-    size_t count, capacity;
+    uint32_t count, capacity;
     struct note **by_seq; /* owned; the acknowledged ones */
     size_t by_seq_count;
     struct ranges deleted, maybe_deleted;
@@ -65,16 +67,12 @@ static void on_event(const struct journal_event *event, void *arg)
         verify->books = alloc_array(verify->head.channels, sizeof(*verify->books));
     struct book *book = &verify->books[event->channel];
     if (event->kind == 'D' || event->kind == 'E') {
-        ranges_add(event->kind == 'D' ? &book->deleted : &book->maybe_deleted, event->number,
-                   event->seq);
+        ranges_add(event->kind == 'D' ? &book->deleted : &book->maybe_deleted, event->number, event->seq);
         return;
     }
-    if (book->count == book->capacity) {
-        book->capacity = book->capacity == 0 ? 64 : book->capacity * 2;
-        book->notes = alloc_resize(book->notes, book->capacity, sizeof(*book->notes));
-    }
-    book->notes[book->count++] = (struct note){
-        .seq = event->seq, .number = event->number, .client = event->client, .kind = event->kind};
+    book->notes = alloc_grow(book->notes, book->count, &book->capacity, sizeof(*book->notes));
+    book->notes[book->count++] =
+        (struct note){.seq = event->seq, .number = event->number, .client = event->client, .kind = event->kind};
 }
 
 static int by_name(const void *a, const void *b)
@@ -97,10 +95,9 @@ static void sort_book(struct book *book)
         return;
     qsort(book->notes, book->count, sizeof(*book->notes), by_name);
     book->by_seq = alloc_array(book->count, sizeof(struct note *));
-    for (size_t i = 0; i < book->count; i++) {
+    for (size_t i = 0; i < book->count; i++)
         if (book->notes[i].kind == 'A')
             book->by_seq[book->by_seq_count++] = &book->notes[i];
-    }
     qsort(book->by_seq, book->by_seq_count, sizeof(struct note *), by_seq);
 }
 
@@ -118,8 +115,7 @@ static struct note *find_seq(struct book *book, uint64_t seq)
     const struct note *key_at = &key;
     if (book->by_seq_count == 0)
         return NULL;
-    struct note **found =
-        bsearch(&key_at, book->by_seq, book->by_seq_count, sizeof(struct note *), by_seq);
+    struct note **found = bsearch(&key_at, book->by_seq, book->by_seq_count, sizeof(struct note *), by_seq);
     return found != NULL ? *found : NULL;
 }
 
@@ -141,12 +137,11 @@ static void tell(struct verify *verify, uint32_t channel, uint64_t seq, const ch
 {
     if (verify->is_quiet || verify->told++ >= TOLD_MAX)
         return;
-    fprintf(stderr, "ERROR channel %" PRIu64 "/%s%u seq %" PRIu64 ": %s\n",
-            verify->head.channel_type, verify->head.prefix, channel, seq, what);
+    fprintf(stderr, "ERROR channel %" PRIu64 "/%s%u seq %" PRIu64 ": %s\n", verify->head.channel_type,
+            verify->head.prefix, channel, seq, what);
 }
 
-static void count_fault(struct verify *verify, uint64_t *counter, uint32_t channel, uint64_t seq,
-                        const char *what)
+static void count_fault(struct verify *verify, uint64_t *counter, uint32_t channel, uint64_t seq, const char *what)
 {
     (*counter)++;
     tell(verify, channel, seq, what);
@@ -158,44 +153,39 @@ static struct bytes payload_of(struct verify *verify, const struct jvalue *messa
 {
     struct bytes text = client_json_text_of(client_json_find(message, "payload"));
     struct bytes decoded = BYTES_NONE;
-    if (strcmp(client_json_text(message, "payload_encoding", "base64"), "base64") != 0)
+    if (strcmp(client_json_text(message, "payload_encoding", "utf8"), "base64") != 0)
         return text;
     arena_clear(&verify->decoded);
     (void)base64_decode(text, &verify->decoded, &decoded);
     return decoded;
 }
 
-static void check_note(struct verify *verify, uint32_t channel, struct book *book, uint64_t seq,
-                       struct note *note)
+static void check_note(struct verify *verify, uint32_t channel, struct book *book, uint64_t seq, struct note *note)
 {
     struct verify_result *result = verify->result;
-    if (note == NULL) {
+    if (note == NULL)
         if (verify->strict)
             count_fault(verify, &result->unrecorded, channel, seq, "stored, but never sent");
         else
             result->foreign++;
-    } else if (note->kind == 'R') {
+    else if (note->kind == 'R')
         count_fault(verify, &result->refused_stored, channel, seq, "was refused, but is stored");
-    } else if (note->is_found) {
+    else if (note->is_found)
         count_fault(verify, &result->stored_twice, channel, seq, "is stored twice");
-    } else if (note->kind == 'A' && note->seq != seq) {
-        count_fault(verify, &result->wrong_place, channel, seq,
-                    "was acknowledged with another seq");
-    } else if (note->kind == 'U') {
+    else if (note->kind == 'A' && note->seq != seq)
+        count_fault(verify, &result->wrong_place, channel, seq, "was acknowledged with another seq");
+    else if (note->kind == 'U')
         result->unknown_stored++;
-    } else {
+    else
         result->found++;
-    }
     struct note *owner = find_seq(book, seq);
     if (owner != NULL && owner != note)
-        count_fault(verify, &result->wrong_place, channel, seq,
-                    "has another message than the acknowledged one");
+        count_fault(verify, &result->wrong_place, channel, seq, "has another message than the acknowledged one");
     if (note != NULL)
         note->is_found = true;
 }
 
-static void check_message(struct verify *verify, uint32_t channel, const struct jvalue *message,
-                          struct ranges *seen)
+static void check_message(struct verify *verify, uint32_t channel, const struct jvalue *message, struct ranges *seen)
 {
     struct book *book = &verify->books[channel];
     struct bytes payload = payload_of(verify, message);
@@ -206,8 +196,7 @@ static void check_message(struct verify *verify, uint32_t channel, const struct 
     ranges_add(seen, seq, seq);
     if (!journal_parse_payload(verify->head.run, payload, &client, &number)) {
         if (find_seq(book, seq) != NULL)
-            count_fault(verify, &verify->result->wrong_payload, channel, seq,
-                        "has another payload");
+            count_fault(verify, &verify->result->wrong_payload, channel, seq, "has another payload");
         else
             verify->result->foreign++;
         return;
@@ -221,8 +210,8 @@ static void check_message(struct verify *verify, uint32_t channel, const struct 
     check_note(verify, channel, book, seq, find_name(book, client, number));
 }
 
-static enum err read_page(struct verify *verify, uint32_t channel, uint64_t from_seq,
-                          struct client_reply *reply, struct jvalue **ret_root, struct why *why)
+static enum err read_page(struct verify *verify, uint32_t channel, uint64_t from_seq, struct client_reply *reply,
+                          struct jvalue **ret_root, struct why *why)
 {
     char id[160];
     struct buf *path = &verify->path;
@@ -249,8 +238,7 @@ static enum err read_page(struct verify *verify, uint32_t channel, uint64_t from
             return client_json_read(buf_bytes(&reply->body), ret_root, why);
         if (reply->status != 503 || clock_mono_ms() > until)
             return why_set(why, ERR_IO, "%s replied %d: %.*s", reply->server, reply->status,
-                           (int)(reply->body.len < 150 ? reply->body.len : 150),
-                           (const char *)reply->body.data);
+                           (int)(MIN(reply->body.len, 150)), (const char *)reply->body.data);
         usleep(AGAIN_MS * 1000); /* starting, or no leader */
     }
 }
@@ -265,8 +253,7 @@ static void check_missing(struct verify *verify, uint32_t channel)
         if (note->kind != 'A')
             continue;
         result->acknowledged++;
-        if (i > 0 && note[-1].kind == 'A' && note[-1].client == note->client &&
-            note[-1].seq >= note->seq)
+        if (i > 0 && note[-1].kind == 'A' && note[-1].client == note->client && note[-1].seq >= note->seq)
             count_fault(verify, &result->disordered, channel, note->seq,
                         "is before an earlier message of the same client");
         if (note->is_found)
@@ -276,11 +263,9 @@ static void check_missing(struct verify *verify, uint32_t channel)
         else
             count_fault(verify, &result->lost, channel, note->seq, "was acknowledged, but is LOST");
     }
-    for (size_t i = 1; i < book->by_seq_count; i++) {
+    for (size_t i = 1; i < book->by_seq_count; i++)
         if (book->by_seq[i]->seq == book->by_seq[i - 1]->seq)
-            count_fault(verify, &result->wrong_place, channel, book->by_seq[i]->seq,
-                        "was given to two messages");
-    }
+            count_fault(verify, &result->wrong_place, channel, book->by_seq[i]->seq, "was given to two messages");
 }
 
 static enum err check_channel(struct verify *verify, uint32_t channel, struct why *why)
@@ -316,12 +301,10 @@ static enum err check_channel(struct verify *verify, uint32_t channel, struct wh
     }
     for (size_t i = 0; i < seen.count; i++)
         ranges_add(&all, seen.items[i].start, seen.items[i].end);
-    bool is_whole = last_seq == 0
-                        ? all.count == 0
-                        : all.count == 1 && all.items[0].start == 1 && all.items[0].end == last_seq;
+    bool is_whole =
+        last_seq == 0 ? all.count == 0 : all.count == 1 && all.items[0].start == 1 && all.items[0].end == last_seq;
     if (err == OK && !is_whole)
-        count_fault(verify, &verify->result->unexplained_holes, channel,
-                    all.count > 0 ? all.items[0].end + 1 : 1,
+        count_fault(verify, &verify->result->unexplained_holes, channel, all.count > 0 ? all.items[0].end + 1 : 1,
                     "is missing, and not reported as deleted");
     if (err == OK)
         check_missing(verify, channel);
@@ -350,16 +333,14 @@ static enum err check_local(struct verify *verify, uint32_t channel, struct why 
 
 uint64_t verify_faults(const struct verify_result *result)
 {
-    return result->lost + result->stored_twice + result->wrong_payload + result->wrong_place +
-           result->undeleted + result->refused_stored + result->disordered +
-           result->unexplained_holes + result->unrecorded;
+    return result->lost + result->stored_twice + result->wrong_payload + result->wrong_place + result->undeleted +
+           result->refused_stored + result->disordered + result->unexplained_holes + result->unrecorded;
 }
 
 static enum err check_all(struct verify *verify, const char *label, struct why *why)
 {
     struct client_progress progress;
-    client_progress_start(&progress, label, "channels", verify->head.channels,
-                          verify->options->is_quiet);
+    client_progress_start(&progress, label, "channels", verify->head.channels, verify->options->is_quiet);
     enum err err = OK;
     for (uint32_t i = 0; i < verify->head.channels && err == OK; i++) {
         err = verify->is_one_target ? check_local(verify, i, why) : check_channel(verify, i, why);
@@ -373,8 +354,8 @@ static enum err check_all(struct verify *verify, const char *label, struct why *
     return err;
 }
 
-enum err verify_run(const struct bench_options *options, const char *path, struct journal *journal,
-                    bool strict, bool is_local, struct verify_result *ret_result, struct why *why)
+enum err verify_run(const struct bench_options *options, const char *path, struct journal *journal, bool strict,
+                    bool is_local, struct verify_result *ret_result, struct why *why)
 {
     struct verify verify = {.options = options, .result = ret_result, .strict = strict};
     memset(ret_result, 0, sizeof(*ret_result));

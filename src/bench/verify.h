@@ -9,17 +9,16 @@
 struct verify_result {
     uint64_t channels, acknowledged, found, deleted, unknown, unknown_stored, foreign;
     /* errors */
-    uint64_t lost, stored_twice, wrong_payload, wrong_place, undeleted, refused_stored, disordered,
-        unexplained_holes, unrecorded;
+    uint64_t lost, stored_twice, wrong_payload, wrong_place, undeleted, refused_stored, disordered, unexplained_holes,
+        unrecorded;
 };
 
 /* Reads every channel of the journal: linearizable, or with is_local from the replica of each target,
  * which gets time to catch up. strict: the journal is complete, so a message that it does not contain
  * is an error. Prints the first errors on stderr, and counts all in *ret_result.
  * Errors of the call: ERR_IO and others if a channel cannot be read. */
-MUST_USE enum err verify_run(const struct bench_options *options, const char *path,
-                             struct journal *journal, bool strict, bool is_local,
-                             struct verify_result *ret_result, struct why *why);
+MUST_USE enum err verify_run(const struct bench_options *options, const char *path, struct journal *journal,
+                             bool strict, bool is_local, struct verify_result *ret_result, struct why *why);
 uint64_t verify_faults(const struct verify_result *result);
 
 #endif

@@ -11,8 +11,11 @@
 enum {
     CERTIFICATE_KEY_BYTES = 32,
     CERTIFICATE_SIGNATURE_BYTES = 64,
+    CERTIFICATE_HASH_DIGITS = 64,
     CERTIFICATE_KEY_TEXT_SIZE = 61,          /* with the NUL */
-    CERTIFICATE_MAX_BYTES = 2 * 1024 * 1024, /* of a document */
+    CERTIFICATE_MAX_BYTES = 8 * 1024 * 1024, /* of a document */
+    CERTIFICATE_REPLICAS_MAX = 14,           /* of a slot, with those that do not vote */
+    CERTIFICATE_BACKUPS_MAX = 4096,          /* in one list: a restored node has those of all old nodes */
     CERTIFICATE_MEMBERS_MAX = 64             /* that sign one document */
 };
 
@@ -24,50 +27,93 @@ struct certificate_key;
 /* Reads the key from a PEM file. If the file does not exist, makes a key and stores it there, readable only for this
  * user. The caller frees *ret. Errors: those of file_read and file_write_atomic
  *         ERR_BAD_FORMAT  the file does not have an Ed25519 key */
-MUST_USE enum err certificate_key_open(const char *path, struct certificate_key **ret,
-                                       struct why *why);
+MUST_USE enum err certificate_key_open(const char *path, struct certificate_key **ret, struct why *why);
 void certificate_key_free(struct certificate_key *key); /* may be NULL */
-void certificate_key_public(const struct certificate_key *key,
-                            uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
+void certificate_key_public(const struct certificate_key *key, uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
 /* A public key as text: base64 of its DER form, which is also the content of its PEM file. */
-void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES],
-                            char ret_text[CERTIFICATE_KEY_TEXT_SIZE]);
+void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], char ret_text[CERTIFICATE_KEY_TEXT_SIZE]);
 /* False: text is not a public key in that form. */
 bool certificate_key_parse(struct bytes text, uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
+
+/* ---- names -------------------------------------------------------------------------------------- */
+
+enum { CERTIFICATE_SALT_DIGITS = 32 };
+
+/* Makes a secret of random hex digits. */
+void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1]);
+/* Returns SHA-256 of the salt and the names in the selection, as hex digits in arena. README.md has the text. Without
+ * the salt, no one can test whether a name is among them. */
+struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena);
 
 /* ---- documents ---------------------------------------------------------------------------------- */
 
 /* A job that deleted the messages of one user, in all slots. It does not have the user's name. */
 struct certificate_job {
-    struct bytes id, operator_name, reason;
-    uint64_t before_ms;          /* only messages from before this time; 0: all */
-    uint32_t channel_types;      /* only channels of this type, plus 1; 0: all */
-    struct bytes channel_prefix; /* only channels whose ids begin so */
-    uint32_t slots_count;        /* of the cluster */
+    struct bytes id;
+    struct delete_origin origin;
+    struct selection selection; /* without from_uid */
+    uint32_t slots_count;       /* of the cluster */
 };
 
-/* What the job did in one slot. All members with a replica of the slot state the same. */
+/* The nodes that have a replica of a slot, ascending. */
+struct certificate_replicas {
+    uint32_t count;
+    uint32_t nodes[CERTIFICATE_REPLICAS_MAX];
+};
+/* Adds a node at its place. Does nothing if there is no room. */
+void certificate_add_replica(struct certificate_replicas *replicas, uint64_t node);
+
+/* A slot, and what a job did in it. All members with a replica of the slot state the same. */
 struct certificate_slot {
     uint32_t slot;
-    uint32_t replicas; /* members that have one */
+    struct certificate_replicas replicas;
     uint64_t deletes, messages;
-    uint64_t last_index; /* log index of the last delete; 0: there was none */
+    uint64_t last_index; /* no delete of selected messages has a later log index; 0: there was none */
+    /* The messages were stored at first_index or later, and deleted at end_index or earlier */
+    uint64_t first_index, end_index;
+    uint64_t began_ms, ended_ms;
 };
+
+struct certificate_consumer {
+    struct bytes name;
+    uint32_t confirmations; /* number of sources in which it has confirmed the deletes */
+};
+
+/* The consumers that may have had the messages, summed up over slots or over members. Begins as zeros. */
+struct certificate_consumers {
+    struct certificate_consumer *items; /* in an arena; ascending by name */
+    uint32_t count, capacity;
+    uint32_t sources;
+};
+
+static inline bool certificate_is_confirmed(const struct certificate_consumers *list, uint32_t at)
+{
+    return list->items[at].confirmations >= list->sources;
+}
+
+/* Adds what one source says about a consumer. The caller counts the sources. */
+void certificate_add_consumer(struct certificate_consumers *list, struct bytes name, bool is_confirmed,
+                              struct arena *arena);
+/* Adds a slot as a source: its consumers that read channels of the selection, and must confirm the log up to index. */
+void certificate_add_slot_consumers(struct certificate_consumers *list, const struct msg_consumers *of_slot,
+                                    const struct selection *selection, uint64_t index, struct arena *arena);
 
 /* What a member states about its own data directory, and one delete or one job. */
 struct certificate_statement {
     const char *cluster; /* identity of the cluster, 16 hex digits */
     uint64_t node, incarnation;
     const char *build;  /* version of the program that looked */
-    uint64_t purged_ms; /* since 1970: when it had looked, and found nothing left */
+    uint64_t purged_ms; /* since 1970: when it had first looked, and found nothing left */
+    bool is_bound;      /* it was then or earlier: the member no longer knows the exact time */
     /* From the member's own store: what was deleted, when, by whom and why. after_index does not count. NULL: a job */
     const struct msg_delete_record *record;
-    /* A job: the slots of which the member has a replica, ascending; when the job began in the first of them, and when it
-     * ended in the last one */
     const struct certificate_job *job;
+    /* A job: the slots of which the member has a replica, ascending. A delete: its slot, without counts and times */
     const struct certificate_slot *slots;
     uint32_t slots_count;
-    uint64_t began_ms, ended_ms;
+    const uint64_t *removed; /* nodes that were removed from the cluster, and cannot attest */
+    uint32_t removed_count;
+    struct certificate_consumers consumers; /* in its slots; at most CONSUMERS_MAX */
 };
 
 struct certificate_part {
@@ -77,43 +123,71 @@ struct certificate_part {
 };
 
 struct certificate_backup {
-    uint64_t node;
     const char *id;
     uint64_t expires_ms; /* 0: never */
+    uint64_t old_node;   /* who made it before a restore; 0: the node that lists it */
+};
+
+/* What a node states about its own backups. All nodes do so, because one without a replica may have had one. */
+struct certificate_list {
+    uint64_t node, listed_ms;
+    struct bytes question_hash; /* from certificate_hash_question */
+    const uint64_t *nodes;      /* all nodes of the cluster, ascending */
+    uint32_t nodes_count;
+    const struct certificate_backup *backups; /* that can have the messages */
+    uint32_t backups_count;
+    uint8_t public_key[CERTIFICATE_KEY_BYTES];
+    uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
+};
+
+/* As first_index and end_index of a slot. end_index 0: the certificate is not about the slot. */
+struct certificate_span {
+    uint64_t first_index, end_index;
 };
 
 struct certificate {
-    /* 1 to CERTIFICATE_MEMBERS_MAX, in ascending order of their nodes. All have the cluster, and the record or job, of the
-     * first. */
+    /* 1 to CERTIFICATE_MEMBERS_MAX, in ascending order of their nodes. All have the cluster, the removed nodes, and the
+     * record or job of the first. */
     const struct certificate_part *parts;
     uint32_t parts_count;
-    const uint64_t *removed; /* nodes that were removed from the cluster, and cannot attest */
-    uint32_t removed_count;
-    const struct certificate_backup *backups; /* that still contain the messages */
-    uint32_t backups_count;
-    uint64_t issuer, issued_ms; /* the node that signs the document */
+    const struct certificate_list *lists; /* in ascending order of their nodes */
+    uint32_t lists_count;
+    uint64_t issuer; /* the node that signs the document; it states nothing else */
     uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
 };
 
 /* Signs the statement. */
-void certificate_sign(const struct certificate_key *key,
-                      const struct certificate_statement *statement,
+void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES]);
+/* Appends the question that the nodes answer with their lists. It follows from the parts alone. */
+void certificate_append_question(const struct certificate *certificate, struct buf *out);
+/* Fills the span of each slot. False: the question is malformed. */
+bool certificate_read_question(struct bytes question, uint32_t slots_count, struct certificate_span *ret_spans);
+/* Returns SHA-256 of the question, as hex digits in arena. */
+struct bytes certificate_hash_question(struct bytes question, struct arena *arena);
+/* Sets the public key and the signature of the list. */
+void certificate_sign_list(const struct certificate_key *key, struct certificate_list *list);
 /* Appends the document, signed with key. Does not use issuer_key, and does not check the signatures of the parts. */
-void certificate_write(const struct certificate *certificate, const struct certificate_key *key,
-                       struct buf *out);
+void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
 /* What a job did in all slots. certificate_verify has checked that none is missing. */
 struct certificate_total {
     uint64_t deletes, messages;
     uint64_t began_ms, ended_ms; /* in the first slot, and in the last one */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);
-/* Reads a document, and checks it: it must be exactly as certificate_write wrote it, and all signatures must be valid. The
- * members of a job must have every slot, each with all of its replicas.
- * Anyone can make such a document, so compare the keys with those of the cluster. The content of *ret is in arena.
+/* Has each consumer that any member names. It is confirmed only if all members state that. So one honest member prevents
+ * both a forged confirmation and a missing consumer. */
+struct certificate_consumers certificate_sum_consumers(const struct certificate *certificate, struct arena *arena);
+/* Reads a document, and checks it: it must be exactly as certificate_write wrote it, and all signatures must be valid.
+ * The slot of a delete, and every slot of a job, must have the statements of exactly the nodes that these name as its
+ * replicas. Every node must have a list that answers the question. The content of *ret is in arena.
+ * Anyone can make such a document. So compare the keys with those of the cluster, and certificate_count_signers with
+ * its number of replicas.
  * Errors: ERR_BAD_FORMAT  it is not a certificate, or was changed
  *         ERR_TOO_LARGE   it is longer than CERTIFICATE_MAX_BYTES */
-MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena,
-                                     struct certificate *ret, struct why *why);
+MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
+                                     struct why *why);
+/* Of a certificate that is verified: the number of different keys that have signed for each slot, at least. */
+uint32_t certificate_count_signers(const struct certificate *certificate);
 
 #endif

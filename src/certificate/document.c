@@ -11,40 +11,50 @@
 
 /* These texts are part of the format: to change them, change the format's number, and continue to accept the old one. */
 static const char delete_format[] = "lethe-certificate-1";
-static const char delete_claim[] =
-    "Each member below states that it has checked the files of its store, "
-    "and that none of them has the "
-    "deleted messages any more. A signature proves who stated this. It "
-    "does not prove that the bytes are "
-    "gone.";
+static const char delete_claim[] = "Each member below states that it has checked the files of its store, "
+                                   "and that none of them has the "
+                                   "deleted messages any more. A signature proves who stated this. It "
+                                   "does not prove that the bytes are "
+                                   "gone.";
 static const char *const delete_not_claimed[] = {
-    "Backups that are listed below: they can have the messages until they are removed.",
-    "Nodes that had the channel before it moved to the members below, and their backups.",
-    "Retries: for a limited time after a message was sent, a hash of it recognizes a repeated "
-    "request.",
+    "Backups: a delete does not change them. Each node lists below those of its own that can have the messages.",
+    "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
+    "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",
+    "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
+    "Nodes that had the channel before it moved to the members below, except for their backups.",
+    ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
+     "recognizes a repeated request."),
     "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
-    "Copies outside of Lethe: those of clients, exports, and images of disks.",
+    "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
     "Other messages that quote the deleted ones.",
 };
 
 static const char job_format[] = "lethe-job-certificate-1";
 static const char job_claim[] =
-    "The job deleted the messages that one user had sent before it began. If 'before', "
-    "'channel_type' or 'channel_prefix' are set, it deleted only those from before that time, or "
-    "of "
-    "those channels. The certificate does not have the name of the user. Each member below states "
-    "that it has checked the files of its "
-    "store after the job had ended, and that none of them has the deleted messages any more. A "
+    "The job deleted the messages that were stored before it began, and that met its conditions: 'before', "
+    "'channel_type' and 'channel_prefix' if they are set, and those that are true in 'withheld'. These are names of "
+    "users or channels, which the certificate does not have. If 'forget_channels' is true, the job also removed those "
+    "selected channels that had no messages left, with their names. Each member below states that it has checked the "
+    "files of its store after the job had ended, and that none of them has the deleted messages any more. A "
     "signature proves who stated this. It does not prove that the bytes are gone.";
 static const char *const job_not_claimed[] = {
-    "Messages that the user sent after the job had begun.",
-    "Backups that are listed below: they can have the messages until they are removed.",
-    "Retries: for a limited time after a message was sent, the name of the user and a hash of the "
-    "message recognize a repeated request.",
+    "Messages that were sent after the job had begun.",
+    "That the counts are complete: they leave out deletes whose records were removed while the job ran.",
+    "Backups: a delete does not change them. Each node lists below those of its own that can have the messages.",
+    "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
+    "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",
+    "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
+    ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
+     "recognizes a repeated request."),
     "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
-    "Copies outside of Lethe: those of clients, exports, and images of disks.",
+    "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
     "Messages of others that quote the deleted ones, or name the user.",
 };
+
+static const char consumers_claim[] =
+    "Consumers keep copies outside of Lethe. 'confirmed' is the consumer's own statement that it has applied the "
+    "deletes. The members sign that they received this statement, and cannot check it. 'pending' means that the "
+    "consumer may still have the messages.";
 
 static void put_time(struct buf *out, const char *name, uint64_t wall_ms)
 {
@@ -96,10 +106,10 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     put_seqs(out, record);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "already_deleted", record->already_deleted);
+    jwrite_member_u64(out, "first_index", record->origin.first_index);
     put_time(out, "deleted_at", record->deleted_at_ms);
-    jwrite_member_string(out, "operator", record->operator_name);
-    jwrite_member_string(out, "reason", record->reason);
-    jwrite_member_string(out, "request_id", record->request_id);
+    jwrite_texts(out, delete_origin_given(&record->origin));
+    jwrite_member_string(out, "request_id", record->origin.request_id);
     buf_put_u8(out, '}');
 }
 
@@ -118,30 +128,103 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     buf_put_u8(out, '{');
     jwrite_member_text(out, "cluster", statement->cluster);
     jwrite_member_string(out, "job_id", job->id);
-    jwrite_member_string(out, "operator", job->operator_name);
-    jwrite_member_string(out, "reason", job->reason);
-    put_time_or_null(out, "before", job->before_ms);
-    if (job->channel_types == 0)
+    jwrite_texts(out, delete_origin_given(&job->origin));
+    put_time_or_null(out, "before", job->selection.before_ms);
+    if (job->selection.channel_types == 0)
         jwrite_member_null(out, "channel_type");
     else
-        jwrite_member_u64(out, "channel_type", job->channel_types - 1);
-    jwrite_member_string(out, "channel_prefix", job->channel_prefix);
+        jwrite_member_u64(out, "channel_type", job->selection.channel_types - 1);
+    jwrite_member_string(out, "channel_prefix", job->selection.channel_prefix);
+    jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
+    jwrite_key(out, "withheld");
+    buf_put_u8(out, '{');
+    jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);
+    jwrite_member_bool(out, "channel_id", job->selection.withheld & SELECTION_CHANNEL_ID);
+    jwrite_member_bool(out, "channel_prefix", job->selection.withheld & SELECTION_CHANNEL_PREFIX);
+    buf_put_u8(out, '}');
+    jwrite_member_string(out, "names_hash", job->selection.names_hash);
     jwrite_member_u64(out, "slots", job->slots_count);
     buf_put_u8(out, '}');
 }
 
-/* "0:3:2:14:345 1:3:0:0:0": slot, replicas, deletes, messages and log index of the last delete */
+/* "1,2,3", without the quotes */
+static void put_replicas(struct buf *out, const struct certificate_replicas *replicas)
+{
+    for (uint32_t i = 0; i < replicas->count; i++)
+        buf_printf(out, "%s%u", i == 0 ? "" : ",", replicas->nodes[i]);
+}
+
+static void put_nodes(struct buf *out, const char *name, const uint64_t *nodes, uint32_t count)
+{
+    jwrite_key(out, name);
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; i < count; i++) {
+        jwrite_comma(out);
+        jwrite_u64(out, nodes[i]);
+    }
+    buf_put_u8(out, ']');
+}
+
+static void put_removed(struct buf *out, const struct certificate_statement *statement)
+{
+    put_nodes(out, "removed_nodes", statement->removed, statement->removed_count);
+}
+
+/* Items with spaces between them. Each has the slot, its replicas and the numbers, with colons between them. */
 static void put_slots(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "slots");
     buf_put_u8(out, '"');
     for (uint32_t i = 0; i < statement->slots_count; i++) {
         const struct certificate_slot *slot = &statement->slots[i];
-        buf_printf(out, "%s%u:%u:%llu:%llu:%llu", i == 0 ? "" : " ", slot->slot, slot->replicas,
-                   (unsigned long long)slot->deletes, (unsigned long long)slot->messages,
-                   (unsigned long long)slot->last_index);
+        buf_printf(out, "%s%u:", i == 0 ? "" : " ", slot->slot);
+        put_replicas(out, &slot->replicas);
+        const uint64_t numbers[] = {slot->deletes,   slot->messages, slot->last_index, slot->first_index,
+                                    slot->end_index, slot->began_ms, slot->ended_ms};
+        for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
+            buf_put_u8(out, ':');
+            jwrite_u64(out, numbers[k]);
+        }
     }
     buf_put_u8(out, '"');
+}
+
+static const char *state_of(const struct certificate_consumers *list, uint32_t at)
+{
+    return certificate_is_confirmed(list, at) ? "confirmed" : "pending";
+}
+
+/* "archive:pending search:confirmed". Nothing if there is none. */
+static void put_member_consumers(struct buf *out, const struct certificate_consumers *list)
+{
+    struct buf text = BUF_INIT;
+    for (uint32_t i = 0; i < list->count; i++) {
+        buf_append_string(&text, i == 0 ? "" : " ");
+        buf_append_bytes(&text, list->items[i].name);
+        buf_printf(&text, ":%s", state_of(list, i));
+    }
+    if (list->count > 0)
+        jwrite_member_string(out, "consumers", buf_bytes(&text));
+    buf_done(&text);
+}
+
+static void put_consumers(struct buf *out, const struct certificate *certificate)
+{
+    struct arena arena;
+    arena_init(&arena);
+    struct certificate_consumers sum = certificate_sum_consumers(certificate, &arena);
+    if (sum.count > 0) {
+        jwrite_member_text(out, "consumers_claim", consumers_claim);
+        jwrite_key(out, "consumers");
+        for (uint32_t i = 0; i < sum.count; i++) {
+            buf_append_string(out, i == 0 ? "[{" : ",{");
+            jwrite_member_string(out, "name", sum.items[i].name);
+            jwrite_member_text(out, "state", state_of(&sum, i));
+            buf_put_u8(out, '}');
+        }
+        buf_put_u8(out, ']');
+    }
+    arena_done(&arena);
 }
 
 /* What the certificate is about. */
@@ -162,11 +245,18 @@ static void put_member(struct buf *out, const struct certificate_statement *stat
     buf_printf(out, "\"%016llx\"", (unsigned long long)statement->incarnation);
     jwrite_member_text(out, "build", statement->build);
     if (statement->job != NULL) {
-        put_time(out, "began_at", statement->began_ms);
-        put_time(out, "ended_at", statement->ended_ms);
         put_slots(out, statement);
+    } else {
+        jwrite_key(out, "replicas");
+        buf_put_u8(out, '"');
+        put_replicas(out, &statement->slots[0].replicas);
+        buf_put_u8(out, '"');
     }
-    put_time(out, "purged_at", statement->purged_ms);
+    put_removed(out, statement);
+    put_member_consumers(out, &statement->consumers);
+    put_time_or_null(out, "purged_at", statement->is_bound ? 0 : statement->purged_ms);
+    if (statement->is_bound)
+        put_time(out, "purged_no_later_than", statement->purged_ms);
     buf_put_u8(out, '}');
 }
 
@@ -194,28 +284,93 @@ static void put_parts(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, ']');
 }
 
-/* What no member attests. */
-static void put_rest(struct buf *out, const struct certificate *certificate)
+static void put_backups(struct buf *out, const struct certificate_list *list, bool names_node)
 {
-    jwrite_key(out, "removed_nodes");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < certificate->removed_count; i++) {
-        jwrite_comma(out);
-        jwrite_u64(out, certificate->removed[i]);
-    }
-    buf_put_u8(out, ']');
-    jwrite_key(out, "backups");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < certificate->backups_count; i++) {
-        const struct certificate_backup *backup = &certificate->backups[i];
+    for (uint32_t i = 0; i < list->backups_count; i++) {
         jwrite_comma(out);
         buf_put_u8(out, '{');
-        jwrite_member_u64(out, "node", backup->node);
-        jwrite_member_text(out, "id", backup->id);
-        put_time_or_null(out, "expires_at", backup->expires_ms);
+        if (names_node)
+            jwrite_member_u64(out, "node", list->node);
+        jwrite_member_text(out, "id", list->backups[i].id);
+        if (list->backups[i].old_node != 0)
+            jwrite_member_u64(out, "old_node", list->backups[i].old_node);
+        put_time_or_null(out, "expires_at", list->backups[i].expires_ms);
+        buf_put_u8(out, '}');
+    }
+}
+
+static void put_list(struct buf *out, const struct certificate_list *list)
+{
+    jwrite_key(out, "list");
+    buf_put_u8(out, '{');
+    jwrite_member_u64(out, "node", list->node);
+    put_nodes(out, "nodes", list->nodes, list->nodes_count);
+    jwrite_member_string(out, "question_hash", list->question_hash);
+    put_time(out, "listed_at", list->listed_ms);
+    jwrite_key(out, "backups");
+    buf_put_u8(out, '[');
+    put_backups(out, list, false);
+    buf_append_string(out, "]}");
+}
+
+void document_append_list(const struct certificate_list *list, struct buf *out)
+{
+    buf_put_u8(out, '{');
+    put_list(out, list);
+    buf_put_u8(out, '}');
+}
+
+static void put_lists(struct buf *out, const struct certificate *certificate)
+{
+    jwrite_key(out, "backup_lists");
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; i < certificate->lists_count; i++) {
+        jwrite_comma(out);
+        buf_put_u8(out, '{');
+        put_list(out, &certificate->lists[i]);
+        put_key(out, certificate->lists[i].public_key);
+        put_signature(out, certificate->lists[i].signature);
         buf_put_u8(out, '}');
     }
     buf_put_u8(out, ']');
+}
+
+/* 0: there is no backup, or one never expires. */
+static uint64_t last_expiry_ms(const struct certificate *certificate)
+{
+    uint64_t last_ms = 0;
+    for (uint32_t i = 0; i < certificate->lists_count; i++) {
+        const struct certificate_list *list = &certificate->lists[i];
+        for (uint32_t k = 0; k < list->backups_count; k++) {
+            if (list->backups[k].expires_ms == 0)
+                return 0;
+            last_ms = MAX(last_ms, list->backups[k].expires_ms);
+        }
+    }
+    return last_ms;
+}
+
+/* A summary for readers. It must have nothing but what the nodes have signed. */
+static void put_rest(struct buf *out, const struct certificate *certificate)
+{
+    put_removed(out, &certificate->parts[0].statement);
+    jwrite_key(out, "backups");
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; i < certificate->lists_count; i++)
+        put_backups(out, &certificate->lists[i], true);
+    buf_put_u8(out, ']');
+    if (last_expiry_ms(certificate) != 0)
+        put_time(out, "backups_expire_at", last_expiry_ms(certificate));
+}
+
+void certificate_add_replica(struct certificate_replicas *replicas, uint64_t node)
+{
+    if (replicas->count == CERTIFICATE_REPLICAS_MAX)
+        return;
+    uint32_t at = replicas->count++;
+    for (; at > 0 && replicas->nodes[at - 1] > (uint32_t)node; at--)
+        replicas->nodes[at] = replicas->nodes[at - 1];
+    replicas->nodes[at] = (uint32_t)node;
 }
 
 struct certificate_total certificate_sum(const struct certificate *certificate)
@@ -230,13 +385,10 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
                 is_counted[slot->slot] = true;
                 total.deletes += slot->deletes;
                 total.messages += slot->messages;
+                total.began_ms = total.began_ms == 0 ? slot->began_ms : MIN(total.began_ms, slot->began_ms);
+                total.ended_ms = MAX(total.ended_ms, slot->ended_ms);
             }
         }
-        if (total.began_ms == 0 ||
-            (statement->began_ms != 0 && statement->began_ms < total.began_ms))
-            total.began_ms = statement->began_ms;
-        if (statement->ended_ms > total.ended_ms)
-            total.ended_ms = statement->ended_ms;
     }
     return total;
 }
@@ -253,8 +405,8 @@ static void put_total(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, '}');
 }
 
-static void put_head(struct buf *out, const char *format, const char *claim,
-                     const char *const *not_claimed, size_t not_claimed_count)
+static void put_head(struct buf *out, const char *format, const char *claim, const char *const *not_claimed,
+                     size_t not_claimed_count)
 {
     jwrite_member_text(out, "format", format);
     jwrite_member_text(out, "claim", claim);
@@ -273,23 +425,22 @@ void document_append_body(const struct certificate *certificate, struct buf *out
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     if (first->job == NULL)
-        put_head(out, delete_format, delete_claim, delete_not_claimed,
-                 ARRAY_LEN(delete_not_claimed));
+        put_head(out, delete_format, delete_claim, delete_not_claimed, ARRAY_LEN(delete_not_claimed));
     else
         put_head(out, job_format, job_claim, job_not_claimed, ARRAY_LEN(job_not_claimed));
     put_subject(out, first);
     if (first->job != NULL)
         put_total(out, certificate);
     put_parts(out, certificate);
+    put_lists(out, certificate);
     put_rest(out, certificate);
-    put_time(out, "issued_at", certificate->issued_ms);
+    put_consumers(out, certificate);
     jwrite_member_u64(out, "issued_by", certificate->issuer);
     put_key(out, certificate->issuer_key);
     buf_put_u8(out, '}');
 }
 
-void document_append(struct bytes body, const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES],
-                     struct buf *out)
+void document_append(struct bytes body, const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct buf *out)
 {
     struct buf whole = BUF_INIT;
     buf_append(&whole, body.data, body.len - 1); /* without the closing brace */
@@ -299,8 +450,7 @@ void document_append(struct bytes body, const uint8_t signature[CERTIFICATE_SIGN
     buf_done(&whole);
 }
 
-void certificate_sign(const struct certificate_key *key,
-                      const struct certificate_statement *statement,
+void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     struct buf text = BUF_INIT;
@@ -309,8 +459,16 @@ void certificate_sign(const struct certificate_key *key,
     buf_done(&text);
 }
 
-void certificate_write(const struct certificate *certificate, const struct certificate_key *key,
-                       struct buf *out)
+void certificate_sign_list(const struct certificate_key *key, struct certificate_list *list)
+{
+    struct buf text = BUF_INIT;
+    document_append_list(list, &text);
+    certificate_key_public(key, list->public_key);
+    key_sign(key, buf_bytes(&text), list->signature);
+    buf_done(&text);
+}
+
+void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
     struct certificate issued = *certificate;
     struct buf body = BUF_INIT;

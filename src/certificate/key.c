@@ -4,6 +4,8 @@
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "sys/file.h"
@@ -43,7 +45,7 @@ static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why
         BIO *text = BIO_new_mem_buf(pem.data, (int)pem.len);
         assert(text != NULL);
         /* The empty password: never ask for one on the terminal. */
-        *ret_pair = PEM_read_bio_PrivateKey(text, NULL, NULL, (void *)(uintptr_t) "");
+        *ret_pair = PEM_read_bio_PrivateKey(text, NULL, NULL, (void *)(uintptr_t)"");
         BIO_free(text);
         ERR_clear_error();
         if (*ret_pair == NULL || EVP_PKEY_get_id(*ret_pair) != EVP_PKEY_ED25519)
@@ -75,8 +77,7 @@ void certificate_key_free(struct certificate_key *key)
     free(key);
 }
 
-void certificate_key_public(const struct certificate_key *key,
-                            uint8_t ret_public[CERTIFICATE_KEY_BYTES])
+void certificate_key_public(const struct certificate_key *key, uint8_t ret_public[CERTIFICATE_KEY_BYTES])
 {
     size_t len = CERTIFICATE_KEY_BYTES;
     int done = EVP_PKEY_get_raw_public_key(key->pair, ret_public, &len);
@@ -84,8 +85,7 @@ void certificate_key_public(const struct certificate_key *key,
     (void)done;
 }
 
-void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES],
-                            char ret_text[CERTIFICATE_KEY_TEXT_SIZE])
+void certificate_key_format(const uint8_t public_key[CERTIFICATE_KEY_BYTES], char ret_text[CERTIFICATE_KEY_TEXT_SIZE])
 {
     uint8_t der[DER_BYTES];
     memcpy(der, der_prefix, DER_PREFIX_BYTES);
@@ -100,21 +100,18 @@ bool certificate_key_parse(struct bytes text, uint8_t ret_public[CERTIFICATE_KEY
     struct bytes der;
     arena_init(&arena);
     bool is_key = text.len == CERTIFICATE_KEY_TEXT_SIZE - 1 && base64_decode(text, &arena, &der) &&
-                  bytes_has_prefix(der, bytes_of(der_prefix, DER_PREFIX_BYTES)) &&
-                  der.len == DER_BYTES;
+                  bytes_has_prefix(der, bytes_of(der_prefix, DER_PREFIX_BYTES)) && der.len == DER_BYTES;
     if (is_key)
         memcpy(ret_public, der.data + DER_PREFIX_BYTES, CERTIFICATE_KEY_BYTES);
     arena_done(&arena);
     return is_key;
 }
 
-void key_sign(const struct certificate_key *key, struct bytes text,
-              uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
+void key_sign(const struct certificate_key *key, struct bytes text, uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     EVP_MD_CTX *context = EVP_MD_CTX_new();
     size_t len = CERTIFICATE_SIGNATURE_BYTES;
-    bool is_signed = context != NULL &&
-                     EVP_DigestSignInit(context, NULL, NULL, NULL, key->pair) == 1 &&
+    bool is_signed = context != NULL && EVP_DigestSignInit(context, NULL, NULL, NULL, key->pair) == 1 &&
                      EVP_DigestSign(context, ret_signature, &len, text.data, text.len) == 1;
     assert(is_signed && len == CERTIFICATE_SIGNATURE_BYTES);
     (void)is_signed;
@@ -124,13 +121,10 @@ void key_sign(const struct certificate_key *key, struct bytes text,
 bool key_verify(const uint8_t public_key[CERTIFICATE_KEY_BYTES], struct bytes text,
                 const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES])
 {
-    EVP_PKEY *key =
-        EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, public_key, CERTIFICATE_KEY_BYTES);
+    EVP_PKEY *key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, public_key, CERTIFICATE_KEY_BYTES);
     EVP_MD_CTX *context = EVP_MD_CTX_new();
-    bool is_valid =
-        key != NULL && context != NULL &&
-        EVP_DigestVerifyInit(context, NULL, NULL, NULL, key) == 1 &&
-        EVP_DigestVerify(context, signature, CERTIFICATE_SIGNATURE_BYTES, text.data, text.len) == 1;
+    bool is_valid = key != NULL && context != NULL && EVP_DigestVerifyInit(context, NULL, NULL, NULL, key) == 1 &&
+                    EVP_DigestVerify(context, signature, CERTIFICATE_SIGNATURE_BYTES, text.data, text.len) == 1;
     EVP_MD_CTX_free(context);
     EVP_PKEY_free(key);
     ERR_clear_error();

@@ -2,6 +2,8 @@
 /* Reads a document into a struct certificate, and writes that again. Only a document that is equal to the result is
  * accepted. So the functions that read need not check: what is missing or invalid becomes 0, which is written
  * differently. */
+#include <string.h>
+
 #include "certificate/certificate.h"
 #include "certificate/document.h"
 #include "certificate/key.h"
@@ -10,7 +12,7 @@
 #include "text/number.h"
 #include "text/times.h"
 
-enum { NODES_DEPTH = 4 }; /* of the members of "member" */
+enum { NODES_DEPTH = 7 }; /* of the members of a backup in "list" */
 
 static const struct jvalue *find(const struct jvalue *object, const char *name)
 {
@@ -31,6 +33,12 @@ static struct bytes get_text(const struct jvalue *object, const char *name)
 {
     const struct jvalue *value = find(object, name);
     return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
+}
+
+static void get_texts(const struct jvalue *object, struct fields fields)
+{
+    for (uint32_t i = 0; i < fields.count; i++)
+        *fields_bytes(fields, i) = get_text(object, fields.table[i].name);
 }
 
 static uint64_t get_time(const struct jvalue *object, const char *name)
@@ -54,23 +62,35 @@ static void get_signature(const struct jvalue *object, struct arena *arena,
                           uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES])
 {
     struct bytes signature;
-    if (base64_decode(get_text(object, "signature"), arena, &signature) &&
-        signature.len == CERTIFICATE_SIGNATURE_BYTES)
+    if (base64_decode(get_text(object, "signature"), arena, &signature) && signature.len == CERTIFICATE_SIGNATURE_BYTES)
         memcpy(ret_signature, signature.data, signature.len);
 }
 
-/* Reads the number before the first `end` in *text, or all of it, and moves *text past that. */
-static uint64_t take_number(struct bytes *text, char end)
+/* Returns what is before the first `end` in *text, or all of it, and moves *text past that. */
+static struct bytes take_text(struct bytes *text, char end)
 {
     if (text->len == 0)
-        return 0;
+        return BYTES_NONE;
     const uint8_t *found = memchr(text->data, end, text->len);
-    size_t len = found == NULL ? text->len : (size_t)(found - text->data);
-    size_t used = found == NULL ? len : len + 1;
-    uint64_t value = 0;
-    (void)number_parse(bytes_of(text->data, len), UINT64_MAX, &value);
+    struct bytes taken = bytes_of(text->data, found == NULL ? text->len : (size_t)(found - text->data));
+    size_t used = taken.len + (found != NULL);
     *text = bytes_of(text->data + used, text->len - used);
+    return taken;
+}
+
+static uint64_t take_number(struct bytes *text, char end)
+{
+    uint64_t value = 0;
+    (void)number_parse(take_text(text, end), UINT64_MAX, &value);
     return value;
+}
+
+static struct certificate_replicas read_replicas(struct bytes text)
+{
+    struct certificate_replicas replicas = {.count = 0};
+    while (text.len > 0)
+        certificate_add_replica(&replicas, take_number(&text, ','));
+    return replicas;
 }
 
 static void read_seqs(struct bytes text, struct arena *arena, struct msg_delete_record *record)
@@ -98,11 +118,21 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     read_seqs(get_text(object, "seqs"), arena, record);
     record->deleted_count = get_number(object, "deleted_count");
     record->already_deleted = get_number(object, "already_deleted");
+    record->origin.first_index = get_number(object, "first_index");
     record->deleted_at_ms = get_time(object, "deleted_at");
-    record->operator_name = get_text(object, "operator");
-    record->reason = get_text(object, "reason");
-    record->request_id = get_text(object, "request_id");
+    get_texts(object, delete_origin_texts(&record->origin));
     return record;
+}
+
+static bool get_bool(const struct jvalue *object, const char *name)
+{
+    const struct jvalue *value = find(object, name);
+    return value != NULL && value->kind == JVALUE_TRUE;
+}
+
+static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t condition)
+{
+    return get_bool(find(job, "withheld"), name) ? condition : 0;
 }
 
 static const struct certificate_job *read_job(const struct jvalue *object, struct arena *arena)
@@ -110,18 +140,20 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     struct certificate_job *job = arena_zero(arena, sizeof(*job));
     const struct jvalue *type = find(object, "channel_type");
     job->id = get_text(object, "job_id");
-    job->operator_name = get_text(object, "operator");
-    job->reason = get_text(object, "reason");
-    job->before_ms = get_time(object, "before");
-    job->channel_types =
-        type == NULL || type->kind == JVALUE_NULL ? 0 : (uint8_t)number_of(type) + 1u;
-    job->channel_prefix = get_text(object, "channel_prefix");
+    get_texts(object, delete_origin_given(&job->origin));
+    job->selection.before_ms = get_time(object, "before");
+    job->selection.channel_types = type == NULL || type->kind == JVALUE_NULL ? 0 : (uint8_t)number_of(type) + 1u;
+    job->selection.channel_prefix = get_text(object, "channel_prefix");
+    job->selection.forget_channels = get_bool(object, "forget_channels");
+    job->selection.withheld = get_withheld(object, "from_uid", SELECTION_FROM_UID) |
+                              get_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
+                              get_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
+    job->selection.names_hash = get_text(object, "names_hash");
     job->slots_count = (uint32_t)get_number(object, "slots");
     return job;
 }
 
-static void read_slots(struct bytes text, struct arena *arena,
-                       struct certificate_statement *statement)
+static void read_slots(struct bytes text, struct arena *arena, struct certificate_statement *statement)
 {
     uint32_t count = text.len > 0;
     for (size_t i = 0; i < text.len && count < SLOTS_MAX; i++)
@@ -129,13 +161,38 @@ static void read_slots(struct bytes text, struct arena *arena,
     struct certificate_slot *slots = arena_alloc(arena, count * sizeof(*slots));
     for (uint32_t i = 0; i < count; i++) {
         slots[i].slot = (uint32_t)take_number(&text, ':');
-        slots[i].replicas = (uint32_t)take_number(&text, ':');
+        slots[i].replicas = read_replicas(take_text(&text, ':'));
         slots[i].deletes = take_number(&text, ':');
         slots[i].messages = take_number(&text, ':');
-        slots[i].last_index = take_number(&text, ' ');
+        slots[i].last_index = take_number(&text, ':');
+        slots[i].first_index = take_number(&text, ':');
+        slots[i].end_index = take_number(&text, ':');
+        slots[i].began_ms = take_number(&text, ':');
+        slots[i].ended_ms = take_number(&text, ' ');
     }
     statement->slots = slots;
     statement->slots_count = count;
+}
+
+static struct certificate_consumers read_consumers(struct bytes text, struct arena *arena)
+{
+    struct certificate_consumers list = {.sources = 1};
+    for (uint32_t i = 0; text.len > 0 && i < CONSUMERS_MAX; i++) {
+        struct bytes name = take_text(&text, ':');
+        bool is_confirmed = bytes_is_equal(take_text(&text, ' '), bytes_of_string("confirmed"));
+        if (consumer_check_name(name, NULL) == OK)
+            certificate_add_consumer(&list, name, is_confirmed, arena);
+    }
+    return list;
+}
+
+static const uint64_t *read_nodes(const struct jvalue *list, struct arena *arena, uint32_t *ret_count)
+{
+    uint64_t *nodes = arena_alloc(arena, (list == NULL ? 0 : list->count) * sizeof(*nodes));
+    *ret_count = 0;
+    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next)
+        nodes[(*ret_count)++] = number_of(item);
+    return nodes;
 }
 
 static void read_parts(const struct jvalue *root, struct arena *arena, struct certificate *ret)
@@ -145,25 +202,36 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     subject = job == NULL ? find(root, "delete") : subject;
     const struct msg_delete_record *record = job == NULL ? read_record(subject, arena) : NULL;
     const char *cluster = arena_string(arena, get_text(subject, "cluster"));
-    uint32_t count = list == NULL ? 0 : list->count, i = 0;
+    uint32_t count = list == NULL ? 0 : list->count, i = 0, removed_count;
+    const uint64_t *removed = read_nodes(find(root, "removed_nodes"), arena, &removed_count);
     struct certificate_part *parts = arena_zero(arena, count * sizeof(*parts));
-    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL;
-         item = item->next) {
+    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next) {
         const struct jvalue *member = find(item, "member");
         struct certificate_part *part = &parts[i++];
+        bool is_bound = find(member, "purged_no_later_than") != NULL;
         part->statement = (struct certificate_statement){
             .cluster = cluster,
             .node = get_number(member, "node"),
             .incarnation = get_hex(member, "incarnation"),
             .build = arena_string(arena, get_text(member, "build")),
-            .purged_ms = get_time(member, "purged_at"),
+            .purged_ms = get_time(member, is_bound ? "purged_no_later_than" : "purged_at"),
+            .is_bound = is_bound,
             .record = record,
             .job = job,
+            .removed = removed,
+            .removed_count = removed_count,
+            .consumers = read_consumers(get_text(member, "consumers"), arena),
         };
         if (job != NULL) {
-            part->statement.began_ms = get_time(member, "began_at");
-            part->statement.ended_ms = get_time(member, "ended_at");
             read_slots(get_text(member, "slots"), arena, &part->statement);
+        } else {
+            struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
+            *slot = (struct certificate_slot){.slot = record->slot,
+                                              .replicas = read_replicas(get_text(member, "replicas")),
+                                              .first_index = record->origin.first_index,
+                                              .end_index = record->log_index};
+            part->statement.slots = slot;
+            part->statement.slots_count = 1;
         }
         (void)certificate_key_parse(get_text(item, "public_key"), part->public_key);
         get_signature(item, arena, part->signature);
@@ -172,34 +240,44 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     ret->parts_count = i;
 }
 
-static void read_rest(const struct jvalue *root, struct arena *arena, struct certificate *ret)
+static void read_list(const struct jvalue *object, struct arena *arena, struct certificate_list *ret)
 {
-    const struct jvalue *nodes = find(root, "removed_nodes"), *list = find(root, "backups");
-    uint64_t *removed = arena_alloc(arena, (nodes == NULL ? 0 : nodes->count) * sizeof(*removed));
-    struct certificate_backup *backups =
-        arena_alloc(arena, (list == NULL ? 0 : list->count) * sizeof(*backups));
-    for (const struct jvalue *item = nodes == NULL ? NULL : nodes->first; item != NULL;
-         item = item->next)
-        removed[ret->removed_count++] = number_of(item);
-    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL;
-         item = item->next)
-        backups[ret->backups_count++] =
-            (struct certificate_backup){.node = get_number(item, "node"),
-                                        .id = arena_string(arena, get_text(item, "id")),
-                                        .expires_ms = get_time(item, "expires_at")};
-    ret->removed = removed;
+    const struct jvalue *list = find(object, "backups");
+    struct certificate_backup *backups = arena_alloc(arena, (list == NULL ? 0 : list->count) * sizeof(*backups));
+    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next)
+        backups[ret->backups_count++] = (struct certificate_backup){.id = arena_string(arena, get_text(item, "id")),
+                                                                    .expires_ms = get_time(item, "expires_at"),
+                                                                    .old_node = get_number(item, "old_node")};
     ret->backups = backups;
+    ret->node = get_number(object, "node");
+    ret->nodes = read_nodes(find(object, "nodes"), arena, &ret->nodes_count);
+    ret->question_hash = get_text(object, "question_hash");
+    ret->listed_ms = get_time(object, "listed_at");
+}
+
+static void read_lists(const struct jvalue *root, struct arena *arena, struct certificate *ret)
+{
+    const struct jvalue *items = find(root, "backup_lists");
+    uint32_t count = items == NULL ? 0 : MIN(items->count, CERTIFICATE_MEMBERS_MAX);
+    struct certificate_list *lists = arena_zero(arena, count * sizeof(*lists));
+    for (const struct jvalue *item = count == 0 ? NULL : items->first; item != NULL && ret->lists_count < count;
+         item = item->next) {
+        struct certificate_list *list = &lists[ret->lists_count++];
+        read_list(find(item, "list"), arena, list);
+        (void)certificate_key_parse(get_text(item, "public_key"), list->public_key);
+        get_signature(item, arena, list->signature);
+    }
+    ret->lists = lists;
 }
 
 /* Both texts are different. Says where. */
 static enum err differs(struct bytes document, struct bytes expected, struct why *why)
 {
     size_t line = 1;
-    for (size_t i = 0; i < document.len && i < expected.len && document.data[i] == expected.data[i];
-         i++)
+    for (size_t i = 0; i < document.len && i < expected.len && document.data[i] == expected.data[i]; i++)
         line += document.data[i] == '\n';
-    return why_set(why, ERR_BAD_FORMAT,
-                   "line %zu is not as in a certificate: it was changed, or formatted again", line);
+    return why_set(why, ERR_BAD_FORMAT, "line %zu is not as in a certificate: it was changed, or formatted again",
+                   line);
 }
 
 static enum err check_parts(const struct certificate *certificate, struct why *why)
@@ -228,47 +306,105 @@ struct cover {
     uint32_t replicas;
 };
 
-static enum err add_slots(const struct certificate_statement *statement, struct cover *covers,
+static bool has_node(const struct certificate_replicas *replicas, uint64_t node)
+{
+    for (uint32_t i = 0; i < replicas->count; i++)
+        if (replicas->nodes[i] == node)
+            return true;
+    return false;
+}
+
+static bool is_same(const struct certificate_slot *a, const struct certificate_slot *b)
+{
+    return a->replicas.count == b->replicas.count &&
+           memcmp(a->replicas.nodes, b->replicas.nodes, a->replicas.count * sizeof(a->replicas.nodes[0])) == 0 &&
+           a->deletes == b->deletes && a->messages == b->messages && a->last_index == b->last_index &&
+           a->first_index == b->first_index && a->end_index == b->end_index && a->began_ms == b->began_ms &&
+           a->ended_ms == b->ended_ms;
+}
+
+static enum err add_slots(const struct certificate_statement *statement, uint32_t end, struct cover *covers,
                           struct why *why)
 {
     unsigned long long node = statement->node;
+    if (statement->slots_count == 0)
+        return why_set(why, ERR_BAD_FORMAT, "node %llu states nothing about any slot", node);
     for (uint32_t i = 0; i < statement->slots_count; i++) {
         const struct certificate_slot *slot = &statement->slots[i];
-        if (slot->slot >= statement->job->slots_count ||
-            (i > 0 && slot->slot <= statement->slots[i - 1].slot))
-            return why_set(why, ERR_BAD_FORMAT, "the slots of node %llu are not in ascending order",
-                           node);
+        if (slot->slot >= end || (i > 0 && slot->slot <= statement->slots[i - 1].slot))
+            return why_set(why, ERR_BAD_FORMAT, "the slots of node %llu are not in ascending order", node);
         struct cover *cover = &covers[slot->slot];
         cover->first = cover->first == NULL ? slot : cover->first;
         cover->replicas++;
-        const struct certificate_slot *first = cover->first;
-        if (slot->replicas != first->replicas || slot->deletes != first->deletes ||
-            slot->messages != first->messages || slot->last_index != first->last_index)
-            return why_set(why, ERR_BAD_FORMAT,
-                           "node %llu and another one state different things about slot %u", node,
+        if (!is_same(slot, cover->first))
+            return why_set(why, ERR_BAD_FORMAT, "node %llu and another one state different things about slot %u", node,
                            slot->slot);
+        if (!has_node(&slot->replicas, node) && !MUTANT(stranger_signs))
+            return why_set(why, ERR_BAD_FORMAT, "node %llu has no replica of slot %u", node, slot->slot);
     }
     return OK;
 }
 
-/* Each slot must be there, with all of its replicas: who issues a certificate cannot leave out a member. */
+/* Each slot must be there, with all of its replicas. So the issuer can neither leave out a member, nor sign in its place. */
 static enum err check_slots(const struct certificate *certificate, struct why *why)
 {
-    const struct certificate_job *job = certificate->parts[0].statement.job;
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    uint32_t begin = first->job == NULL ? first->record->slot : 0;
+    uint32_t end = first->job == NULL ? begin + 1 : first->job->slots_count;
     struct cover covers[SLOTS_MAX] = {{NULL, 0}};
     enum err err =
-        job->slots_count > 0 && job->slots_count <= SLOTS_MAX
-            ? OK
-            : why_set(why, ERR_BAD_FORMAT, "a cluster cannot have %u slots", job->slots_count);
+        end > 0 && end <= SLOTS_MAX ? OK : why_set(why, ERR_BAD_FORMAT, "a cluster cannot have %u slots", end);
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)
-        err = add_slots(&certificate->parts[i].statement, covers, why);
-    for (uint32_t i = 0; err == OK && i < job->slots_count; i++) {
-        uint32_t replicas = covers[i].first == NULL ? 1 : covers[i].first->replicas;
+        err = add_slots(&certificate->parts[i].statement, end, covers, why);
+    for (uint32_t i = begin; err == OK && i < end; i++) {
+        uint32_t replicas = covers[i].first == NULL ? 1 : covers[i].first->replicas.count;
         if (covers[i].replicas != replicas && !MUTANT(part_of_a_job))
-            err = why_set(why, ERR_BAD_FORMAT,
-                          "statements about slot %u are missing: %u of its %u replicas have one", i,
-                          covers[i].replicas, replicas);
+            err = why_set(why, ERR_BAD_FORMAT, "statements about slot %u are missing: %u of its %u replicas have one",
+                          i, covers[i].replicas, replicas);
     }
+    return err;
+}
+
+static bool names_all_lists(const struct certificate_list *list, const struct certificate *certificate)
+{
+    bool ret = list->nodes_count == certificate->lists_count;
+    for (uint32_t i = 0; ret && i < list->nodes_count; i++)
+        ret = list->nodes[i] == certificate->lists[i].node && (i == 0 || list->nodes[i] > list->nodes[i - 1]);
+    return ret;
+}
+
+static bool has_list(const struct certificate *certificate, const struct certificate_part *part)
+{
+    for (uint32_t i = 0; i < certificate->lists_count; i++)
+        if (certificate->lists[i].node == part->statement.node)
+            return memcmp(certificate->lists[i].public_key, part->public_key, CERTIFICATE_KEY_BYTES) == 0;
+    return false;
+}
+
+/* Each member must have a list, and each list names all nodes. So if one member is honest, no list can be left out. */
+static enum err check_lists(const struct certificate *certificate, struct arena *arena, struct why *why)
+{
+    struct buf text = BUF_INIT;
+    certificate_append_question(certificate, &text);
+    struct bytes question_hash = certificate_hash_question(buf_bytes(&text), arena);
+    enum err err = OK;
+    for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)
+        if (!has_list(certificate, &certificate->parts[i]) && !MUTANT(list_left_out))
+            err = why_set(why, ERR_BAD_FORMAT, "the list of the backups of node %llu is missing",
+                          (unsigned long long)certificate->parts[i].statement.node);
+    for (uint32_t i = 0; i < certificate->lists_count && err == OK; i++) {
+        const struct certificate_list *list = &certificate->lists[i];
+        unsigned long long node = list->node;
+        buf_clear(&text);
+        document_append_list(list, &text);
+        if (!key_verify(list->public_key, buf_bytes(&text), list->signature))
+            err = why_set(why, ERR_BAD_FORMAT, "node %llu has not signed this list of its backups", node);
+        else if (!bytes_is_equal(list->question_hash, question_hash))
+            err = why_set(why, ERR_BAD_FORMAT, "node %llu has listed its backups for another certificate", node);
+        else if (!names_all_lists(list, certificate))
+            err = why_set(why, ERR_BAD_FORMAT, "the lists of backups are not of the nodes that node %llu names", node);
+    }
+    buf_done(&text);
     return err;
 }
 
@@ -285,35 +421,62 @@ static enum err check(struct bytes document, const struct certificate *certifica
         err = why_set(why, ERR_BAD_FORMAT, "the signature of the whole document is not valid");
     else
         err = check_parts(certificate, why);
-    if (err == OK && certificate->parts[0].statement.job != NULL)
+    if (err == OK)
         err = check_slots(certificate, why);
     buf_done(&body);
     buf_done(&expected);
     return err;
 }
 
-enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
-                            struct why *why)
+enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret, struct why *why)
 {
     const struct jvalue *root;
     uint8_t signature[CERTIFICATE_SIGNATURE_BYTES] = {0};
     if (document.len > CERTIFICATE_MAX_BYTES)
-        return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes",
-                       CERTIFICATE_MAX_BYTES);
+        return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
     struct why fault = {.err = OK};
     if (jvalue_parse(document, NODES_DEPTH, arena, &root, &fault) != OK)
         return why_set(why, ERR_BAD_FORMAT, "not a certificate: %s", fault.text);
-    struct certificate found = {.issued_ms = get_time(root, "issued_at"),
-                                .issuer = get_number(root, "issued_by")};
+    struct certificate found = {.issuer = get_number(root, "issued_by")};
     read_parts(root, arena, &found);
-    read_rest(root, arena, &found);
+    read_lists(root, arena, &found);
     (void)certificate_key_parse(get_text(root, "public_key"), found.issuer_key);
     get_signature(root, arena, signature);
     if (found.parts_count == 0 || found.parts_count > CERTIFICATE_MEMBERS_MAX)
-        return why_set(why, ERR_BAD_FORMAT, "not a certificate: it has %u members",
-                       found.parts_count);
+        return why_set(why, ERR_BAD_FORMAT, "not a certificate: it has %u members", found.parts_count);
     enum err err = check(document, &found, signature, why);
+    if (err == OK)
+        err = check_lists(&found, arena, why);
     if (err == OK)
         *ret = found;
     return err;
+}
+
+/* A key that two nodes share, because a data directory was copied, counts once. */
+static uint32_t count_keys(const struct certificate *certificate, const struct certificate_replicas *replicas)
+{
+    const uint8_t *keys[CERTIFICATE_REPLICAS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < certificate->parts_count && count < ARRAY_LEN(keys); i++) {
+        const struct certificate_part *part = &certificate->parts[i];
+        bool is_new = has_node(replicas, part->statement.node);
+        for (uint32_t k = 0; k < count && is_new; k++)
+            is_new = memcmp(keys[k], part->public_key, CERTIFICATE_KEY_BYTES) != 0;
+        if (is_new)
+            keys[count++] = part->public_key;
+    }
+    return count;
+}
+
+uint32_t certificate_count_signers(const struct certificate *certificate)
+{
+    uint32_t fewest = CERTIFICATE_REPLICAS_MAX;
+    for (uint32_t i = 0; i < certificate->parts_count; i++) {
+        const struct certificate_statement *statement = &certificate->parts[i].statement;
+        for (uint32_t k = 0; k < statement->slots_count; k++) {
+            uint32_t count = count_keys(certificate, &statement->slots[k].replicas);
+            fewest = MIN(fewest, count);
+        }
+    }
+    return fewest;
 }

@@ -15,7 +15,7 @@ static enum err add_server(struct client_access *access, const char *text, struc
         return err;
     char normal[CLIENT_URL_SERVER_MAX_BYTES];
     client_url_print_server(&server, normal);
-    return client_list_add(&access->servers, normal, why);
+    return flag_list_add(&access->servers, normal, why);
 }
 
 /* Returns the value of the flag, or else of the environment variable. NULL: neither is given. */
@@ -25,18 +25,17 @@ static const char *given(const char *flag, const char *variable)
     return text != NULL && text[0] != '\0' ? text : NULL;
 }
 
-enum err client_access_init(struct client_access *access, const struct client_list *servers,
-                            struct why *why)
+enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why)
 {
-    struct client_list list = {.count = 0};
+    struct flag_list list = {.count = 0};
     const char *variable = given(NULL, "LETHE_SERVER");
     enum err err = OK;
     if (servers->count == 0)
-        err = client_list_add(&list, variable != NULL ? variable : DEFAULT_SERVER, why);
-    const struct client_list *chosen = servers->count > 0 ? servers : &list;
+        err = flag_list_add(&list, variable != NULL ? variable : DEFAULT_SERVER, why);
+    const struct flag_list *chosen = servers->count > 0 ? servers : &list;
     for (size_t i = 0; i < chosen->count && err == OK; i++)
         err = add_server(access, chosen->items[i], why);
-    client_list_done(&list);
+    flag_list_done(&list);
     access->token = given(access->token, "LETHE_TOKEN");
     access->ca_file = given(access->ca_file, "LETHE_CACERT");
     if (err == OK && access->servers.count == 0)
@@ -48,7 +47,7 @@ enum err client_access_init(struct client_access *access, const struct client_li
 
 void client_access_done(struct client_access *access)
 {
-    client_list_done(&access->servers);
+    flag_list_done(&access->servers);
 }
 
 struct client *client_access_connect(const struct client_access *access)
@@ -56,8 +55,7 @@ struct client *client_access_connect(const struct client_access *access)
     return client_access_connect_to(access, &access->servers, 0);
 }
 
-struct client *client_access_connect_to(const struct client_access *access,
-                                        const struct client_list *servers,
+struct client *client_access_connect_to(const struct client_access *access, const struct flag_list *servers,
                                         uint32_t connect_timeout_ms)
 {
     const struct client_options options = {

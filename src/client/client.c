@@ -7,10 +7,11 @@
 #include "client/client.h"
 
 #include "base/alloc.h"
-#include "client/json.h"
+#include "text/jtree.h"
 
 #include <curl/curl.h>
-#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 enum {
     CONNECT_TIMEOUT_MS = 3000,
@@ -48,8 +49,7 @@ struct client *client_new(const struct client_options *options)
     for (size_t i = 0; i < options->servers_count; i++)
         client->servers[client->servers_count++] = alloc_string(options->servers[i]);
     client->token = options->token != NULL ? alloc_string(options->token) : NULL;
-    long connect_ms =
-        options->connect_timeout_ms != 0 ? (long)options->connect_timeout_ms : CONNECT_TIMEOUT_MS;
+    long connect_ms = options->connect_timeout_ms != 0 ? (long)options->connect_timeout_ms : CONNECT_TIMEOUT_MS;
     client->timeout_ms = options->timeout_ms != 0 ? options->timeout_ms : TIMEOUT_MS;
     curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT_MS, connect_ms);
     curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
@@ -122,19 +122,18 @@ static void reply_clear(struct client_reply *reply)
 
 void client_print_problem(int status, struct bytes body, struct buf *out)
 {
-    struct jvalue *node = NULL;
+    json_t *node = NULL;
     buf_printf(out, "%d", status);
-    if (client_json_read(body, &node, NULL) == OK) {
-        buf_printf(out, " %s: %s", client_json_text(node, "code", "?"),
-                   client_json_text(node, "detail", ""));
-        const char *id = client_json_text(node, "request_id", NULL);
+    if (jtree_parse(body, &node, NULL) == OK) {
+        buf_printf(out, " %s: %s", jtree_get_text(node, "code", "?"), jtree_get_text(node, "detail", ""));
+        const char *id = jtree_get_text(node, "request_id", NULL);
         if (id != NULL)
             buf_printf(out, " (request %s)", id);
     } else if (body.len > 0) {
         buf_append_string(out, ": ");
-        buf_append(out, body.data, body.len < 200 ? body.len : 200);
+        buf_append(out, body.data, MIN(body.len, 200));
     }
-    client_json_free(node);
+    json_decref(node);
 }
 
 /* ---- libcurl's callbacks --------------------------------------------------------------------- */
@@ -215,9 +214,8 @@ static void set_method(CURL *curl, struct attempt *attempt)
 /* True if the request cannot have reached the server. */
 static bool is_not_sent(CURLcode code)
 {
-    return code == CURLE_COULDNT_CONNECT || code == CURLE_COULDNT_RESOLVE_HOST ||
-           code == CURLE_COULDNT_RESOLVE_PROXY || code == CURLE_URL_MALFORMAT ||
-           code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_SSL_CONNECT_ERROR ||
+    return code == CURLE_COULDNT_CONNECT || code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY ||
+           code == CURLE_URL_MALFORMAT || code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_SSL_CONNECT_ERROR ||
            code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE;
 }
 
@@ -226,12 +224,10 @@ static bool is_connect_timeout(CURL *curl, CURLcode code)
 {
     curl_off_t connected_us = 0;
     return code == CURLE_OPERATION_TIMEDOUT &&
-           curl_easy_getinfo(curl, CURLINFO_CONNECT_TIME_T, &connected_us) == CURLE_OK &&
-           connected_us == 0;
+           curl_easy_getinfo(curl, CURLINFO_CONNECT_TIME_T, &connected_us) == CURLE_OK && connected_us == 0;
 }
 
-static CURLcode try_server(struct client *client, const char *server, struct attempt *attempt,
-                           bool *ret_not_sent)
+static CURLcode try_server(struct client *client, const char *server, struct attempt *attempt, bool *ret_not_sent)
 {
     CURL *curl = client->curl;
     const struct client_request *request = attempt->request;
@@ -257,8 +253,7 @@ static CURLcode try_server(struct client *client, const char *server, struct att
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, attempt);
     uint32_t timeout_ms = request->timeout_ms != 0 ? request->timeout_ms : client->timeout_ms;
-    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS,
-                     timeout_ms == CLIENT_NO_LIMIT ? 0L : (long)timeout_ms);
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, timeout_ms == CLIENT_NO_LIMIT ? 0L : (long)timeout_ms);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, timeout_ms == CLIENT_NO_LIMIT ? 1L : 0L);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_MAX_S);
     set_method(curl, attempt);
@@ -267,9 +262,8 @@ static CURLcode try_server(struct client *client, const char *server, struct att
     long status = 0;
     if (code == CURLE_OK)
         curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
-    if (code == CURLE_OK &&
-        (curl_easy_header(curl, "Location", 0, CURLH_HEADER, -1, &next) == CURLHE_OK ||
-         curl_easy_header(curl, "Lethe-Next-Cursor", 0, CURLH_HEADER, -1, &next) == CURLHE_OK))
+    if (code == CURLE_OK && (curl_easy_header(curl, "Location", 0, CURLH_HEADER, -1, &next) == CURLHE_OK ||
+                             curl_easy_header(curl, "Lethe-Next-Cursor", 0, CURLH_HEADER, -1, &next) == CURLHE_OK))
         buf_append_string(&attempt->reply->next, next->value);
     if (!attempt->is_begun)
         attempt->reply->status = (int)status;
@@ -282,8 +276,7 @@ static CURLcode try_server(struct client *client, const char *server, struct att
 }
 
 /* Adds the server's error to the faults of the reply. Returns err. */
-static enum err fault(struct client *client, struct client_reply *reply, enum err err,
-                      CURLcode code, struct why *why)
+static enum err fault(struct client *client, struct client_reply *reply, enum err err, CURLcode code, struct why *why)
 {
     const char *text = client->error[0] != '\0' ? client->error : curl_easy_strerror(code);
     buf_printf(&reply->faults, "%s: %s\n", reply->server, text);
@@ -303,9 +296,8 @@ static void keep_refusal(struct client_reply *reply, struct client_reply *refusa
 }
 
 /* Tries the servers in turn. Returns like client_call, with ERR_IO if all returned 503. */
-static enum err try_servers(struct client *client, const struct client_request *request,
-                            struct client_reply *reply, struct client_reply *refusal,
-                            struct why *why)
+static enum err try_servers(struct client *client, const struct client_request *request, struct client_reply *reply,
+                            struct client_reply *refusal, struct why *why)
 {
     size_t tries = request->only_one_server ? 1 : client->servers_count;
     size_t first = request->only_one_server ? request->server : client->current;
@@ -326,8 +318,7 @@ static enum err try_servers(struct client *client, const struct client_request *
         if (attempt.is_begun) /* on_data has part of the reply: the caller resumes */
             return fault(client, reply, ERR_TIMEOUT, code, why);
         if (attempt.is_too_large)
-            return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes",
-                           reply->server, BODY_MAX_BYTES);
+            return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
         if (code == CURLE_OK) {
             keep_refusal(reply, refusal);
             continue;
@@ -341,8 +332,8 @@ static enum err try_servers(struct client *client, const struct client_request *
     return why_set(why, first_why.err, "%s", first_why.text);
 }
 
-enum err client_call(struct client *client, const struct client_request *request,
-                     struct client_reply *reply, struct why *why)
+enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,
+                     struct why *why)
 {
     struct client_reply refusal = {0};
     struct why own = {0};

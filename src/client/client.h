@@ -70,8 +70,8 @@ void client_print_problem(int status, struct bytes body, struct buf *out);
  *         ERR_OUTCOME_UNKNOWN  a write was sent, but no complete reply arrived
  *         ERR_TIMEOUT          the same for a GET; or a stream (on_data) broke
  *         ERR_TOO_LARGE        the reply exceeds 256 MiB */
-MUST_USE enum err client_call(struct client *client, const struct client_request *request,
-                              struct client_reply *reply, struct why *why);
+MUST_USE enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,
+                              struct why *why);
 size_t client_servers_count(const struct client *client);
 const char *client_server(const struct client *client, size_t index);
 

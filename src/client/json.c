@@ -30,7 +30,7 @@ enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct wh
     struct why own = {0};
     arena_init(arena);
     text = bytes_of(arena_string(arena, text), text.len);
-    enum err err = jvalue_parse(text, JVALUE_MAX_DEPTH, arena, &root, &own);
+    enum err err = jvalue_parse(text, JVALUE_REPLY_DEPTH, arena, &root, &own);
     if (err == OK) {
         document->root = *root;
         terminate(&document->root, arena);
@@ -74,19 +74,13 @@ struct bytes client_json_text_of(const struct jvalue *node)
 const char *client_json_text(const struct jvalue *node, const char *key, const char *fallback)
 {
     const struct jvalue *value = client_json_find(node, key);
-    return value != NULL && value->kind == JVALUE_STRING ? (const char *)value->string.data
-                                                         : fallback;
+    return value != NULL && value->kind == JVALUE_STRING ? (const char *)value->string.data : fallback;
 }
 
 uint64_t client_json_u64(const struct jvalue *node, const char *key, uint64_t fallback)
 {
-    return client_json_u64_of(client_json_find(node, key), fallback);
-}
-
-uint64_t client_json_u64_of(const struct jvalue *node, uint64_t fallback)
-{
-    return node != NULL && node->is_integer && node->integer >= 0 ? (uint64_t)node->integer
-                                                                  : fallback;
+    const struct jvalue *value = client_json_find(node, key);
+    return value != NULL && value->is_integer && value->integer >= 0 ? (uint64_t)value->integer : fallback;
 }
 
 bool client_json_bool(const struct jvalue *node, const char *key, bool fallback)
@@ -95,12 +89,4 @@ bool client_json_bool(const struct jvalue *node, const char *key, bool fallback)
     if (value == NULL || (value->kind != JVALUE_TRUE && value->kind != JVALUE_FALSE))
         return fallback;
     return value->kind == JVALUE_TRUE;
-}
-
-double client_json_real(const struct jvalue *node, const char *key, double fallback)
-{
-    const struct jvalue *value = client_json_find(node, key);
-    if (value == NULL || value->kind != JVALUE_NUMBER)
-        return fallback;
-    return strtod((const char *)value->raw.data, NULL); /* the text behind it ends with a NUL */
 }

@@ -5,6 +5,7 @@
 #include "sys/clock.h"
 
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 enum { REDRAW_MS = 100, LINE_MS = 5000, BAR_WIDTH = 30 };
@@ -47,16 +48,14 @@ void client_print_bar(double progress, struct buf *out)
     buf_printf(out, "] %d %%", (int)(part * 100));
 }
 
-void client_progress_start(struct client_progress *progress, const char *label, const char *unit,
-                           uint64_t total, bool is_quiet)
+void client_progress_start(struct client_progress *progress, const char *label, const char *unit, uint64_t total,
+                           bool is_quiet)
 {
-    *progress = (struct client_progress){
-        .label = label, .unit = unit, .total = total, .started_ms = clock_mono_ms()};
+    *progress = (struct client_progress){.label = label, .unit = unit, .total = total, .started_ms = clock_mono_ms()};
     client_line_start(&progress->line, is_quiet);
 }
 
-void client_progress_print(const struct client_progress *progress, uint64_t done,
-                           uint64_t elapsed_ms, struct buf *out)
+void client_progress_print(const struct client_progress *progress, uint64_t done, uint64_t elapsed_ms, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE], rate_text[CLIENT_COUNT_SIZE];
     uint64_t total = progress->total;
@@ -66,8 +65,8 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
         client_print_bar((double)done / (double)total, out);
     else if (total > 0)
         buf_printf(out, "%d %%", (int)((double)done / (double)total * 100));
-    buf_printf(out, "%s%s %s, %s/s", total > 0 ? ", " : "", client_count_text(done, count),
-               progress->unit, client_count_text(rate, rate_text));
+    buf_printf(out, "%s%s %s, %s/s", total > 0 ? ", " : "", client_count_text(done, count), progress->unit,
+               client_count_text(rate, rate_text));
     if (total > done && rate > 0)
         buf_printf(out, ", %llu s left", (unsigned long long)((total - done) / rate + 1));
 }

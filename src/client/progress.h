@@ -29,14 +29,13 @@ struct client_progress {
     uint64_t started_ms;
 };
 
-void client_progress_start(struct client_progress *progress, const char *label, const char *unit,
-                           uint64_t total, bool is_quiet);
+void client_progress_start(struct client_progress *progress, const char *label, const char *unit, uint64_t total,
+                           bool is_quiet);
 /* Draws at most every few seconds, or ten times per second on a terminal. */
 void client_progress_set(struct client_progress *progress, uint64_t done);
 /* Draws the final state and ends the line. */
 void client_progress_end(struct client_progress *progress, uint64_t done);
 /* Appends the text of the line, for tests. */
-void client_progress_print(const struct client_progress *progress, uint64_t done,
-                           uint64_t elapsed_ms, struct buf *out);
+void client_progress_print(const struct client_progress *progress, uint64_t done, uint64_t elapsed_ms, struct buf *out);
 
 #endif

@@ -4,6 +4,7 @@
 #include "text/number.h"
 
 #include <stdio.h>
+#include <string.h>
 
 static bool take_prefix(const char **text, const char *prefix)
 {
@@ -18,16 +19,15 @@ static bool is_host(const char *text, size_t len, bool is_v6)
 {
     for (size_t i = 0; i < len; i++) {
         char c = text[i];
-        bool is_good = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                       c == '.' || c == '-' || c == '_' || (is_v6 && (c == ':' || c == '%'));
+        bool is_good = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' ||
+                       c == '-' || c == '_' || (is_v6 && (c == ':' || c == '%'));
         if (!is_good)
             return false;
     }
     return len > 0 && len < sizeof(((struct client_server *)0)->host);
 }
 
-enum err client_url_parse_server(const char *text, struct client_server *ret_server,
-                                 struct why *why)
+enum err client_url_parse_server(const char *text, struct client_server *ret_server, struct why *why)
 {
     struct client_server server = {.port = 0};
     const char *at = text;
@@ -44,24 +44,19 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' is not host:port", text);
     bool has_port = used < len && at[used] == ':';
     uint64_t port = CLIENT_URL_PORT;
-    if (has_port
-            ? !number_parse(bytes_of(at + used + 1, len - used - 1), UINT16_MAX, &port) || port == 0
-            : used != len)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "the port of server '%.100s' is not a number from 1 to 65535", text);
+    if (has_port ? !number_parse(bytes_of(at + used + 1, len - used - 1), UINT16_MAX, &port) || port == 0 : used != len)
+        return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
     server.port = (uint16_t)port;
     memcpy(server.host, host, host_len);
     *ret_server = server;
     return OK;
 }
 
-void client_url_print_server(const struct client_server *server,
-                             char ret_text[CLIENT_URL_SERVER_MAX_BYTES])
+void client_url_print_server(const struct client_server *server, char ret_text[CLIENT_URL_SERVER_MAX_BYTES])
 {
     bool is_v6 = strchr(server->host, ':') != NULL;
-    snprintf(ret_text, CLIENT_URL_SERVER_MAX_BYTES, "%s://%s%s%s:%u",
-             server->is_tls ? "https" : "http", is_v6 ? "[" : "", server->host, is_v6 ? "]" : "",
-             server->port);
+    snprintf(ret_text, CLIENT_URL_SERVER_MAX_BYTES, "%s://%s%s%s:%u", server->is_tls ? "https" : "http",
+             is_v6 ? "[" : "", server->host, is_v6 ? "]" : "", server->port);
 }
 
 void client_url_append_encoded(struct buf *buf, struct bytes text)
@@ -69,8 +64,8 @@ void client_url_append_encoded(struct buf *buf, struct bytes text)
     static const char hex[] = "0123456789ABCDEF";
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
-        bool is_plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-                        (c >= '0' && c <= '9') || c == '-' || c == '_' || c == '~' || c == '.';
+        bool is_plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+                        c == '_' || c == '~' || c == '.';
         if (is_plain) {
             buf_put_u8(buf, c);
         } else {

@@ -15,11 +15,9 @@ struct client_server {
 };
 
 /* Parses "host", "host:port", "[v6]:port" or "http(s)://host:port", with an optional final slash. */
-MUST_USE enum err client_url_parse_server(const char *text, struct client_server *ret_server,
-                                          struct why *why);
+MUST_USE enum err client_url_parse_server(const char *text, struct client_server *ret_server, struct why *why);
 /* "http://host:port" */
-void client_url_print_server(const struct client_server *server,
-                             char ret_text[CLIENT_URL_SERVER_MAX_BYTES]);
+void client_url_print_server(const struct client_server *server, char ret_text[CLIENT_URL_SERVER_MAX_BYTES]);
 
 /* Appends text with everything percent-encoded except letters, digits and "-_~.". */
 void client_url_append_encoded(struct buf *buf, struct bytes text);

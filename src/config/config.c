@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/config.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "config/table.h"
 #include "sys/file.h"
@@ -10,10 +13,9 @@ enum { FILE_MAX_BYTES = 1024 * 1024 };
 static const char *config_file_of(char *const *environment)
 {
     static const char name[] = "LETHE_CONFIG=";
-    for (size_t i = 0; environment[i] != NULL; i++) {
+    for (size_t i = 0; environment[i] != NULL; i++)
         if (strncmp(environment[i], name, strlen(name)) == 0)
             return environment[i] + strlen(name);
-    }
     return NULL;
 }
 
@@ -30,27 +32,22 @@ static enum err load_file(struct config *config, const char *path, struct why *w
     return err;
 }
 
-enum err config_load(int argc, char *const *argv, char *const *environment,
-                     struct config *ret_config, enum config_action *ret_action, struct why *why)
+enum err config_load(int argc, char *const *argv, char *const *environment, struct config *ret_config,
+                     enum config_action *ret_action, struct why *why)
 {
-    memset(ret_config, 0, sizeof(*ret_config));
     config_table_set_defaults(ret_config);
     const char *file = NULL;
-    enum config_action action = CONFIG_RUN;
-    enum err err = config_flags_look(argc, argv, &action, &file, why);
-    if (err != OK)
+    enum err err = config_flags_load(ret_config, argc, argv, ret_action, &file, why);
+    if (err != OK || *ret_action == CONFIG_HELP || *ret_action == CONFIG_VERSION)
         return err;
-    *ret_action = action;
-    if (action == CONFIG_HELP || action == CONFIG_VERSION)
-        return OK;
     if (file == NULL)
         file = config_file_of(environment);
     if (file != NULL && file[0] != '\0')
         err = load_file(ret_config, file, why);
     if (err == OK)
         err = config_env_load(ret_config, environment, why);
-    if (err == OK)
-        err = config_flags_load(ret_config, argc, argv, why);
+    if (err == OK) /* again: the flags name the file, but also override it */
+        err = config_flags_load(ret_config, argc, argv, ret_action, &file, why);
     if (err == OK)
         err = config_rules_check(ret_config, why);
     return err;

@@ -7,7 +7,7 @@
  *          _FILE, the value is read from that file. LETHE_CLUSTER_NODE_ID also sets node.id
  *   flags  --http-listen X, --http-listen=X, --set http.listen=X; --data-dir is --node-data-dir
  *
- * Only cmd/lethed uses this module; it passes plain structs of options to the others. Thread: main. */
+ * Only cmd/lethed calls this module; it passes plain structs of options to the others. Thread: main. */
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
@@ -18,22 +18,9 @@
 #include "base/why.h"
 #include "config/options.h"
 
-struct config_list {
-    char **items; /* owned */
-    size_t count;
-};
-
-#define CONFIG_TYPE_TEXT char *
-#define CONFIG_TYPE_CHOICE char *
-#define CONFIG_TYPE_NUMBER uint64_t
-#define CONFIG_TYPE_SIZE uint64_t
-#define CONFIG_TYPE_TIME uint64_t
-#define CONFIG_TYPE_BOOL bool
-#define CONFIG_TYPE_LIST struct config_list
-
 enum config_option {
-#define X(field, key, type, default_, min, max, unit, change, help) CONFIG_OPTION_##field,
-    CONFIG_TABLE(X)
+#define X(field, ...) CONFIG_OPTION_##field,
+    CONFIG_TABLE(X, X, X)
 #undef X
         CONFIG_OPTIONS_COUNT
 };
@@ -47,9 +34,7 @@ struct config_member {
 };
 
 struct config {
-#define X(field, key, type, default_, min, max, unit, change, help) CONFIG_TYPE_##type field;
-    CONFIG_TABLE(X)
-#undef X
+    CONFIG_TABLE(CONFIG_FIELD, CONFIG_FIELD, CONFIG_FIELD) /* strings and lists are owned */
     enum config_source sources[CONFIG_OPTIONS_COUNT];
     struct config_member *members; /* owned; cluster.members, parsed and sorted by id */
     size_t members_count;
@@ -57,7 +42,7 @@ struct config {
     char *file;                  /* owned; path of the configuration file, or NULL */
 };
 
-/* What to do, by the command line. */
+/* What to do, by the command line. Of several, the last one here applies. */
 enum config_action {
     CONFIG_RUN,
     CONFIG_CHECK,     /* --check-config */
@@ -68,14 +53,13 @@ enum config_action {
 };
 
 /* Loads and checks the configuration. The caller frees *ret_config with config_done, also after an error.
- * argv[0] is ignored; environment ends with NULL. With CONFIG_HELP and CONFIG_VERSION only defaults are
- * loaded.
+ * argv[0] is ignored; environment ends with NULL. With CONFIG_HELP and CONFIG_VERSION file and environment
+ * are not read.
  * Errors: ERR_BAD_CONFIG  why names the place (file:line:column, variable or flag), the option and
  *                         the limit
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  the file cannot be read */
-MUST_USE enum err config_load(int argc, char *const *argv, char *const *environment,
-                              struct config *ret_config, enum config_action *ret_action,
-                              struct why *why);
+MUST_USE enum err config_load(int argc, char *const *argv, char *const *environment, struct config *ret_config,
+                              enum config_action *ret_action, struct why *why);
 void config_done(struct config *config);
 
 /* Appends the effective values as YAML, with their sources. */

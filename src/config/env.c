@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/table.h"
 
-#include "base/alloc.h"
 #include "sys/file.h"
 
 #include <ctype.h>
+#include <string.h>
 
 enum { NAME_MAX_BYTES = 128, SECRET_MAX_BYTES = 64 * 1024 };
 #define ENV_PREFIX "LETHE_"
 
 /* Variables of other programs. */
-static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN",
-                                          "LETHE_CACERT"};
+static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT"};
 
 /* "http.listen" -> "LETHE_HTTP_LISTEN" */
 static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])
@@ -32,7 +31,7 @@ static bool is_name(const char *name, size_t len, const char *wanted)
 static enum config_option find_option(const char *name, size_t len)
 {
     if (is_name(name, len, "LETHE_CLUSTER_NODE_ID"))
-        return CONFIG_OPTION_node_id;
+        return CONFIG_OPTION_id;
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         char wanted[NAME_MAX_BYTES];
         env_name(config_table_rows[i].key, wanted);
@@ -44,21 +43,18 @@ static enum config_option find_option(const char *name, size_t len)
 
 static bool is_other_name(const char *name, size_t len)
 {
-    for (size_t i = 0; i < ARRAY_LEN(other_names); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(other_names); i++)
         if (is_name(name, len, other_names[i]))
             return true;
-    }
     return false;
 }
 
 /* Sets the option to the content of the file, without line ends at its end. */
-static enum err set_from_file(struct config *config, enum config_option option, const char *path,
-                              struct why *why)
+static enum err set_from_file(struct config *config, enum config_option option, const char *path, struct why *why)
 {
     struct buf text = BUF_INIT;
     enum err err = file_read(path, SECRET_MAX_BYTES, &text, why);
-    while (err == OK && text.len > 0 &&
-           (text.data[text.len - 1] == '\n' || text.data[text.len - 1] == '\r'))
+    while (err == OK && text.len > 0 && (text.data[text.len - 1] == '\n' || text.data[text.len - 1] == '\r'))
         text.len--;
     if (err == OK && text.len > 0 && memchr(text.data, '\0', text.len) != NULL)
         err = why_set(why, ERR_BAD_CONFIG, "file '%s' contains a NUL character", path);
@@ -72,8 +68,7 @@ struct seen {
     const char *names[CONFIG_OPTIONS_COUNT]; /* borrowed: the variable that set the option */
 };
 
-static enum err load_one(struct config *config, const char *variable, struct seen *seen,
-                         struct why *why)
+static enum err load_one(struct config *config, const char *variable, struct seen *seen, struct why *why)
 {
     size_t len = strcspn(variable, "=");
     const char *value = variable[len] == '=' ? variable + len + 1 : "";
@@ -82,19 +77,17 @@ static enum err load_one(struct config *config, const char *variable, struct see
     bool from_file = false;
     enum config_option option = find_option(variable, len);
     size_t suffix = strlen("_FILE");
-    if (option == CONFIG_OPTIONS_COUNT && len > suffix &&
-        memcmp(variable + len - suffix, "_FILE", suffix) == 0) {
+    if (option == CONFIG_OPTIONS_COUNT && len > suffix && memcmp(variable + len - suffix, "_FILE", suffix) == 0) {
         option = find_option(variable, len - suffix);
         from_file = true;
     }
     if (option == CONFIG_OPTIONS_COUNT) {
-        config_table_warn(config, "ignored environment variable '%.*s': there is no such option",
-                          (int)(len > 100 ? 100 : len), variable);
+        config_table_warn(config, "ignored environment variable '%.*s': there is no such option", (int)(MIN(len, 100)),
+                          variable);
         return OK;
     }
     if (seen->names[option] != NULL)
-        return why_set(why, ERR_BAD_CONFIG, "'%s' is set by two environment variables",
-                       config_table_rows[option].key);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' is set by two environment variables", config_table_rows[option].key);
     seen->names[option] = variable;
     enum err err = from_file ? set_from_file(config, option, value, why)
                              : config_table_set(config, option, value, CONFIG_ENV, why);
@@ -107,9 +100,8 @@ enum err config_env_load(struct config *config, char *const *environment, struct
 {
     struct seen seen = {0};
     enum err err = OK;
-    for (size_t i = 0; environment[i] != NULL && err == OK; i++) {
+    for (size_t i = 0; environment[i] != NULL && err == OK; i++)
         if (strncmp(environment[i], ENV_PREFIX, strlen(ENV_PREFIX)) == 0)
             err = load_one(config, environment[i], &seen, why);
-    }
     return err;
 }

@@ -1,143 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The flags of lethed: a few of its own, and one for each option. */
 #include "config/table.h"
 
 #include "base/alloc.h"
+#include "base/arena.h"
+#include "text/flags.h"
 
-#include <ctype.h>
-#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
-enum { FLAG_MAX_BYTES = 128 };
+enum { OWN_FLAGS = 8 };
 
-/* A flag. Its value follows '=', or is the next word. */
-struct flag {
-    char name[FLAG_MAX_BYTES];
-    const char *value; /* borrowed from argv; NULL: none yet */
+struct command_line {
+    struct flag flags[OWN_FLAGS + CONFIG_OPTIONS_COUNT];
+    struct option_flag {
+        struct config *config;
+        enum config_option option;
+    } options[CONFIG_OPTIONS_COUNT];
+    bool actions[CONFIG_VERSION + 1]; /* those that are given */
+    const char *file;
+    struct arena texts; /* names and help of the flags */
 };
 
-static enum err split_flag(const char *word, struct flag *ret_flag, struct why *why)
+static enum err set_option(const struct flag *flag, const char *text, struct why *why)
 {
-    if (strncmp(word, "--", 2) != 0 || word[2] == '\0')
-        return why_set(why, ERR_BAD_CONFIG, "unexpected argument '%.60s'; see --help", word);
-    size_t len = strcspn(word, "=");
-    if (len >= FLAG_MAX_BYTES)
-        return why_set(why, ERR_BAD_CONFIG, "unknown flag '%.60s'; see --help", word);
-    memcpy(ret_flag->name, word, len);
-    ret_flag->name[len] = '\0';
-    ret_flag->value = word[len] == '=' ? word + len + 1 : NULL;
-    return OK;
+    const struct option_flag *target = flag->target;
+    enum err err = config_table_set(target->config, target->option, text, CONFIG_FLAG, why);
+    if (err != OK)
+        why_wrap(why, "flag --%s", flag->name);
+    return err;
 }
 
-/* Compares "--http-listen" with "http.listen"; dots, underscores and dashes are equal. */
-static bool is_flag_of(const char *name, const char *key)
-{
-    name += 2;
-    for (; *key != '\0' && *name != '\0'; key++, name++) {
-        char want = *key == '.' || *key == '_' ? '-' : *key;
-        char have = *name == '_' ? '-' : *name;
-        if (want != have)
-            return false;
-    }
-    return *key == *name;
-}
-
-static enum config_option find_option(const char *name)
-{
-    if (strcmp(name, "--data-dir") == 0)
-        return CONFIG_OPTION_node_data_dir;
-    int option = 0;
-    while (option < CONFIG_OPTIONS_COUNT && !is_flag_of(name, config_table_rows[option].key))
-        option++;
-    return (enum config_option)option;
-}
-
-static enum err unknown_flag(const char *name, struct why *why)
-{
-    char key[2 * FLAG_MAX_BYTES];
-    snprintf(key, sizeof(key), "%s", name + 2);
-    char *dash = strchr(key, '-');
-    if (dash != NULL)
-        *dash = '.';
-    for (char *at = key; *at != '\0'; at++)
-        *at = *at == '-' ? '_' : *at;
-    const char *nearest = config_table_nearest(key);
-    if (nearest == NULL)
-        return why_set(why, ERR_BAD_CONFIG, "unknown flag '%s'; see --help", name);
-    snprintf(key, sizeof(key), "%s", nearest);
-    for (char *at = key; *at != '\0'; at++)
-        *at = *at == '_' || *at == '.' ? '-' : *at;
-    return why_set(why, ERR_BAD_CONFIG, "unknown flag '%s'; did you mean '--%s'?", name, key);
-}
-
-/* Takes the value from the next word if there is no '='. */
-static enum err need_value(struct flag *flag, int argc, char *const *argv, int *at, struct why *why)
-{
-    if (flag->value != NULL)
-        return OK;
-    if (*at + 1 >= argc)
-        return why_set(why, ERR_BAD_CONFIG, "%s needs a value", flag->name);
-    flag->value = argv[++*at];
-    return OK;
-}
-
-struct switch_row {
-    const char *name;
-    enum config_action action;
-};
-
-static const struct switch_row switches[] = {{"--check-config", CONFIG_CHECK},
-                                             {"--print-config", CONFIG_PRINT},
-                                             {"--annotated", CONFIG_ANNOTATED},
-                                             {"--help", CONFIG_HELP},
-                                             {"--version", CONFIG_VERSION}};
-
-static const struct switch_row *find_switch(const char *name)
-{
-    for (size_t i = 0; i < ARRAY_LEN(switches); i++) {
-        if (strcmp(switches[i].name, name) == 0)
-            return &switches[i];
-    }
-    return NULL;
-}
-
-enum err config_flags_look(int argc, char *const *argv, enum config_action *ret_action,
-                           const char **ret_file, struct why *why)
-{
-    enum config_action action = CONFIG_RUN;
-    const char *file = NULL;
-    for (int at = 1; at < argc; at++) {
-        if (strcmp(argv[at], "-h") == 0) {
-            action = CONFIG_HELP;
-            continue;
-        }
-        struct flag flag;
-        enum err err = split_flag(argv[at], &flag, why);
-        const struct switch_row *row = err == OK ? find_switch(flag.name) : NULL;
-        if (row != NULL) {
-            if (flag.value != NULL)
-                return why_set(why, ERR_BAD_CONFIG, "%s takes no value", flag.name);
-            action = row->action > action ? row->action : action;
-            continue;
-        }
-        bool is_bool = false;
-        if (err == OK && strcmp(flag.name, "--config") != 0 && strcmp(flag.name, "--set") != 0) {
-            enum config_option option = find_option(flag.name);
-            if (option == CONFIG_OPTIONS_COUNT)
-                return unknown_flag(flag.name, why);
-            is_bool = config_table_rows[option].type == CONFIG_IS_BOOL;
-        }
-        if (err == OK && !is_bool)
-            err = need_value(&flag, argc, argv, &at, why);
-        if (err != OK)
-            return err;
-        if (strcmp(flag.name, "--config") == 0)
-            file = flag.value;
-    }
-    *ret_action = action;
-    *ret_file = file;
-    return OK;
-}
-
-static enum err set_pair(struct config *config, const char *pair, struct why *why)
+static enum err set_pair(const struct flag *flag, const char *pair, struct why *why)
 {
     size_t len = strcspn(pair, "=");
     if (pair[len] != '=')
@@ -146,39 +40,91 @@ static enum err set_pair(struct config *config, const char *pair, struct why *wh
     enum config_option option = config_table_find(key);
     enum err err = option == CONFIG_OPTIONS_COUNT
                        ? config_table_unknown(key, why)
-                       : config_table_set(config, option, pair + len + 1, CONFIG_FLAG, why);
+                       : config_table_set(flag->target, option, pair + len + 1, CONFIG_FLAG, why);
     free(key);
+    if (err != OK)
+        why_wrap(why, "flag --set");
     return err;
 }
 
-/* config_flags_look has checked the flags before. */
-enum err config_flags_load(struct config *config, int argc, char *const *argv, struct why *why)
+/* --http-listen for http.listen. Its help shows the value in config as the default. */
+static struct flag flag_of(struct option_flag *target, struct arena *texts)
 {
-    for (int at = 1; at < argc; at++) {
-        struct flag flag = {.name = ""};
-        if (strcmp(argv[at], "-h") == 0)
-            continue;
-        enum err err = split_flag(argv[at], &flag, why);
-        if (err == OK && find_switch(flag.name) != NULL)
-            continue;
-        bool is_file = err == OK && strcmp(flag.name, "--config") == 0;
-        bool is_pair = err == OK && strcmp(flag.name, "--set") == 0;
-        enum config_option option = CONFIG_OPTIONS_COUNT;
-        if (err == OK && !is_file && !is_pair)
-            option = find_option(flag.name);
-        if (option != CONFIG_OPTIONS_COUNT && config_table_rows[option].type == CONFIG_IS_BOOL &&
-            flag.value == NULL)
-            flag.value = "true";
-        if (err == OK)
-            err = need_value(&flag, argc, argv, &at, why);
-        if (err == OK && is_pair)
-            err = set_pair(config, flag.value, why);
-        else if (err == OK && !is_file)
-            err = config_table_set(config, option, flag.value, CONFIG_FLAG, why);
-        if (err != OK) {
-            why_wrap(why, "flag %s", flag.name);
-            return err;
-        }
+    const struct config_row *row = &config_table_rows[target->option];
+    char *name = arena_string(texts, bytes_of_string(row->key));
+    for (char *at = name; (at = strpbrk(at, "._")) != NULL;)
+        *at = '-';
+    struct buf help = BUF_INIT;
+    buf_printf(&help, "%s (default: ", row->help);
+    config_value_text(target->config, target->option, &help);
+    buf_append_string(&help, ")");
+    const struct flag ret = {.name = name,
+                             .kind = row->type == CONFIG_IS_BOOL ? FLAG_SWITCH : FLAG_TEXT,
+                             .target = target,
+                             .value = config_table_types[row->type].value_name,
+                             .help = arena_string(texts, buf_bytes(&help)),
+                             .set = set_option};
+    buf_done(&help);
+    return ret;
+}
+
+/* The caller frees line->texts. */
+static void command_line_init(struct command_line *line, struct config *config)
+{
+    /* clang-format off */
+    *line = (struct command_line){.flags = {
+        FLAG("config", 0, TEXT, &line->file, "FILE", "read the configuration from this YAML file"),
+        FLAG("set", 0, TEXT, config, "KEY=VALUE", "set an option by its key in the file", .set = set_pair),
+        FLAG("check-config", 0, SWITCH, &line->actions[CONFIG_CHECK], NULL, "check the configuration and exit"),
+        FLAG("print-config", 0, SWITCH, &line->actions[CONFIG_PRINT], NULL, "print the effective configuration and exit"),
+        FLAG("annotated", 0, SWITCH, &line->actions[CONFIG_ANNOTATED], NULL, "with --print-config: print all options with descriptions and defaults"),
+        FLAG("data-dir", 0, TEXT, &line->options[CONFIG_OPTION_data_dir], "DIR", "the same as --node-data-dir", .set = set_option),
+        FLAG("version", 0, SWITCH, &line->actions[CONFIG_VERSION], NULL, "show the version"),
+        [OWN_FLAGS - 1] = FLAG("help", 'h', SWITCH, &line->actions[CONFIG_HELP], NULL, "show this help"),
+    }};
+    /* clang-format on */
+    arena_init(&line->texts);
+    for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
+        line->options[i] = (struct option_flag){config, (enum config_option)i};
+        line->flags[OWN_FLAGS + i] = flag_of(&line->options[i], &line->texts);
     }
+}
+
+enum err config_flags_load(struct config *config, int argc, char *const *argv, enum config_action *ret_action,
+                           const char **ret_file, struct why *why)
+{
+    struct command_line line;
+    command_line_init(&line, config);
+    struct why refusal = {0};
+    enum err err = flags_parse(line.flags, ARRAY_LEN(line.flags), argc - 1, argv + 1, NULL, &refusal);
+    arena_done(&line.texts);
+    if (err != OK)
+        return why_set(why, ERR_BAD_CONFIG, "%s", refusal.text);
+    *ret_action = CONFIG_VERSION;
+    while (*ret_action != CONFIG_RUN && !line.actions[*ret_action])
+        (*ret_action)--;
+    *ret_file = line.file;
     return OK;
+}
+
+void config_print_help(struct buf *out)
+{
+    struct config config = {0};
+    struct command_line line;
+    config_table_set_defaults(&config);
+    command_line_init(&line, &config);
+    buf_append_string(out, "usage: lethed [FLAG ...]\n"
+                           "       lethed dump|token|restore|recover --help\n"
+                           "\n"
+                           "Runs a node of a Lethe cluster in the foreground. SIGTERM and SIGINT stop it. SIGHUP\n"
+                           "reloads the configuration. Flags override LETHE_* variables, which override the file.\n"
+                           "\n");
+    flags_help(line.flags, OWN_FLAGS, out);
+    buf_append_string(out, "\nconfiguration options:\n");
+    flags_help(line.flags + OWN_FLAGS, CONFIG_OPTIONS_COUNT, out);
+    buf_append_string(out, "\nexit codes: 0 stopped by a signal, 1 could not start, 2 wrong "
+                           "configuration,\n70 failed write, damaged data or hung stop: read the log before you "
+                           "restart it\n");
+    arena_done(&line.texts);
+    config_done(&config);
 }

@@ -1,15 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of all options. It defines struct config, the keys of the file, the environment variables,
- * the flags, the range checks, --print-config and conf/lethe.yaml.
+/* The table of all options. It defines their fields and defaults in struct node_options, struct http_options and
+ * struct config, what a reload applies, the keys of the file, the environment variables, the flags, the range checks,
+ * --print-config and conf/lethe.yaml. This header needs no code of its module.
+ *
+ * A row begins with its user:
+ *   NODE     a field of struct node_options. Outside the loop, read a RELOAD option with TUNED
+ *   HTTP     a field of struct http_options. Read a RELOAD option with HTTP_TUNED
+ *   MAIN     only src/config and cmd/lethed read it
  *
  *   type     TEXT    a string of min to max bytes
  *            CHOICE  one of the words in `unit`
  *            NUMBER  an integer from min to max
  *            SIZE    bytes: 8MiB, 64KiB, 1GiB or a plain number
  *            TIME    stored in milliseconds: 250ms, 10s, 5m, 2h, 7d
+ *            HOURS, DAYS  a plain number of them, stored in milliseconds
  *            BOOL    true or false
  *            LIST    at most max strings; comma-separated in the environment and in flags
- *   default  as written in the file
+ *   default  as it is stored, like min and max
  *   change   RELOAD: applied by SIGHUP; RESTART: applied by a restart; CREATION: fixed when the node or
  *            the cluster is created
  *   help     one or more sentences: what it is, and what happens at the limit
@@ -18,131 +25,139 @@
 #ifndef CONFIG_OPTIONS_H
 #define CONFIG_OPTIONS_H
 
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct config_list {
+    char **items;
+    size_t count;
+};
+
 /* clang-format off */
 #define CONFIG_KIB 1024ull
 #define CONFIG_MIB (1024ull * 1024)
 #define CONFIG_GIB (1024ull * 1024 * 1024)
+#define CONFIG_MEMORY_MIN_BYTES (8 * CONFIG_MIB)
 #define CONFIG_HOUR_MS (3600ull * 1000)
+#define CONFIG_DAY_MS (24 * CONFIG_HOUR_MS)
 
-#define CONFIG_TABLE(X) \
+#define CONFIG_TABLE(NODE, HTTP, MAIN) \
     /* field, key, type, default, min, max, unit, change, help */ \
-    X(node_id, "node.id", NUMBER, "1", 1, 65535, "", CREATION, \
+    NODE(id, "node.id", NUMBER, 1, 1, 65535, "", CREATION, \
       "Unique id of this node. The id of a removed node cannot be used again.") \
-    X(node_data_dir, "node.data_dir", TEXT, "lethe-data", 1, 4096, "", RESTART, \
+    NODE(data_dir, "node.data_dir", TEXT, "lethe-data", 1, 4096, "", RESTART, \
       "Data directory of this node. It is created if it does not exist.") \
-    X(node_zone, "node.zone", TEXT, "", 0, 64, "", RESTART, \
+    NODE(zone, "node.zone", TEXT, "", 0, 64, "", RESTART, \
       "Failure domain of this node, such as a rack. Replicas of a slot are placed in different zones if possible.") \
-    X(node_queue_max_commands, "node.queue_max_commands", NUMBER, "1024", 1, 1048576, "requests", RELOAD, \
+    NODE(submit_max_commands, "node.queue_max_commands", NUMBER, 1024, 1, 1048576, "requests", RELOAD, \
       "Maximum number of client writes in progress. Further writes get 503 queue_full. While writes are slow, the node uses a lower limit.") \
-    X(node_queue_max_bytes, "node.queue_max_bytes", SIZE, "64MiB", 8 * CONFIG_MIB, 64 * CONFIG_GIB, "", RELOAD, \
+    NODE(submit_max_bytes, "node.queue_max_bytes", SIZE, 64 * CONFIG_MIB, 8 * CONFIG_MIB, 64 * CONFIG_GIB, "", RELOAD, \
       "Maximum total size of client writes in progress.") \
-    X(node_stop_timeout_ms, "node.stop_timeout", TIME, "10s", 0, CONFIG_HOUR_MS, "", RELOAD, \
-      "How long a stopping node waits for requests in progress.") \
-    X(http_listen, "http.listen", TEXT, "127.0.0.1:5001", 1, 255, "", RESTART, \
+    MAIN(node_stop_timeout_ms, "node.stop_timeout", TIME, 10000, 0, CONFIG_HOUR_MS, "", RELOAD, \
+      "How long a stopping node waits for requests in progress. 15 s later it exits, even if a disk hangs.") \
+    HTTP(listen, "http.listen", TEXT, "127.0.0.1:5001", 1, 255, "", RESTART, \
       "Address and port for clients. Use [::1]:5001 for IPv6, and 0.0.0.0:5001 for all interfaces.") \
-    X(http_admin_listen, "http.admin_listen", TEXT, "", 0, 255, "", RESTART, \
+    HTTP(admin_listen, "http.admin_listen", TEXT, "", 0, 255, "", RESTART, \
       "Separate address and port for requests that need the role admin. If set, http.listen refuses them.") \
-    X(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
+    MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which clients reach this node, for redirects. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.") \
-    X(http_threads, "http.threads", NUMBER, "0", 0, 128, "threads", RESTART, \
-      "Number of threads that serve client connections. 0 means 2.") \
-    X(http_max_connections, "http.max_connections", NUMBER, "2000", 1, 12800, "connections", RELOAD, \
+    HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
+      "Number of threads that serve client connections.") \
+    HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
       "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy.") \
-    X(http_max_connections_per_address, "http.max_connections_per_address", NUMBER, "0", 0, 12800, "connections", RELOAD, \
+    HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
       "Maximum number of connections from one address (IPv6: from one /64 network). Further ones are closed. 0: only the limit of http.max_connections.") \
-    X(http_max_inflight_bytes, "http.max_inflight_bytes", SIZE, "512MiB", 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
+    HTTP(max_inflight_bytes, "http.max_inflight_bytes", SIZE, 512 * CONFIG_MIB, 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy.") \
-    X(http_max_body_bytes, "http.max_body_bytes", SIZE, "8MiB", CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \
+    HTTP(max_body_bytes, "http.max_body_bytes", SIZE, 8 * CONFIG_MIB, CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \
       "Maximum size of a request body. Larger requests get 413.") \
-    X(http_max_message_bytes, "http.max_message_bytes", SIZE, "1MiB", 1, 4 * CONFIG_MIB, "", RELOAD, \
+    HTTP(max_message_bytes, "http.max_message_bytes", SIZE, CONFIG_MIB, 1, 4 * CONFIG_MIB, "", RELOAD, \
       "Maximum size of a message payload. Larger messages get 413.") \
-    X(http_request_timeout_ms, "http.request_timeout", TIME, "10s", 10, CONFIG_HOUR_MS, "", RELOAD, \
+    HTTP(request_timeout_ms, "http.request_timeout", TIME, 10000, 10, CONFIG_HOUR_MS, "", RELOAD, \
       "Time limit for processing a request.") \
-    X(http_cors_origins, "http.cors_origins", LIST, "", 0, 16, "", RESTART, \
+    HTTP(cors_origins, "http.cors_origins", LIST, {0}, 0, 16, "", RESTART, \
       "Origins whose web pages may send requests, such as https://app.example.org; * allows all. Without tokens, the node also accepts these names in the Host header.") \
-    X(http_tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
+    HTTP(tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the certificate of this node and its chain. SIGHUP reads it again. Empty: HTTP without TLS.") \
-    X(http_tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
+    HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
-    X(cluster_id, "cluster.id", TEXT, "lethe", 1, 64, "", CREATION, \
+    NODE(cluster_id, "cluster.id", TEXT, "lethe", 1, 64, "", CREATION, \
       "Name of the cluster, the same on all nodes.") \
-    X(cluster_listen, "cluster.listen", TEXT, "", 0, 255, "", RESTART, \
+    MAIN(cluster_listen, "cluster.listen", TEXT, "", 0, 255, "", RESTART, \
       "Address and port at which this node listens for the other nodes. Empty: its address in cluster.members. If that has a host name: all interfaces, with the same port.") \
-    X(cluster_advertise, "cluster.advertise", TEXT, "", 0, 255, "", RESTART, \
+    MAIN(cluster_advertise, "cluster.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which the other nodes reach this node. Empty: its address in cluster.members.") \
-    X(cluster_members, "cluster.members", LIST, "", 0, 64, "", RESTART, \
+    MAIN(cluster_members, "cluster.members", LIST, {0}, 0, 64, "", RESTART, \
       "This node and the other nodes of the cluster, as ID@HOST:PORT. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.") \
-    X(cluster_replica_count, "cluster.replica_count", NUMBER, "3", 1, 7, "replicas", CREATION, \
+    NODE(replica_count, "cluster.replica_count", NUMBER, 3, 1, 7, "replicas", CREATION, \
       "Number of replicas of each slot. A cluster with fewer nodes has one replica per node.") \
-    X(cluster_slot_count, "cluster.slot_count", NUMBER, "64", 1, 4096, "slots", CREATION, \
+    NODE(slot_count, "cluster.slot_count", NUMBER, 64, 1, 4096, "slots", CREATION, \
       "Number of slots. Each channel belongs to one slot, and each slot is a Raft group.") \
-    X(cluster_tick_ms, "cluster.tick", TIME, "100ms", 10, 10000, "", RESTART, \
+    NODE(tick_ms, "cluster.tick", TIME, 100, 10, 10000, "", RESTART, \
       "Length of a Raft tick. The leader sends a heartbeat every 3 ticks. Without one, an election starts after 15 to 29 ticks.") \
-    X(cluster_replica_lag_threshold, "cluster.replica_lag_threshold", NUMBER, "1000", 1, 1000000000, "entries", RELOAD, \
+    NODE(replica_lag_threshold, "cluster.replica_lag_threshold", NUMBER, 1000, 1, 1000000000, "entries", RELOAD, \
       "Number of log entries by which a replica may lag before the metric replica_lag_count includes it.") \
-    X(cluster_balance, "cluster.balance", BOOL, "true", 0, 1, "", RELOAD, \
+    NODE(balance, "cluster.balance", BOOL, true, 0, 1, "", RELOAD, \
       "Spread leaderships evenly over the nodes automatically.") \
-    X(cluster_catchup_bytes_per_s, "cluster.catchup_bytes_per_second", SIZE, "32MiB", 0, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum rate at which this node sends data to replicas that cannot catch up from the log. 0: unlimited.") \
-    X(cluster_check_interval_ms, "cluster.check_interval", TIME, "24h", 0, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
+    NODE(catchup_bytes_per_s, "cluster.catchup_bytes_per_second", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RELOAD, \
+      "Maximum rate at which this node sends data to replicas that cannot catch up from the log. " \
+      "0: it follows the size of the store, and is at least 32 MiB.") \
+    NODE(check_interval_ms, "cluster.check_interval", TIME, 24 * CONFIG_HOUR_MS, 0, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
       "Interval between consistency checks of the slots that this node leads. 0: no checks.") \
-    X(cluster_check_bytes_per_s, "cluster.check_bytes_per_second", SIZE, "8MiB", 0, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum rate at which consistency checks read from the disk of this node. 0: unlimited.") \
-    X(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
+    NODE(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the CA certificates that sign the certificates of the nodes.") \
-    X(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
+    NODE(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). SIGHUP reads it again. Empty: no TLS between nodes.") \
-    X(cluster_tls_key, "cluster.tls.key", TEXT, "", 0, 4096, "", RESTART, \
+    NODE(cluster_tls_key, "cluster.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
-    X(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \
+    NODE(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with certificate revocation lists. SIGHUP reads it again, and closes connections to revoked nodes. Empty: none.") \
-    X(log_keep_applied, "cluster.raft_log_retention.keep_applied_logs", NUMBER, "100000", 0, 1000000000, "entries", RELOAD, \
+    NODE(log_keep_applied, "cluster.raft_log_retention.keep_applied_logs", NUMBER, 100000, 0, 1000000000, "entries", RELOAD, \
       "Minimum number of applied entries to keep, so that a node that was down can catch up from the log.") \
-    X(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, "48", 0, 87600, "hours", RELOAD, \
+    NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
-    X(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, "10000", 0, 1000000000, "entries", RELOAD, \
+    NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
       "Minimum number of entries to keep, applied or not. It has an effect only if it is above keep_applied_logs.") \
-    X(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, "64MiB", CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
+    NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum size of the log of a slot. It takes precedence over the minimums.") \
-    X(delete_log_retention_days, "delete_log.retention_days", NUMBER, "30", 0, 36500, "days", RELOAD, \
+    NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
       "Minimum time to keep a record. If a replica has not applied it, it is kept longer.") \
-    X(delete_log_max_records, "delete_log.max_records", NUMBER, "1000000", 1, 1000000000, "records", RELOAD, \
+    NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \
       "Maximum number of records per slot. The oldest are removed first; replicas that missed them need a full copy.") \
-    X(erasure_deadline_ms, "erasure.deadline", TIME, "24h", 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
+    NODE(erase_deadline_ms, "erasure.deadline", TIME, 24 * CONFIG_HOUR_MS, 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
       "Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time. Backups keep them until they expire.") \
-    X(dedup_window_hours, "dedup.window_hours", NUMBER, "24", 1, 8760, "hours", RELOAD, \
+    NODE(dedup_window_ms, "dedup.window_hours", HOURS, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 8760 * CONFIG_HOUR_MS, "hours", RELOAD, \
       "How long a repeated client_msg_no returns the first result instead of storing the message again.") \
-    X(storage_block_cache_bytes, "storage.block_cache_bytes", SIZE, "32MiB", CONFIG_MIB, 1024 * CONFIG_GIB, "", RESTART, \
-      "Memory for caching data read from disk.") \
-    X(storage_memtable_bytes, "storage.memtable_bytes", SIZE, "128MiB", 4 * CONFIG_MIB, 64 * CONFIG_GIB, "", RESTART, \
-      "Memory for new data that is not yet written to table files.") \
-    X(storage_soft_free_bytes, "storage.soft_free_bytes", SIZE, "512MiB", 0, 1024 * CONFIG_GIB, "", RELOAD, \
+    NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \
+      "Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.") \
+    NODE(disk_soft_free_bytes, "storage.soft_free_bytes", SIZE, 512 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \
       "With less free disk space, new messages are refused with 507. Reads and deletes continue.") \
-    X(storage_hard_free_bytes, "storage.hard_free_bytes", SIZE, "64MiB", 0, 1024 * CONFIG_GIB, "", RELOAD, \
+    NODE(disk_hard_free_bytes, "storage.hard_free_bytes", SIZE, 64 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \
       "With less free disk space, the node deletes its ballast file, so that deletes still work. It then also refuses new messages from other nodes. At most half of soft_free_bytes.") \
-    X(storage_ballast_bytes, "storage.ballast_bytes", SIZE, "64MiB", 0, 64 * CONFIG_GIB, "", RESTART, \
+    NODE(disk_ballast_bytes, "storage.ballast_bytes", SIZE, 64 * CONFIG_MIB, 0, 64 * CONFIG_GIB, "", RESTART, \
       "Size of the ballast file, which reserves disk space. The node deletes it when the disk is full. 0: none.") \
-    X(storage_backup_dir, "storage.backup_dir", TEXT, "", 0, 4096, "", RESTART, \
-      "Directory for the backups of this node. Empty: a folder in node.data_dir. On the same file system, backups need little space, because they share files with the store.") \
-    X(storage_backup_keep, "storage.backup_keep", NUMBER, "7", 0, 200, "backups", RELOAD, \
+    NODE(backup_dir, "storage.backup_dir", TEXT, "", 0, 4096, "", RESTART, \
+      "Directory for backups, which nodes can share: each has a folder of its own in it. Empty: a folder in node.data_dir. On the same file system, backups need little space, because they share files with the store.") \
+    NODE(backup_keep, "storage.backup_keep", NUMBER, 7, 0, 200, "backups", RELOAD, \
       "Number of valid backups to keep. The oldest is deleted when a new one is complete. 0: keep all.") \
-    X(storage_backup_expire_days, "storage.backup_expire_days", NUMBER, "30", 0, 36500, "days", RELOAD, \
+    NODE(backup_expire_ms, "storage.backup_expire_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
       "Age at which a backup is deleted, because it still contains messages that were deleted later. 0: never.") \
-    X(auth_tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
+    HTTP(tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
       "File with access tokens, one per line, as made by 'lethed token'. SIGHUP reads it again. Empty: no authentication.") \
-    X(auth_allow_insecure, "auth.allow_insecure", BOOL, "false", 0, 1, "", RESTART, \
+    MAIN(auth_allow_insecure, "auth.allow_insecure", BOOL, false, 0, 1, "", RESTART, \
       "Allow other machines to connect without tokens (clients) and without TLS (nodes). Only for trusted networks.") \
-    X(log_level, "log.level", CHOICE, "info", 0, 0, "error|warn|info|debug", RELOAD, \
+    MAIN(log_level, "log.level", CHOICE, "info", 0, 0, "error|warn|info|debug", RELOAD, \
       "Lowest level that is logged. Audit messages are always logged, unless log.modules sets their level.") \
-    X(log_modules, "log.modules", LIST, "", 0, 16, "", RELOAD, \
+    MAIN(log_modules, "log.modules", LIST, {0}, 0, 16, "", RELOAD, \
       "Levels of single modules as MODULE=LEVEL, such as net=debug.") \
-    X(log_format, "log.format", CHOICE, "text", 0, 0, "text|json", RELOAD, \
+    MAIN(log_format, "log.format", CHOICE, "text", 0, 0, "text|json", RELOAD, \
       "Format of log messages.") \
-    X(log_access, "log.access", BOOL, "false", 0, 1, "", RELOAD, \
+    HTTP(log_access, "log.access", BOOL, false, 0, 1, "", RELOAD, \
       "Log every request with its token, path, status, size and duration, up to 1,000 per second.") \
-    X(log_audit_reads, "log.audit_reads", BOOL, "false", 0, 1, "", RELOAD, \
+    HTTP(audit_reads, "log.audit_reads", BOOL, false, 0, 1, "", RELOAD, \
       "Also write audit messages for admin requests that change nothing. Changes and refused requests always have one.") \
-    X(metrics_prefix, "metrics.prefix", TEXT, "lethe_", 1, 64, "", RESTART, \
+    HTTP(metrics_prefix, "metrics.prefix", TEXT, "lethe_", 1, 63, "", RESTART, \
       "Prefix of the metric names at /metrics.")
 
 /* Descriptions of sections in the printed file. */
@@ -160,6 +175,33 @@
     X("auth", "Access control.") \
     X("log", "Log messages on stderr.") \
     X("metrics", "Metrics for Prometheus.")
+
+/* ---- arguments for CONFIG_TABLE: what a row becomes ------------------------------------------- */
+
+#define CONFIG_SKIP(...)
+
+/* A field of a struct. */
+#define CONFIG_FIELD(field, key, type, ...) CONFIG_TYPE_##type field;
+#define CONFIG_TYPE_TEXT const char *
+#define CONFIG_TYPE_CHOICE const char *
+#define CONFIG_TYPE_NUMBER uint64_t
+#define CONFIG_TYPE_SIZE uint64_t
+#define CONFIG_TYPE_TIME uint64_t
+#define CONFIG_TYPE_HOURS uint64_t
+#define CONFIG_TYPE_DAYS uint64_t
+#define CONFIG_TYPE_BOOL bool
+#define CONFIG_TYPE_LIST struct config_list
+
+/* The initializer of the field. */
+#define CONFIG_INIT(field, key, type, default_, ...) .field = default_,
+
+/* A statement that copies a RELOAD option from `from` to `to`, while other threads read it there. It does not compile
+ * for strings and lists, because a reload frees the old ones. */
+#define CONFIG_TUNE(field, key, type, default_, min, max, unit, change, help) CONFIG_TUNE_##change(field)
+#define CONFIG_TUNE_RELOAD(field) \
+    __atomic_store_n(&to->field, _Generic(from->field, uint64_t: from->field, bool: from->field), __ATOMIC_RELAXED);
+#define CONFIG_TUNE_RESTART(field)
+#define CONFIG_TUNE_CREATION(field)
 /* clang-format on */
 
 #endif

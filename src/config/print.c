@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <string.h>
+
 #include "config/table.h"
 
-enum { COMMENT_COLUMN = 48, FLAG_COLUMN = 46 };
+enum { COMMENT_COLUMN = 48 };
 
 static const char *const section_helps[][2] = {
 #define X(key, help) {key, help},
@@ -32,10 +34,9 @@ static size_t depth_of(const char *key)
 
 static const char *section_help(const char *key, size_t len)
 {
-    for (size_t i = 0; i < ARRAY_LEN(section_helps); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(section_helps); i++)
         if (strlen(section_helps[i][0]) == len && strncmp(section_helps[i][0], key, len) == 0)
             return section_helps[i][1];
-    }
     return NULL;
 }
 
@@ -67,12 +68,10 @@ static const char *last_word(const char *key)
 
 void config_print(const struct config *config, struct buf *out)
 {
-    static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] = "reload",
-                                          [CONFIG_CHANGE_RESTART] = "restart",
-                                          [CONFIG_CHANGE_CREATION] = "fixed"};
+    static const char *const changes[] = {
+        [CONFIG_CHANGE_RELOAD] = "reload", [CONFIG_CHANGE_RESTART] = "restart", [CONFIG_CHANGE_CREATION] = "fixed"};
     const char *previous = "";
-    buf_append_string(
-        out, "# Comments: source of the value, and what applies a change (reload is SIGHUP).\n");
+    buf_append_string(out, "# Comments: source of the value, and what applies a change (reload is SIGHUP).\n");
     if (config->file != NULL)
         buf_printf(out, "# Configuration file: %s\n", config->file);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
@@ -83,8 +82,7 @@ void config_print(const struct config *config, struct buf *out)
         buf_printf(out, "%s: ", last_word(key));
         config_value_text(config, (enum config_option)i, out);
         size_t column = out->len - start;
-        buf_printf(out, "%*s # %s, %s\n",
-                   column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0, "",
+        buf_printf(out, "%*s # %s, %s\n", column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0, "",
                    config_source_name(config->sources[i]), changes[config_table_rows[i].change]);
         previous = key;
     }
@@ -92,26 +90,16 @@ void config_print(const struct config *config, struct buf *out)
 
 static void print_values(const struct config_row *row, struct buf *out)
 {
-    static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] =
-                                              " Applied by a reload (SIGHUP).\n",
+    static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] = " Applied by a reload (SIGHUP).\n",
                                           [CONFIG_CHANGE_RESTART] = " Applied by a restart.\n",
                                           [CONFIG_CHANGE_CREATION] = " Cannot be changed later.\n"};
-    if (row->type == CONFIG_IS_CHOICE) {
-        buf_printf(out, "One of %s.", row->unit);
-    } else if (row->type == CONFIG_IS_NUMBER) {
-        buf_printf(out, "%llu to %llu%s%s.", (unsigned long long)row->min,
-                   (unsigned long long)row->max, row->unit[0] != '\0' ? " " : "", row->unit);
-    } else if (row->type == CONFIG_IS_SIZE) {
-        buf_append_string(out, "A size, such as 64KiB, 8MiB or 1GiB.");
-    } else if (row->type == CONFIG_IS_TIME) {
-        buf_append_string(out, "A time, such as 250ms, 10s, 5m or 2h.");
-    } else if (row->type == CONFIG_IS_BOOL) {
-        buf_append_string(out, "true or false.");
-    } else if (row->type == CONFIG_IS_LIST) {
-        buf_append_string(out, "A list.");
-    } else {
-        buf_append_string(out, "A string.");
+    const struct config_type_row *type = &config_table_types[row->type];
+    buf_printf(out, "Must be %s", type->form);
+    if (type->units[0].name != NULL) {
+        buf_append_string(out, ", from ");
+        config_table_print_range(row, out);
     }
+    buf_printf(out, "%s%s.", row->unit[0] != '\0' ? " " : "", row->unit);
     buf_append_string(out, changes[row->change]);
 }
 
@@ -148,51 +136,5 @@ void config_print_annotated(struct buf *out)
         buf_append_string(out, "\n");
         previous = row->key;
     }
-    config_done(&config);
-}
-
-void config_print_help(struct buf *out)
-{
-    struct config config = {0};
-    config_table_set_defaults(&config);
-    buf_append_string(
-        out,
-        "usage: lethed [FLAG ...]\n"
-        "       lethed dump --data-dir DIR [--rows]\n"
-        "       lethed token|restore|recover --help\n"
-        "\n"
-        "Runs a node of a Lethe cluster in the foreground. SIGTERM and SIGINT stop it. SIGHUP\n"
-        "reloads the configuration. Flags override LETHE_* variables, which override the file.\n"
-        "\n"
-        "  --config FILE      read the configuration from this YAML file\n"
-        "  --set KEY=VALUE    set an option by its key in the file\n"
-        "  --check-config     check the configuration and exit\n"
-        "  --print-config     print the effective configuration and exit\n"
-        "  --annotated        with --print-config: print all options with descriptions and "
-        "defaults\n"
-        "  --data-dir DIR     the same as --node-data-dir\n"
-        "  --version          print the version and exit\n"
-        "  --help             print this help and exit\n"
-        "\n"
-        "configuration options (with defaults):\n");
-    for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        size_t start = out->len;
-        buf_append_string(out, "  --");
-        for (const char *at = config_table_rows[i].key; *at != '\0'; at++)
-            buf_append(out, *at == '.' || *at == '_' ? "-" : at, 1);
-        size_t column = out->len - start;
-        buf_printf(out, "%*s %s", column < FLAG_COLUMN ? (int)(FLAG_COLUMN - column) : 0, "",
-                   config_table_rows[i].help);
-        if (config_table_rows[i].default_text[0] != '\0') {
-            buf_append_string(out, " (");
-            config_value_text(&config, (enum config_option)i, out);
-            buf_append_string(out, ")");
-        }
-        buf_append_string(out, "\n");
-    }
-    buf_append_string(out,
-                      "\nexit codes: 0 stopped by a signal, 1 could not start, 2 wrong "
-                      "configuration,\n70 failed write or damaged data: read the log before you "
-                      "restart it\n");
     config_done(&config);
 }

@@ -4,8 +4,8 @@
 #include "base/alloc.h"
 #include "text/number.h"
 
-#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 /* Splits "host:port" or "[v6]:port"; *ret_host is borrowed from address. */
 static enum err split_address(const char *address, struct bytes *ret_host, struct why *why)
@@ -34,12 +34,10 @@ static bool is_loopback(const char *address)
     /* excludes names like 127.example.com */
     bool is_number = host.data[strspn((const char *)host.data, "0123456789.")] == ':';
     return (is_number && host.len > 4 && memcmp(host.data, "127.", 4) == 0) ||
-           bytes_is_equal(host, bytes_of_string("::1")) ||
-           bytes_is_equal(host, bytes_of_string("localhost"));
+           bytes_is_equal(host, bytes_of_string("::1")) || bytes_is_equal(host, bytes_of_string("localhost"));
 }
 
-static enum err check_address(enum config_option option, const char *address, bool may_be_empty,
-                              struct why *why)
+static enum err check_address(enum config_option option, const char *address, bool may_be_empty, struct why *why)
 {
     struct bytes host;
     if (may_be_empty && address[0] == '\0')
@@ -52,9 +50,9 @@ static enum err check_address(enum config_option option, const char *address, bo
 
 static enum err check_addresses(const struct config *config, struct why *why)
 {
-    enum err err = check_address(CONFIG_OPTION_http_listen, config->http_listen, false, why);
+    enum err err = check_address(CONFIG_OPTION_listen, config->listen, false, why);
     if (err == OK)
-        err = check_address(CONFIG_OPTION_http_admin_listen, config->http_admin_listen, true, why);
+        err = check_address(CONFIG_OPTION_admin_listen, config->admin_listen, true, why);
     if (err == OK)
         err = check_address(CONFIG_OPTION_http_advertise, config->http_advertise, true, why);
     if (err == OK)
@@ -83,13 +81,12 @@ static enum err parse_member(const char *text, struct config_member *ret_member,
     return OK;
 }
 
-static void set_address(char **field, struct bytes host, const char *address)
+static void set_address(const char **field, struct bytes host, const char *address)
 {
     struct buf text = BUF_INIT;
     buf_append(&text, host.data, host.len);
     buf_append_string(&text, strrchr(address, ':'));
-    free(*field);
-    *field = alloc_string(buf_string(&text));
+    config_table_set_string(field, buf_string(&text));
     buf_done(&text);
 }
 
@@ -97,15 +94,14 @@ static void set_address(char **field, struct bytes host, const char *address)
 static void derive_addresses(struct config *config, const char *own)
 {
     struct bytes host = bytes_of(own, (size_t)(strrchr(own, ':') - own));
-    struct bytes any = bytes_of_string("0.0.0.0");
+    struct bytes any = bytes_of_string("[::]"); /* also IPv4 */
     bool is_number = own[0] == '[' || strspn(own, "0123456789.") == host.len;
     /* Debian's /etc/hosts maps the machine's own name to a loopback address. */
     if (config->cluster_listen[0] == '\0')
         set_address(&config->cluster_listen, is_number || is_loopback(own) ? host : any, own);
-    bool is_any = strncmp(config->http_listen, "0.0.0.0:", 8) == 0 ||
-                  strncmp(config->http_listen, "[::]:", 5) == 0;
+    bool is_any = strncmp(config->listen, "0.0.0.0:", 8) == 0 || strncmp(config->listen, "[::]:", 5) == 0;
     if (config->http_advertise[0] == '\0' && is_any)
-        set_address(&config->http_advertise, host, config->http_listen);
+        set_address(&config->http_advertise, host, config->listen);
 }
 
 static int by_id(const void *a, const void *b)
@@ -128,29 +124,25 @@ static enum err parse_members(struct config *config, struct why *why)
         if (err != OK)
             return err;
         config->members_count++;
-        own = member->id == config->node_id ? member->address : own;
+        own = member->id == config->id ? member->address : own;
         for (size_t j = 0; j < i; j++) {
             if (config->members[j].id == member->id)
-                return why_set(why, ERR_BAD_CONFIG, "two members have the id %llu",
-                               (unsigned long long)member->id);
+                return why_set(why, ERR_BAD_CONFIG, "two members have the id %llu", (unsigned long long)member->id);
             if (strcmp(config->members[j].address, member->address) == 0)
-                return why_set(why, ERR_BAD_CONFIG, "two members have the address '%s'",
-                               member->address);
+                return why_set(why, ERR_BAD_CONFIG, "two members have the address '%s'", member->address);
         }
     }
     if (own == NULL)
-        return why_set(why, ERR_BAD_CONFIG,
-                       "'node.id' is %llu, but 'cluster.members' has no such member",
-                       (unsigned long long)config->node_id);
+        return why_set(why, ERR_BAD_CONFIG, "'node.id' is %llu, but 'cluster.members' has no such member",
+                       (unsigned long long)config->id);
     derive_addresses(config, own);
     qsort(config->members, count, sizeof(*config->members), by_id);
     return OK;
 }
 
 /* Refuses a non-loopback address without authentication. credentials: the option that enables it. */
-static enum err check_exposure(const struct config *config, enum config_option option,
-                               const char *address, bool has_credentials, const char *credentials,
-                               struct why *why)
+static enum err check_exposure(const struct config *config, enum config_option option, const char *address,
+                               bool has_credentials, const char *credentials, struct why *why)
 {
     if (has_credentials || config->auth_allow_insecure || is_loopback(address))
         return OK;
@@ -162,16 +154,14 @@ static enum err check_exposure(const struct config *config, enum config_option o
 }
 
 /* The modules that log messages. */
-static const char *const modules[] = {"access", "audit", "config", "http",
-                                      "lethed", "net",   "node",   "sys"};
+static const char *const modules[] = {"access", "audit", "config", "http", "lethed", "net", "node", "sys"};
 static const char *const levels[] = {"error", "warn", "info", "debug"};
 
 static bool is_among(const char *text, size_t len, const char *const *words, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count; i++)
         if (strlen(words[i]) == len && memcmp(words[i], text, len) == 0)
             return true;
-    }
     return false;
 }
 
@@ -201,17 +191,15 @@ static bool is_origin(const char *text)
     if (strchr(letters, text[0]) == NULL || strncmp(text + scheme, "://", 3) != 0)
         return false;
     const char *host = text + scheme + 3;
-    size_t len =
-        host[0] == '[' ? strspn(host + 1, "0123456789abcdef:.") + 2 : strspn(host, in_host);
+    size_t len = host[0] == '[' ? strspn(host + 1, "0123456789abcdef:.") + 2 : strspn(host, in_host);
     if (len == 0 || (host[0] == '[' && (len == 2 || host[len - 1] != ']')))
         return false;
     const char *port = host + len;
     if (port[0] == '\0')
         return true;
     size_t digits = strspn(port + 1, "0123456789");
-    return port[0] == ':' && digits >= 1 && digits <= 5 && port[1 + digits] == '\0' &&
-           port[1] != '0' && strtoul(port + 1, NULL, 10) <= 65535 &&
-           !(strncmp(text, "https:", 6) == 0 && strcmp(port, ":443") == 0) &&
+    return port[0] == ':' && digits >= 1 && digits <= 5 && port[1 + digits] == '\0' && port[1] != '0' &&
+           strtoul(port + 1, NULL, 10) <= 65535 && !(strncmp(text, "https:", 6) == 0 && strcmp(port, ":443") == 0) &&
            !(strncmp(text, "http:", 5) == 0 && strcmp(port, ":80") == 0);
 }
 
@@ -221,14 +209,12 @@ static enum err check_origins(const struct config_list *list, struct why *why)
         const char *item = list->items[i];
         bool is_any = strcmp(item, "*") == 0;
         if (is_any && list->count > 1)
-            return why_set(why, ERR_BAD_CONFIG,
-                           "'http.cors_origins' has '*', which allows all, and further origins");
+            return why_set(why, ERR_BAD_CONFIG, "'http.cors_origins' has '*', which allows all, and further origins");
         if (!is_any && !is_origin(item))
-            return why_set(
-                why, ERR_BAD_CONFIG,
-                "'http.cors_origins' has '%.200s', but needs '*' or scheme://host[:port], in "
-                "lower case, without a path, and without the default port",
-                item);
+            return why_set(why, ERR_BAD_CONFIG,
+                           "'http.cors_origins' has '%.200s', but needs '*' or scheme://host[:port], in "
+                           "lower case, without a path, and without the default port",
+                           item);
     }
     return OK;
 }
@@ -242,21 +228,19 @@ static enum err check_prefix(const char *prefix, struct why *why)
         is_right = strchr(letters, *at) != NULL || (*at >= '0' && *at <= '9');
     if (is_right)
         return OK;
-    return why_set(
-        why, ERR_BAD_CONFIG,
-        "'metrics.prefix' must have only letters, digits, '_' and ':', and not start with a "
-        "digit, not '%s'",
-        prefix);
+    return why_set(why, ERR_BAD_CONFIG,
+                   "'metrics.prefix' must have only letters, digits, '_' and ':', and not start with a "
+                   "digit, not '%s'",
+                   prefix);
 }
 
 static void warn_of_plain_tokens(struct config *config)
 {
-    bool is_far = !is_loopback(config->http_listen) ||
-                  (config->http_admin_listen[0] != '\0' && !is_loopback(config->http_admin_listen));
-    if (config->auth_tokens_file[0] != '\0' && config->http_tls_certificate[0] == '\0' && is_far)
-        config_table_warn(
-            config, "tokens are sent unencrypted: set 'http.tls', or use a proxy with TLS in front "
-                    "of this node");
+    bool is_far =
+        !is_loopback(config->listen) || (config->admin_listen[0] != '\0' && !is_loopback(config->admin_listen));
+    if (config->tokens_file[0] != '\0' && config->tls_certificate[0] == '\0' && is_far)
+        config_table_warn(config, "tokens are sent unencrypted: set 'http.tls', or use a proxy with TLS in front "
+                                  "of this node");
 }
 
 enum err config_rules_check(struct config *config, struct why *why)
@@ -269,38 +253,37 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK)
         err = check_modules(&config->log_modules, why);
     if (err == OK)
-        err = check_origins(&config->http_cors_origins, why);
+        err = check_origins(&config->cors_origins, why);
     if (err == OK)
-        err = check_exposure(config, CONFIG_OPTION_http_listen, config->http_listen,
-                             config->auth_tokens_file[0] != '\0', "'auth.tokens_file'", why);
-    if (err == OK && config->http_admin_listen[0] != '\0')
-        err = check_exposure(config, CONFIG_OPTION_http_admin_listen, config->http_admin_listen,
-                             config->auth_tokens_file[0] != '\0', "'auth.tokens_file'", why);
+        err = check_exposure(config, CONFIG_OPTION_listen, config->listen, config->tokens_file[0] != '\0',
+                             "'auth.tokens_file'", why);
+    if (err == OK && config->admin_listen[0] != '\0')
+        err = check_exposure(config, CONFIG_OPTION_admin_listen, config->admin_listen, config->tokens_file[0] != '\0',
+                             "'auth.tokens_file'", why);
     if (err == OK && config->members_count > 0)
         err = check_exposure(config, CONFIG_OPTION_cluster_listen, config->cluster_listen,
                              config->cluster_tls_certificate[0] != '\0', "'cluster.tls'", why);
-    if (err == OK && (config->http_tls_certificate[0] != '\0') != (config->http_tls_key[0] != '\0'))
-        err = why_set(why, ERR_BAD_CONFIG,
-                      "'http.tls.certificate' and 'http.tls.key' must be set together");
-    size_t tls_files = (config->cluster_tls_authority[0] != '\0') +
-                       (config->cluster_tls_certificate[0] != '\0') +
+    if (err == OK && (config->tls_certificate[0] != '\0') != (config->tls_key[0] != '\0'))
+        err = why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
+    size_t tls_files = (config->cluster_tls_authority[0] != '\0') + (config->cluster_tls_certificate[0] != '\0') +
                        (config->cluster_tls_key[0] != '\0');
     if (err == OK && tls_files != 0 && tls_files != 3)
-        err =
-            why_set(why, ERR_BAD_CONFIG,
-                    "'cluster.tls.authority', 'cluster.tls.certificate' and 'cluster.tls.key' must "
-                    "be set together");
+        err = why_set(why, ERR_BAD_CONFIG,
+                      "'cluster.tls.authority', 'cluster.tls.certificate' and 'cluster.tls.key' must "
+                      "be set together");
     if (err == OK && config->cluster_tls_revoked[0] != '\0' && tls_files == 0)
-        err = why_set(
-            why, ERR_BAD_CONFIG,
-            "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
-            "'cluster.tls.key'");
-    warn_of_plain_tokens(config);
-    if (err == OK && config->http_max_message_bytes > config->http_max_body_bytes)
+        err = why_set(why, ERR_BAD_CONFIG,
+                      "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
+                      "'cluster.tls.key'");
+    if (err == OK && config->memory_bytes != 0 && config->memory_bytes < CONFIG_MEMORY_MIN_BYTES)
         err =
             why_set(why, ERR_BAD_CONFIG,
-                    "'http.max_message_bytes' (%llu) must not exceed 'http.max_body_bytes' (%llu)",
-                    (unsigned long long)config->http_max_message_bytes,
-                    (unsigned long long)config->http_max_body_bytes);
+                    "'storage.memory_bytes' is %llu bytes, but must be at least 8MiB, or 0 for a quarter of the memory",
+                    (unsigned long long)config->memory_bytes);
+    warn_of_plain_tokens(config);
+    if (err == OK && config->max_message_bytes > config->max_body_bytes)
+        err =
+            why_set(why, ERR_BAD_CONFIG, "'http.max_message_bytes' (%llu) must not exceed 'http.max_body_bytes' (%llu)",
+                    (unsigned long long)config->max_message_bytes, (unsigned long long)config->max_body_bytes);
     return err;
 }

@@ -3,27 +3,24 @@
 
 #include "base/alloc.h"
 #include "base/utf8.h"
+#include "store/store.h" /* defaults */
 #include "text/number.h"
 #include "text/words.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 enum { KEY_MAX_BYTES = 128, SHOWN_MAX_BYTES = 60 };
 
 const struct config_row config_table_rows[CONFIG_OPTIONS_COUNT] = {
-#define X(field, key, type, default_, min, max, unit, change, help)                                \
-    {key,                                                                                          \
-     CONFIG_IS_##type,                                                                             \
-     default_,                                                                                     \
-     (min),                                                                                        \
-     (max),                                                                                        \
-     unit,                                                                                         \
-     CONFIG_CHANGE_##change,                                                                       \
-     help,                                                                                         \
-     offsetof(struct config, field)},
-    CONFIG_TABLE(X)
+/* clang-format off */
+#define X(field, key, type, default_, min, max, unit, change, help) \
+    {key, CONFIG_IS_##type, (min), (max), unit, CONFIG_CHANGE_##change, help, offsetof(struct config, field)},
+    CONFIG_TABLE(X, X, X)
 #undef X
+    /* clang-format on */
 };
 
 static void *field_of(struct config *config, enum config_option option)
@@ -53,7 +50,8 @@ static size_t key_distance(const char *wrong, const char *key)
     return whole;
 }
 
-const char *config_table_nearest(const char *key)
+/* The most similar key, or NULL if none is similar. */
+static const char *nearest_key(const char *key)
 {
     if (strlen(key) > KEY_MAX_BYTES)
         return NULL;
@@ -71,7 +69,7 @@ const char *config_table_nearest(const char *key)
 
 enum err config_table_unknown(const char *key, struct why *why)
 {
-    const char *nearest = config_table_nearest(key);
+    const char *nearest = nearest_key(key);
     if (nearest == NULL)
         return why_set(why, ERR_BAD_CONFIG, "unknown option '%.*s'", KEY_MAX_BYTES, key);
     return why_set(why, ERR_BAD_CONFIG, "unknown option '%s'; did you mean '%s'?", key, nearest);
@@ -79,112 +77,77 @@ enum err config_table_unknown(const char *key, struct why *why)
 
 /* ---- parsing --------------------------------------------------------------------------------- */
 
-struct unit {
-    const char *name;
-    uint64_t factor;
+/* clang-format off */
+const struct config_type_row config_table_types[] = {
+    [CONFIG_IS_TEXT] = {"TEXT", "a string", {{0}}},
+    [CONFIG_IS_CHOICE] = {"WORD", "one of", {{0}}},
+    [CONFIG_IS_BOOL] = {NULL, "true or false", {{0}}},
+    [CONFIG_IS_LIST] = {"ITEM,...", "a list", {{0}}},
+    [CONFIG_IS_NUMBER] = {"N", "a whole number", {{"", 1}}},
+    [CONFIG_IS_SIZE] = {"SIZE", "a size like 8MiB or a number of bytes",
+        {{"B", 1}, {"", 1}, {"KiB", CONFIG_KIB}, {"MiB", CONFIG_MIB}, {"GiB", CONFIG_GIB}, {"TiB", 1024 * CONFIG_GIB}}},
+    [CONFIG_IS_TIME] = {"TIME", "a time like 250ms, 10s, 5m, 2h or 7d",
+        {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", CONFIG_HOUR_MS}, {"d", CONFIG_DAY_MS}}},
+    [CONFIG_IS_HOURS] = {"HOURS", "a whole number", {{"", CONFIG_HOUR_MS}}},
+    [CONFIG_IS_DAYS] = {"DAYS", "a whole number", {{"", CONFIG_DAY_MS}}},
 };
-
-static const struct unit size_units[] = {{"", 1},
-                                         {"B", 1},
-                                         {"KiB", CONFIG_KIB},
-                                         {"MiB", CONFIG_MIB},
-                                         {"GiB", CONFIG_GIB},
-                                         {"TiB", 1024 * CONFIG_GIB}};
-static const struct unit time_units[] = {
-    {"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", CONFIG_HOUR_MS}, {"d", 24 * CONFIG_HOUR_MS}};
-static const struct unit number_units[] = {{"", 1}};
+/* clang-format on */
 
 /* Parses digits and a unit. False if the value exceeds 64 bits. */
-static bool parse_scaled(const char *text, const struct unit *units, size_t count,
-                         uint64_t *ret_value)
+static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_value)
 {
     uint64_t value = 0;
     size_t len = strspn(text, "0123456789");
     if (!number_parse(bytes_of(text, len), UINT64_MAX, &value))
         return false;
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(units[i].name, text + len) == 0)
-            return !__builtin_mul_overflow(value, units[i].factor, ret_value);
-    }
+    for (const struct config_unit *unit = config_table_types[type].units; unit->name != NULL; unit++)
+        if (strcmp(unit->name, text + len) == 0)
+            return !__builtin_mul_overflow(value, unit->factor, ret_value);
     return false;
 }
 
-static void print_scaled(uint64_t value, const struct unit *units, size_t count, struct buf *out)
+/* Uses the largest unit that divides the value; for 0, the smallest. */
+static void print_scaled(enum config_type type, uint64_t value, struct buf *out)
 {
-    size_t best = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (value != 0 && value % units[i].factor == 0)
-            best = i;
-    }
-    if (best == 1 && units[1].factor == 1)
-        best = 0; /* bytes need no unit */
-    buf_printf(out, "%llu%s", (unsigned long long)(value / units[best].factor), units[best].name);
+    const struct config_unit *best = config_table_types[type].units;
+    for (const struct config_unit *unit = best; unit->name != NULL; unit++)
+        if (value != 0 ? value % unit->factor == 0 : unit->factor == 1)
+            best = unit;
+    buf_printf(out, "%llu%s", (unsigned long long)(value / best->factor), best->name);
 }
 
-static enum err parse_number(const struct config_row *row, const char *text, uint64_t *ret_value,
-                             struct why *why)
+void config_table_print_range(const struct config_row *row, struct buf *out)
 {
-    bool is_good = false;
-    const char *form = "a whole number";
-    if (row->type == CONFIG_IS_SIZE) {
-        form = "a size like 8MiB or a number of bytes";
-        is_good = parse_scaled(text, size_units, ARRAY_LEN(size_units), ret_value);
-    } else if (row->type == CONFIG_IS_TIME) {
-        form = "a time like 250ms, 10s, 5m, 2h or 7d";
-        is_good = parse_scaled(text, time_units, ARRAY_LEN(time_units), ret_value);
-    } else {
-        is_good = parse_scaled(text, number_units, ARRAY_LEN(number_units), ret_value);
-    }
-    if (!is_good)
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'", row->key, form,
-                       SHOWN_MAX_BYTES, text);
-    return OK;
+    print_scaled(row->type, row->min, out);
+    buf_append_string(out, " to ");
+    print_scaled(row->type, row->max, out);
 }
 
-static enum err check_range(const struct config_row *row, const char *text, uint64_t value,
-                            struct why *why)
-{
-    if (value >= row->min && value <= row->max)
-        return OK;
-    struct buf low = BUF_INIT, high = BUF_INIT;
-    const struct unit *units = number_units;
-    size_t count = ARRAY_LEN(number_units);
-    if (row->type == CONFIG_IS_SIZE) {
-        units = size_units;
-        count = ARRAY_LEN(size_units);
-    } else if (row->type == CONFIG_IS_TIME) {
-        units = time_units;
-        count = ARRAY_LEN(time_units);
-    }
-    print_scaled(row->min, units, count, &low);
-    print_scaled(row->max, units, count, &high);
-    enum err err = why_set(why, ERR_BAD_CONFIG, "'%s' must be from %s to %s, not %.*s", row->key,
-                           buf_string(&low), buf_string(&high), SHOWN_MAX_BYTES, text);
-    buf_done(&low);
-    buf_done(&high);
-    return err;
-}
-
-static enum err set_number(struct config *config, enum config_option option, const char *text,
-                           struct why *why)
+static enum err set_number(struct config *config, enum config_option option, const char *text, struct why *why)
 {
     const struct config_row *row = &config_table_rows[option];
     uint64_t value = 0;
-    enum err err = parse_number(row, text, &value, why);
-    if (err == OK)
-        err = check_range(row, text, value, why);
-    if (err == OK)
-        *(uint64_t *)field_of(config, option) = value;
-    return err;
+    if (!parse_scaled(row->type, text, &value))
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'", row->key, config_table_types[row->type].form,
+                       SHOWN_MAX_BYTES, text);
+    if (value < row->min || value > row->max) {
+        struct buf range = BUF_INIT;
+        config_table_print_range(row, &range);
+        why_set(why, ERR_BAD_CONFIG, "'%s' must be from %s, not %.*s", row->key, buf_string(&range), SHOWN_MAX_BYTES,
+                text);
+        buf_done(&range);
+        return ERR_BAD_CONFIG;
+    }
+    *(uint64_t *)field_of(config, option) = value;
+    return OK;
 }
 
-static enum err set_bool(struct config *config, enum config_option option, const char *text,
-                         struct why *why)
+static enum err set_bool(struct config *config, enum config_option option, const char *text, struct why *why)
 {
     bool value = strcmp(text, "true") == 0;
     if (!value && strcmp(text, "false") != 0)
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must be true or false, not '%.*s'",
-                       config_table_rows[option].key, SHOWN_MAX_BYTES, text);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must be true or false, not '%.*s'", config_table_rows[option].key,
+                       SHOWN_MAX_BYTES, text);
     *(bool *)field_of(config, option) = value;
     return OK;
 }
@@ -194,8 +157,7 @@ static enum err check_text(const struct config_row *row, const char *text, struc
     size_t len = strlen(text);
     struct bytes bytes = bytes_of(text, len);
     if (!utf8_is_valid(bytes) || utf8_has_control(bytes))
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must be UTF-8 without control characters",
-                       row->key);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must be UTF-8 without control characters", row->key);
     if (len < row->min || len > row->max)
         return why_set(why, ERR_BAD_CONFIG, "'%s' must have %llu to %llu bytes, not %zu", row->key,
                        (unsigned long long)row->min, (unsigned long long)row->max, len);
@@ -215,20 +177,22 @@ static bool is_choice(const char *choices, const char *text)
     return false;
 }
 
-static enum err set_text(struct config *config, enum config_option option, const char *text,
-                         struct why *why)
+void config_table_set_string(const char **field, const char *text)
+{
+    free((void *)(uintptr_t)*field);
+    *field = alloc_string(text);
+}
+
+static enum err set_text(struct config *config, enum config_option option, const char *text, struct why *why)
 {
     const struct config_row *row = &config_table_rows[option];
     if (row->type == CONFIG_IS_CHOICE && !is_choice(row->unit, text))
-        return why_set(why, ERR_BAD_CONFIG, "'%s' must be one of %s, not '%.*s'", row->key,
-                       row->unit, SHOWN_MAX_BYTES, text);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' must be one of %s, not '%.*s'", row->key, row->unit, SHOWN_MAX_BYTES,
+                       text);
     enum err err = row->type == CONFIG_IS_TEXT ? check_text(row, text, why) : OK;
-    if (err != OK)
-        return err;
-    char **field = field_of(config, option);
-    free(*field);
-    *field = alloc_string(text);
-    return OK;
+    if (err == OK)
+        config_table_set_string(field_of(config, option), text);
+    return err;
 }
 
 /* Splits at commas. Spaces around items and empty items are ignored. */
@@ -249,9 +213,8 @@ static struct config_list split_list(const char *text)
     return ret;
 }
 
-enum err config_table_set_list_take(struct config *config, enum config_option option,
-                                    struct config_list items, enum config_source source,
-                                    struct why *why)
+enum err config_table_set_list_take(struct config *config, enum config_option option, struct config_list items,
+                                    enum config_source source, struct why *why)
 {
     const struct config_row *row = &config_table_rows[option];
     enum err err = OK;
@@ -278,8 +241,8 @@ enum err config_table_set_list_take(struct config *config, enum config_option op
     return OK;
 }
 
-enum err config_table_set(struct config *config, enum config_option option, const char *text,
-                          enum config_source source, struct why *why)
+enum err config_table_set(struct config *config, enum config_option option, const char *text, enum config_source source,
+                          struct why *why)
 {
     enum err err = OK;
     switch (config_table_rows[option].type) {
@@ -290,6 +253,8 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     case CONFIG_IS_NUMBER:
     case CONFIG_IS_SIZE:
     case CONFIG_IS_TIME:
+    case CONFIG_IS_HOURS:
+    case CONFIG_IS_DAYS:
         err = set_number(config, option, text, why);
         break;
     case CONFIG_IS_BOOL:
@@ -303,27 +268,34 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     return err;
 }
 
+static bool is_string(int option)
+{
+    enum config_type type = config_table_rows[option].type;
+    return type == CONFIG_IS_TEXT || type == CONFIG_IS_CHOICE;
+}
+
 void config_table_set_defaults(struct config *config)
 {
+    *config = (struct config)
+    {
+        CONFIG_TABLE(CONFIG_INIT, CONFIG_INIT, CONFIG_INIT)
+    };
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        struct why why = {0};
-        enum err err = config_table_set(config, (enum config_option)i,
-                                        config_table_rows[i].default_text, CONFIG_DEFAULT, &why);
-        assert(err == OK);
+        if (is_string(i)) {
+            const char **field = field_of(config, (enum config_option)i);
+            *field = alloc_string(*field);
+        }
     }
 }
 
 void config_table_done(struct config *config)
 {
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        enum config_type type = config_table_rows[i].type;
         void *field = field_of(config, (enum config_option)i);
-        if (type == CONFIG_IS_TEXT || type == CONFIG_IS_CHOICE) {
-            free(*(char **)field);
-            *(char **)field = NULL;
-        } else if (type == CONFIG_IS_LIST) {
+        if (is_string(i))
+            free((void *)(uintptr_t)*(const char **)field);
+        else if (config_table_rows[i].type == CONFIG_IS_LIST)
             config_list_done(field);
-        }
     }
 }
 
@@ -347,19 +319,17 @@ void config_value_text(const struct config *config, enum config_option option, s
     const struct config_list *list = field;
     switch (row->type) {
     case CONFIG_IS_TEXT:
-        print_quoted(*(char *const *)field, out);
+        print_quoted(*(const char *const *)field, out);
         break;
     case CONFIG_IS_CHOICE:
-        buf_append_string(out, *(char *const *)field);
+        buf_append_string(out, *(const char *const *)field);
         break;
     case CONFIG_IS_NUMBER:
-        buf_printf(out, "%llu", (unsigned long long)*(const uint64_t *)field);
-        break;
     case CONFIG_IS_SIZE:
-        print_scaled(*(const uint64_t *)field, size_units, ARRAY_LEN(size_units), out);
-        break;
     case CONFIG_IS_TIME:
-        print_scaled(*(const uint64_t *)field, time_units, ARRAY_LEN(time_units), out);
+    case CONFIG_IS_HOURS:
+    case CONFIG_IS_DAYS:
+        print_scaled(row->type, *(const uint64_t *)field, out);
         break;
     case CONFIG_IS_BOOL:
         buf_append_string(out, *(const bool *)field ? "true" : "false");
@@ -396,35 +366,18 @@ bool config_is_equal(const struct config *a, const struct config *b, enum config
     return ret;
 }
 
-static size_t size_of(enum config_type type)
-{
-    static const size_t sizes[] = {[CONFIG_IS_TEXT] = sizeof(CONFIG_TYPE_TEXT),
-                                   [CONFIG_IS_CHOICE] = sizeof(CONFIG_TYPE_CHOICE),
-                                   [CONFIG_IS_NUMBER] = sizeof(CONFIG_TYPE_NUMBER),
-                                   [CONFIG_IS_SIZE] = sizeof(CONFIG_TYPE_SIZE),
-                                   [CONFIG_IS_TIME] = sizeof(CONFIG_TYPE_TIME),
-                                   [CONFIG_IS_BOOL] = sizeof(CONFIG_TYPE_BOOL),
-                                   [CONFIG_IS_LIST] = sizeof(CONFIG_TYPE_LIST)};
-    assert((size_t)type < ARRAY_LEN(sizes));
-    return sizes[type];
-}
-
 void config_exchange_reloadable(struct config *a, struct config *b)
 {
-    for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        enum config_option option = (enum config_option)i;
-        unsigned char kept[sizeof(struct config_list)];
-        size_t size = size_of(config_table_rows[i].type);
-        assert(size <= sizeof(kept));
-        if (!config_is_reloadable(option))
-            continue;
-        memcpy(kept, field_of(a, option), size);
-        memcpy(field_of(a, option), field_of(b, option), size);
-        memcpy(field_of(b, option), kept, size);
-        enum config_source source = a->sources[i];
-        a->sources[i] = b->sources[i];
-        b->sources[i] = source;
+    const struct config kept = *a;
+#define X(field, ...)                                                                                                  \
+    if (config_is_reloadable(CONFIG_OPTION_##field)) {                                                                 \
+        a->field = b->field;                                                                                           \
+        b->field = kept.field;                                                                                         \
+        a->sources[CONFIG_OPTION_##field] = b->sources[CONFIG_OPTION_##field];                                         \
+        b->sources[CONFIG_OPTION_##field] = kept.sources[CONFIG_OPTION_##field];                                       \
     }
+    CONFIG_TABLE(X, X, X)
+#undef X
 }
 
 /* ---- lists ----------------------------------------------------------------------------------- */

@@ -12,9 +12,22 @@ enum config_type {
     CONFIG_IS_NUMBER,
     CONFIG_IS_SIZE,
     CONFIG_IS_TIME,
+    CONFIG_IS_HOURS,
+    CONFIG_IS_DAYS,
     CONFIG_IS_BOOL,
     CONFIG_IS_LIST
 };
+
+/* How the values of a type are written. */
+struct config_type_row {
+    const char *value_name; /* in --help */
+    const char *form;       /* in errors and in the printed file */
+    struct config_unit {
+        const char *name;
+        uint64_t factor;
+    } units[7]; /* of a numeric type, ascending; one without a name ends them */
+};
+extern const struct config_type_row config_table_types[];
 
 /* When a new value takes effect. */
 enum config_change { CONFIG_CHANGE_RELOAD, CONFIG_CHANGE_RESTART, CONFIG_CHANGE_CREATION };
@@ -22,7 +35,6 @@ enum config_change { CONFIG_CHANGE_RELOAD, CONFIG_CHANGE_RESTART, CONFIG_CHANGE_
 struct config_row {
     const char *key;
     enum config_type type;
-    const char *default_text;
     uint64_t min, max;
     const char *unit;
     enum config_change change;
@@ -36,17 +48,18 @@ extern const struct config_row config_table_rows[CONFIG_OPTIONS_COUNT];
 enum config_option config_table_find(const char *key);
 /* ERR_BAD_CONFIG for an unknown key, with a suggestion if another key is similar. */
 enum err config_table_unknown(const char *key, struct why *why);
-/* The most similar key, or NULL if none is similar. */
-const char *config_table_nearest(const char *key);
 
+/* Replaces the string of an option by a copy of text. */
+void config_table_set_string(const char **field, const char *text);
 /* Parses text and sets the option, unless it is invalid: ERR_BAD_CONFIG names option and limit. */
-MUST_USE enum err config_table_set(struct config *config, enum config_option option,
-                                   const char *text, enum config_source source, struct why *why);
+MUST_USE enum err config_table_set(struct config *config, enum config_option option, const char *text,
+                                   enum config_source source, struct why *why);
 /* Sets an option of type LIST. Takes ownership of items, also on failure. */
-MUST_USE enum err config_table_set_list_take(struct config *config, enum config_option option,
-                                             struct config_list items, enum config_source source,
-                                             struct why *why);
-/* Sets all options to their defaults. config must be zeroed. */
+MUST_USE enum err config_table_set_list_take(struct config *config, enum config_option option, struct config_list items,
+                                             enum config_source source, struct why *why);
+/* Appends the limits of a numeric option: "1KiB to 8MiB". */
+void config_table_print_range(const struct config_row *row, struct buf *out);
+/* Sets all options to their defaults, and the other fields to 0. */
 void config_table_set_defaults(struct config *config);
 void config_table_done(struct config *config);
 
@@ -56,14 +69,11 @@ void config_list_done(struct config_list *list);
 void config_table_warn(struct config *config, const char *format, ...) PRINTF_LIKE(2, 3);
 
 /* The sources (yaml.c, env.c, flags.c), and checks that involve several options (rules.c). */
-MUST_USE enum err config_yaml_load(struct config *config, const char *path, struct bytes text,
-                                   struct why *why);
+MUST_USE enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why);
 MUST_USE enum err config_env_load(struct config *config, char *const *environment, struct why *why);
-/* The first pass over the flags. *ret_file is borrowed from argv; NULL without --config. */
-MUST_USE enum err config_flags_look(int argc, char *const *argv, enum config_action *ret_action,
+/* *ret_file is borrowed from argv; NULL without --config. */
+MUST_USE enum err config_flags_load(struct config *config, int argc, char *const *argv, enum config_action *ret_action,
                                     const char **ret_file, struct why *why);
-MUST_USE enum err config_flags_load(struct config *config, int argc, char *const *argv,
-                                    struct why *why);
 MUST_USE enum err config_rules_check(struct config *config, struct why *why);
 
 #endif

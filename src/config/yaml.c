@@ -8,6 +8,9 @@
 
 #include "base/alloc.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <yaml.h>
 
 enum { PATH_MAX_BYTES = 200, DEPTH_MAX = 8 };
@@ -46,17 +49,14 @@ static enum err next_event(struct loader *loader)
     if (!loader->has_event) {
         assert(loader->parser.error != YAML_MEMORY_ERROR);
         const yaml_mark_t *mark = &loader->parser.problem_mark;
-        return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file, mark->line + 1,
-                       mark->column + 1,
+        return why_set(loader->why, ERR_BAD_CONFIG, "%s:%zu:%zu: %s", loader->file, mark->line + 1, mark->column + 1,
                        loader->parser.problem != NULL ? loader->parser.problem : "not YAML");
     }
     if (loader->event.type == YAML_ALIAS_EVENT)
         return refuse(loader, "aliases are not supported");
     if ((loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.anchor != NULL) ||
-        (loader->event.type == YAML_MAPPING_START_EVENT &&
-         loader->event.data.mapping_start.anchor != NULL) ||
-        (loader->event.type == YAML_SEQUENCE_START_EVENT &&
-         loader->event.data.sequence_start.anchor != NULL))
+        (loader->event.type == YAML_MAPPING_START_EVENT && loader->event.data.mapping_start.anchor != NULL) ||
+        (loader->event.type == YAML_SEQUENCE_START_EVENT && loader->event.data.sequence_start.anchor != NULL))
         return refuse(loader, "anchors are not supported");
     return OK;
 }
@@ -76,11 +76,9 @@ static enum err scalar_text(struct loader *loader, char **ret_text)
 static bool is_section(const char *path)
 {
     size_t len = strlen(path);
-    for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
-        if (strncmp(config_table_rows[i].key, path, len) == 0 &&
-            config_table_rows[i].key[len] == '.')
+    for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++)
+        if (strncmp(config_table_rows[i].key, path, len) == 0 && config_table_rows[i].key[len] == '.')
             return true;
-    }
     return false;
 }
 
@@ -88,8 +86,8 @@ static enum err take_sequence(struct loader *loader, enum config_option option)
 {
     struct config_list items = {NULL, 0};
     if (config_table_rows[option].type != CONFIG_IS_LIST)
-        return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG,
-                                        "'%s' must be a single value, not a list", loader->path));
+        return at_event(loader,
+                        why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->path));
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_SEQUENCE_END_EVENT) {
         char *text = NULL;
@@ -107,8 +105,7 @@ static enum err take_sequence(struct loader *loader, enum config_option option)
         config_list_done(&items);
         return err;
     }
-    return at_event(loader, config_table_set_list_take(loader->config, option, items, CONFIG_FILE,
-                                                       loader->why));
+    return at_event(loader, config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
 }
 
 /* The value of the option at loader->path. */
@@ -119,14 +116,12 @@ static enum err take_value(struct loader *loader)
     if (loader->event.type == YAML_SEQUENCE_START_EVENT)
         return take_sequence(loader, option);
     if (loader->event.type != YAML_SCALAR_EVENT)
-        return at_event(loader,
-                        why_set(loader->why, ERR_BAD_CONFIG,
-                                "'%s' must be a single value, not a section", loader->path));
+        return at_event(
+            loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a section", loader->path));
     char *text = NULL;
     enum err err = scalar_text(loader, &text);
     if (err == OK)
-        err = at_event(loader,
-                       config_table_set(loader->config, option, text, CONFIG_FILE, loader->why));
+        err = at_event(loader, config_table_set(loader->config, option, text, CONFIG_FILE, loader->why));
     free(text);
     return err;
 }
@@ -140,12 +135,10 @@ static enum err take_pair(struct loader *loader, unsigned depth)
         return take_value(loader);
     if (loader->event.type == YAML_MAPPING_START_EVENT)
         return take_mapping(loader, depth + 1);
-    bool is_empty =
-        loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
+    bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (is_empty)
         return OK; /* a section whose options are all commented out */
-    return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option",
-                                    loader->path));
+    return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->path));
 }
 
 /* Appends the key of the event to the path, and checks it. */
@@ -158,8 +151,7 @@ static enum err push_key(struct loader *loader)
     if (err != OK)
         return err;
     size_t len = strlen(loader->path);
-    int wanted =
-        snprintf(loader->path + len, sizeof(loader->path) - len, "%s%s", len > 0 ? "." : "", text);
+    int wanted = snprintf(loader->path + len, sizeof(loader->path) - len, "%s%s", len > 0 ? "." : "", text);
     free(text);
     if (wanted < 0 || (size_t)wanted >= sizeof(loader->path) - len)
         return refuse(loader, "the key is too long");
@@ -167,8 +159,7 @@ static enum err push_key(struct loader *loader)
     if (option == CONFIG_OPTIONS_COUNT && !is_section(loader->path))
         return at_event(loader, config_table_unknown(loader->path, loader->why));
     if (option != CONFIG_OPTIONS_COUNT && loader->is_given[option])
-        return at_event(loader,
-                        why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
+        return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
     if (option != CONFIG_OPTIONS_COUNT)
         loader->is_given[option] = true;
     return OK;
@@ -199,8 +190,7 @@ static enum err take_document(struct loader *loader)
     enum err err = next_event(loader);
     if (err != OK)
         return err;
-    bool is_empty =
-        loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
+    bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (loader->event.type != YAML_MAPPING_START_EVENT && !is_empty)
         return refuse(loader, "the file must contain sections and options");
     return is_empty ? OK : take_mapping(loader, 0);
@@ -222,8 +212,7 @@ static enum err take_stream(struct loader *loader)
     return err;
 }
 
-enum err config_yaml_load(struct config *config, const char *path, struct bytes text,
-                          struct why *why)
+enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why)
 {
     struct why own = {0};
     struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &own};

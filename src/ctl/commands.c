@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "ctl/command.h"
+#include <string.h>
 
-#include "ctl/jobs.h"
+#include "ctl/common/command.h"
+
+#include "ctl/common/jobs.h"
 
 /* clang-format off */
+#define SELECTOR " from-uid from-uids channel-type channel-id channel-prefix before all "
+
 const struct ctl_command ctl_commands[] = {
     {"status", "[TIME]", 0, 1, " watch count wide ",
      "show nodes, slots, lag, alarms and jobs, once or every TIME; exit with 1 if the cluster is not healthy",
@@ -18,10 +22,14 @@ const struct ctl_command ctl_commands[] = {
      "show the given messages, or the newest ones, and deleted ranges between them", ctl_run_get, false},
     {"tail", "TYPE/ID", 1, 1, " follow limit after-seq consistency wide ",
      "show the newest messages; with -f, also new ones as they are stored", ctl_run_tail, false},
+    {"changes", "", 0, 0, " channel-type channel-prefix slots cursor from-start follow wide ",
+     "show the messages and deletes of all channels since --cursor, and the next cursor; with -f, also new ones",
+     ctl_run_changes, false},
     {"delete", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX,
      " through keep before seqs all clamp erase reason operator dry-run yes ",
      "delete messages permanently; first show them, and ask for confirmation", ctl_run_delete, false},
-    {"deletes", "[TYPE/ID|DELETE_ID]", 0, 1, " slot since until limit operator reason purged wait ",
+    {"deletes", "[TYPE/ID|DELETE_ID]", 0, 1,
+     " slot channel-type channel-prefix since until limit operator reason purged confirmed wait ",
      "list the newest deletes (all with -o ndjson or csv), or show which replicas have applied DELETE_ID",
      ctl_run_deletes, true},
     {"user show", "USER", 1, 1, " ",
@@ -34,10 +42,25 @@ const struct ctl_command ctl_commands[] = {
      ctl_run_user_delete, false},
     {"user unblock", "USER", 1, 1, " ",
      "accept messages of a user again, after user delete --block", ctl_run_user_unblock, false},
+    {"messages count", "", 0, 0, SELECTOR, "count the messages that match all given flags", ctl_run_messages_count,
+     false},
+    {"messages export", "", 0, 0, SELECTOR "file ",
+     "write the messages that match all given flags, in the format that import reads", ctl_run_messages_export, false},
+    {"messages delete", "", 0, 0, SELECTOR "forget-channels block erase reason operator dry-run no-wait wait yes ",
+     "delete the messages that match all given flags; the job waits for nodes that are down",
+     ctl_run_messages_delete, false},
+    {"consumer list", "", 0, 0, " ", "list the named readers of the feed, and for how long each has had a delete to confirm",
+     ctl_run_consumer_list, false},
+    {"consumer show", "NAME", 1, 1, " ", "show a consumer and its cursor", ctl_run_consumer_show, false},
+    {"consumer set", "NAME", 1, 1, " channel-type channel-prefix cursor ",
+     "create a consumer; with --cursor, confirm that it has applied all changes up to there", ctl_run_consumer_set,
+     false},
+    {"consumer remove", "NAME", 1, 1, " yes ", "remove a consumer; deletes and certificates no longer list it",
+     ctl_run_consumer_remove, false},
     {"certificate get", "DELETE_ID|JOB_ID", 1, 1, " ",
      "write the certificate of a delete, or of a job that deleted a user's messages, when all nodes have purged it",
      ctl_run_certificate_get, false},
-    {"certificate verify", "FILE", 1, 1, " keys ",
+    {"certificate verify", "FILE", 1, 1, " keys salt from-uid from-uids channel-id channel-prefix ",
      "check a certificate of erasure, without a server", ctl_run_certificate_verify, false},
     {"certificate keys", "", 0, 0, " ",
      "list the public keys of all nodes, for --keys; save them when the cluster is set up",
@@ -91,8 +114,17 @@ const struct ctl_command ctl_commands[] = {
     {"backup create", "[NAME]", 0, 1, " node no-wait wait ",
      "back up the data of a node while it keeps serving", ctl_run_backup_create, false},
     {"backup list", "", 0, 0, " ", "list the backups of all nodes", ctl_run_backup_list, false},
+    {"backup replace", "[NAME]", 0, 1, " node wait yes ",
+     "make and verify a backup on each node, then remove its older backups",
+     ctl_run_backup_replace, false},
     {"backup verify", "BACKUP", 1, 1, " no-wait wait ", "read a backup and check all its data",
      ctl_run_backup_verify, false},
+    {"backup download", "BACKUP", 1, 1, " node file ",
+     "write a backup as a tar archive; certificates list it from then on, also if the node removes it",
+     ctl_run_backup_download, false},
+    {"journal", "", 0, 0, " file ",
+     "write the journal of deletes, which a restore repeats; --file replaces only a journal of the same cluster",
+     ctl_run_journal, false},
     {"alarm list", "", 0, 0, " ", "list alarms; exit with 1 if there are any", ctl_run_alarm_list, false},
     {"alarm clear", "ALARM", 1, 1, " ", "clear an alarm after its cause is fixed",
      ctl_run_alarm_clear, false},

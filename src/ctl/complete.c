@@ -4,6 +4,7 @@
 #include "ctl/help.h"
 
 #include <stdio.h>
+#include <string.h>
 
 /* Offers the first words of commands, or, after `group`, the second ones. */
 static void offer_commands(const char *group, const char *typed, struct buf *out)
@@ -25,15 +26,15 @@ static void offer_commands(const char *group, const char *typed, struct buf *out
     }
 }
 
-static void offer_flags(const struct ctl_flag_table *table, const struct ctl_command *command,
-                        const char *typed, struct buf *out)
+static void offer_flags(const struct ctl_flag_table *table, const struct ctl_command *command, const char *typed,
+                        struct buf *out)
 {
-    for (size_t i = 0; i < table->count; i++) {
+    const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
+    for (size_t i = 0; i < taken.count; i++) {
         char flag[64];
-        snprintf(flag, sizeof(flag), "--%s", table->rows[i].name);
-        if (strncmp(flag, typed, strlen(typed)) == 0 &&
-            ctl_flag_is_taken(table->rows[i].name, (void *)(uintptr_t)command))
-            buf_printf(out, "%s\t%s\n", flag, table->rows[i].help);
+        snprintf(flag, sizeof(flag), "--%s", taken.rows[i].name);
+        if (strncmp(flag, typed, strlen(typed)) == 0)
+            buf_printf(out, "%s\t%s\n", flag, taken.rows[i].help);
     }
 }
 
@@ -44,15 +45,11 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     if (last < 0)
         return CTL_USAGE;
     const struct ctl_command *command = ctl_find_command(last, words, &taken);
-    if (last > 0 &&
-        (strcmp(words[last - 1], "-o") == 0 || strcmp(words[last - 1], "--output") == 0))
-        buf_printf(&out, "table\njson\nndjson\n%s",
-                   command != NULL && command->has_csv ? "csv\n" : "");
+    if (last > 0 && (strcmp(words[last - 1], "-o") == 0 || strcmp(words[last - 1], "--output") == 0))
+        buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     else if (command != NULL && words[last][0] == '-')
         offer_flags(table, command, words[last], &out);
     else if (command == NULL && last <= 1)
         offer_commands(last == 1 ? words[0] : "", words[last], &out);
-    int code = ctl_write(buf_bytes(&out));
-    buf_done(&out);
-    return code;
+    return ctl_write_take(&out);
 }

@@ -49,11 +49,11 @@ static int no_command(int count, char **words)
     ctl_list_verbs(words[0], &verbs);
     int code = CTL_USAGE;
     if (verbs.len > 0)
-        ctl_fail(code, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0],
-                 buf_string(&verbs), words[0]);
+        ctl_fail(code, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0], buf_string(&verbs),
+                 words[0]);
     else
-        ctl_fail(code, "unknown command '%s%s%s'; see: lethectl help", words[0],
-                 count > 1 ? " " : "", count > 1 ? words[1] : "");
+        ctl_fail(code, "unknown command '%s%s%s'; see: lethectl help", words[0], count > 1 ? " " : "",
+                 count > 1 ? words[1] : "");
     buf_done(&verbs);
     return code;
 }
@@ -61,42 +61,32 @@ static int no_command(int count, char **words)
 /* Counts the words before the command: flags of all commands may precede it. */
 static int count_leading(const struct ctl_flag_table *table, int argc, char **argv)
 {
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
     int at = 1;
     while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0' && strcmp(argv[at], "--") != 0) {
-        const char *name = argv[at] + 1 + (argv[at][1] == '-');
-        bool is_long = argv[at][1] == '-', has_value = false;
-        for (size_t i = 0; i < table->count; i++) {
-            const struct client_flag *flag = &table->rows[i];
-            bool is_it = is_long ? strcmp(name, flag->name) == 0
-                                 : name[0] == flag->letter && name[1] == '\0';
-            has_value |=
-                is_it && ctl_flag_is_common(flag->name, NULL) && flag->kind != CLIENT_FLAG_SWITCH;
-        }
-        at += has_value && at + 1 < argc ? 2 : 1;
+        const struct flag *flag = flags_find(common.rows, common.count, bytes_of_string(argv[at]));
+        at += flag != NULL && flag->kind != FLAG_SWITCH && at + 1 < argc ? 2 : 1;
     }
     return at - 1;
 }
 
-static int run_words(struct ctl *ctl, const struct ctl_flag_table *table,
-                     const struct ctl_command *command, int count, char **words)
+static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command, int count,
+                     char **words)
 {
     struct why why = {0};
-    enum err err =
-        client_flags_parse(table->rows, table->count, ctl_flag_is_taken, (void *)(uintptr_t)command,
-                           count, words, ctl->words, CTL_WORDS_MAX, &ctl->words_count, &why);
-    if (err != OK)
-        return ctl_fail(CTL_USAGE, "%s; see: lethectl help %s", why.text, command->name);
+    const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
+    struct flag_words found = {.items = ctl->words, .max = CTL_WORDS_MAX};
+    if (flags_parse(taken.rows, taken.count, count, words, &found, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    ctl->words_count = found.count;
     return ctl->flags.is_help ? ctl_help_one(table, command) : run_command(ctl, command);
 }
 
 int ctl_main(int argc, char **argv)
 {
-    struct ctl ctl = {.flags = {.timeout_ms = 30000,
-                                .connections = 4,
-                                .batch = 500,
-                                .min_lag = 1,
-                                .wait_ms = 300000,
-                                .watch_ms = 2000}};
+    struct ctl ctl = {
+        .flags = {
+            .timeout_ms = 30000, .connections = 4, .batch = 500, .min_lag = 1, .wait_ms = 300000, .watch_ms = 2000}};
     struct ctl_flag_table table;
     ctl_flags_fill(&table, &ctl.flags);
     if (argc < 2) {
@@ -113,8 +103,7 @@ int ctl_main(int argc, char **argv)
     int leading = count_leading(&table, argc, argv), taken = 0;
     int rest = argc - 1 - leading;
     const struct ctl_command *command = ctl_find_command(rest, argv + 1 + leading, &taken);
-    if (command == NULL && rest == 2 &&
-        (strcmp(argv[argc - 1], "--help") == 0 || strcmp(argv[argc - 1], "-h") == 0))
+    if (command == NULL && rest == 2 && (strcmp(argv[argc - 1], "--help") == 0 || strcmp(argv[argc - 1], "-h") == 0))
         return ctl_help_for(&table, 1, argv + 1 + leading); /* of a group */
     if (command == NULL)
         return no_command(rest, argv + 1 + leading);
@@ -126,8 +115,8 @@ int ctl_main(int argc, char **argv)
     free(words);
     client_free(ctl.client);
     client_access_done(&ctl.access);
-    client_list_done(&ctl.flags.servers);
-    client_list_done(&ctl.flags.logs);
-    client_list_done(&ctl.flags.data_dirs);
+    flag_list_done(&ctl.flags.servers);
+    flag_list_done(&ctl.flags.logs);
+    flag_list_done(&ctl.flags.data_dirs);
     return code;
 }

@@ -3,19 +3,20 @@
 #ifndef CTL_FLAGS_H
 #define CTL_FLAGS_H
 
-#include "ctl/command.h"
+#include "ctl/common/command.h"
 
 struct ctl_flag_table {
-    struct client_flag rows[96];
+    struct flag rows[96];
     size_t count;
 };
 
 /* The rows point into flags, which must outlive the table. */
 void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags);
 
-/* Filters for client_flags_parse and client_flags_help. arg: the struct ctl_command (common: unused). */
-bool ctl_flag_is_common(const char *name, void *arg);
-bool ctl_flag_is_own(const char *name, void *arg);
-bool ctl_flag_is_taken(const char *name, void *arg);
+/* The flags that all commands accept. */
+#define CTL_COMMON_FLAGS "server token cacert insecure timeout output quiet help"
+
+/* Returns the rows with these names, then those with more_names. Both are lists of text/words.h. */
+struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const char *names, const char *more_names);
 
 #endif

@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "ctl/help.h"
 
-#include <stdio.h>
+#include <string.h>
 
 const struct ctl_exit_row ctl_exit_rows[] = {
     {CTL_OK, "done", "done"},
     {CTL_REFUSED, "refused", "a server refused the request, or the cluster is not healthy"},
     {CTL_USAGE, "usage", "the command line is wrong; nothing was sent"},
     {CTL_UNREACHABLE, "unreachable", "no server could be reached; nothing was changed"},
-    {CTL_UNKNOWN, "unknown",
-     "it is unknown whether a write was applied; check before you repeat it"},
+    {CTL_UNKNOWN, "unknown", "it is unknown whether a write was applied; check before you repeat it"},
     {CTL_LOCAL, "local", "a local file could not be read or written"},
     {CTL_NOT_CONFIRMED, "not confirmed", "the confirmation was declined; nothing was done"},
     {CTL_NOT_YET, "timeout", "the wait timed out; the operation may still complete"},
@@ -25,8 +24,7 @@ static void list_commands(const char *first, struct buf *out)
         if (first != NULL && (strncmp(command->name, first, len) != 0 || command->name[len] != ' '))
             continue;
         struct buf line = BUF_INIT;
-        buf_printf(&line, "%s%s%s", command->name, command->arguments[0] != '\0' ? " " : "",
-                   command->arguments);
+        buf_printf(&line, "%s%s%s", command->name, command->arguments[0] != '\0' ? " " : "", command->arguments);
         const char *shown = buf_string(&line);
         if (line.len > 34)
             buf_printf(out, "  %s\n  %-34s %s\n", shown, "", command->help);
@@ -48,9 +46,7 @@ void ctl_list_verbs(const char *first, struct buf *out)
 
 static int write_out(struct buf *out)
 {
-    int code = ctl_write(buf_bytes(out));
-    buf_done(out);
-    return code;
+    return ctl_write_take(out);
 }
 
 int ctl_help_all(const struct ctl_flag_table *table)
@@ -60,11 +56,11 @@ int ctl_help_all(const struct ctl_flag_table *table)
                             "Operates a Lethe cluster over its HTTP API.\n\ncommands:\n");
     list_commands(NULL, &out);
     buf_append_string(&out, "\nflags of all commands:\n");
-    client_flags_help(table->rows, table->count, ctl_flag_is_common, NULL, &out);
-    buf_append_string(&out,
-                      "\nA channel is TYPE/ID, for example 2/room-1.\n"
-                      "Use 'lethectl help COMMAND' for the flags of a command, and 'lethectl help "
-                      "exit-codes'\nfor the exit codes.\n");
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    flags_help(common.rows, common.count, &out);
+    buf_append_string(&out, "\nA channel is TYPE/ID, for example 2/room-1.\n"
+                            "Use 'lethectl help COMMAND' for the flags of a command, and 'lethectl help "
+                            "exit-codes'\nfor the exit codes.\n");
     return write_out(&out);
 }
 
@@ -73,8 +69,8 @@ int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *c
     struct buf out = BUF_INIT;
     buf_printf(&out, "usage: lethectl %s%s%s [FLAG ...]\n\n%s\n\n", command->name,
                command->arguments[0] != '\0' ? " " : "", command->arguments, command->help);
-    client_flags_help(table->rows, table->count, ctl_flag_is_own, (void *)(uintptr_t)command, &out);
-    client_flags_help(table->rows, table->count, ctl_flag_is_common, NULL, &out);
+    const struct ctl_flag_table taken = ctl_flags_select(table, command->flags, CTL_COMMON_FLAGS);
+    flags_help(taken.rows, taken.count, &out);
     return write_out(&out);
 }
 
@@ -82,8 +78,7 @@ static int help_exit_codes(void)
 {
     struct buf out = BUF_INIT;
     for (size_t i = 0; i < ctl_exit_rows_count; i++)
-        buf_printf(&out, "%2d  %-14s %s\n", ctl_exit_rows[i].code, ctl_exit_rows[i].name,
-                   ctl_exit_rows[i].meaning);
+        buf_printf(&out, "%2d  %-14s %s\n", ctl_exit_rows[i].code, ctl_exit_rows[i].name, ctl_exit_rows[i].meaning);
     return write_out(&out);
 }
 

@@ -8,17 +8,16 @@ static void append(const char *text, struct buf *out)
     bool is_start = out->len == 0 || out->data[out->len - 1] == '\n';
     if (is_start && (*text == '.' || *text == '\''))
         buf_append_string(out, "\\&");
-    for (; *text != '\0'; text++) {
+    for (; *text != '\0'; text++)
         if (*text == '\\')
             buf_append_string(out, "\\e");
         else if (*text == '-')
             buf_append_string(out, "\\-");
         else
             buf_put_u8(out, (uint8_t)*text);
-    }
 }
 
-static void add_flag(const struct client_flag *flag, struct buf *out)
+static void add_flag(const struct flag *flag, struct buf *out)
 {
     buf_append_string(out, ".TP\n");
     if (flag->letter != 0)
@@ -26,10 +25,10 @@ static void add_flag(const struct client_flag *flag, struct buf *out)
     buf_append_string(out, "\\fB\\-\\-");
     append(flag->name, out);
     buf_append_string(out, "\\fR");
-    if (flag->kind != CLIENT_FLAG_SWITCH) {
-        bool may_be_missing = flag->kind == CLIENT_FLAG_MAY_TIME;
+    if (flag->kind != FLAG_SWITCH) {
+        bool may_be_missing = flag->kind == FLAG_MAY_TIME;
         buf_append_string(out, may_be_missing ? "[=\\fI" : " \\fI");
-        append(flag->value != NULL ? flag->value : "X", out);
+        append(flag->value, out);
         buf_append_string(out, may_be_missing ? "\\fR]" : "\\fR");
     }
     buf_append_string(out, "\n");
@@ -37,19 +36,14 @@ static void add_flag(const struct client_flag *flag, struct buf *out)
     buf_append_string(out, "\n");
 }
 
-static void add_flags(const struct ctl_flag_table *table, const struct ctl_command *command,
-                      struct buf *out)
+static void add_flags(const struct ctl_flag_table *table, const char *names, struct buf *out)
 {
-    for (size_t i = 0; i < table->count; i++) {
-        const char *name = table->rows[i].name;
-        if (command != NULL ? ctl_flag_is_own(name, (void *)(uintptr_t)command)
-                            : ctl_flag_is_common(name, NULL))
-            add_flag(&table->rows[i], out);
-    }
+    const struct ctl_flag_table named = ctl_flags_select(table, names, "");
+    for (size_t i = 0; i < named.count; i++)
+        add_flag(&named.rows[i], out);
 }
 
-static void add_command(const struct ctl_flag_table *table, const struct ctl_command *command,
-                        struct buf *out)
+static void add_command(const struct ctl_flag_table *table, const struct ctl_command *command, struct buf *out)
 {
     buf_append_string(out, ".SS \"lethectl ");
     append(command->name, out);
@@ -58,7 +52,7 @@ static void add_command(const struct ctl_flag_table *table, const struct ctl_com
     buf_append_string(out, "\"\n");
     append(command->help, out);
     buf_append_string(out, ".\n");
-    add_flags(table, command, out);
+    add_flags(table, command->flags, out);
 }
 
 static void add_exit_codes(struct buf *out)
@@ -73,10 +67,9 @@ static void add_exit_codes(struct buf *out)
 
 static void add_environment(struct buf *out)
 {
-    static const char *const rows[][2] = {
-        {"LETHE_SERVER", "servers to use if --server is not given"},
-        {"LETHE_TOKEN", "access token to use if --token is not given"},
-        {"LETHE_CACERT", "CA certificates to use if --cacert is not given"}};
+    static const char *const rows[][2] = {{"LETHE_SERVER", "servers to use if --server is not given"},
+                                          {"LETHE_TOKEN", "access token to use if --token is not given"},
+                                          {"LETHE_CACERT", "CA certificates to use if --cacert is not given"}};
     buf_append_string(out, ".SH ENVIRONMENT\n");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         buf_printf(out, ".TP\n.B %s\n", rows[i][0]);
@@ -99,14 +92,12 @@ int ctl_help_man(const struct ctl_flag_table *table)
                "Destructive commands ask for confirmation; without a terminal they need "
                "\\fB\\-\\-yes\\fR.\n.SH OPTIONS\nThese flags work with all commands:\n",
                LETHE_VERSION);
-    add_flags(table, NULL, &out);
+    add_flags(table, CTL_COMMON_FLAGS, &out);
     buf_append_string(&out, ".SH COMMANDS\n");
     for (size_t i = 0; i < ctl_commands_count; i++)
         add_command(table, &ctl_commands[i], &out);
     add_exit_codes(&out);
     add_environment(&out);
     buf_append_string(&out, ".SH SEE ALSO\n.BR lethed (8),\n.BR lethe\\-bench (1)\n");
-    int code = ctl_write(buf_bytes(&out));
-    buf_done(&out);
-    return code;
+    return ctl_write_take(&out);
 }

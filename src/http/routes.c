@@ -10,16 +10,20 @@
 
 /* clang-format off */
 #define CHANNEL "/v1/channels/{channel_type}/{channel_id}"
-#define DELETE_OPTIONS "reason operator dry_run clamp erase"
+#define DELETE_ORIGIN "reason operator" /* delete_origin_given */
+#define DELETE_OPTIONS DELETE_ORIGIN " dry_run clamp erase"
 #define READ_PARAMETERS                                                                            \
     "from_seq to_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
-    "until consistency max_staleness min_index wait redirect"
+    "until position consistency max_staleness min_index wait redirect"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq"
+#define SELECTOR "from_uid channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_NDJSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
 #define WUKONG .write_problem = wukong_write_problem
 #define TELLS_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
+#define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* a token for a prefix: its own jobs */
+#define SEES_CONSUMER (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define PUBLIC (ACCESS_OPEN | ACCESS_ANY_HOST)
 
 /* Paths with a fixed last part must come before those with a name in the same place. */
@@ -47,7 +51,9 @@ const struct route routes[] = {
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic redirect", .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = MESSAGE_MEMBERS},
     {"GET", CHANNEL "/messages:tail", "tail", tail_run, ROLE_READ,
-     .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "after_seq consistency max_staleness min_index redirect"},
+     .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "position after_seq consistency max_staleness min_index redirect"},
+    {"GET", "/v1/changes", "changes", feed_run, ROLE_READ | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON, MEDIA_EVENTS},
+     .parameters = "channel_type channel_prefix slots from cursor"},
     {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
      .parameters = "from_seq to_seq consistency max_staleness min_index redirect"},
     {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ,
@@ -67,8 +73,10 @@ const struct route routes[] = {
      .parameters = "consistency max_staleness min_index redirect"},
     {"DELETE", CHANNEL, "delete_channel", delete_channel_run, ROLE_DELETE, .offers = JSON,
      .parameters = DELETE_OPTIONS " redirect", .takes_if_match = true},
-    {"GET", "/v1/channels", "channels", channels_run, ROLE_READ, .offers = {MEDIA_JSON, MEDIA_NDJSON},
-     .parameters = "prefix type slot limit cursor consistency"},
+    {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
+     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "prefix type slot limit cursor consistency"},
+    {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait",
+     .takes = TAKES_JSON, .members = "channels newest"},
     {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = "channel_type channel_id " MESSAGE_MEMBERS},
@@ -78,15 +86,29 @@ const struct route routes[] = {
      ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON, .parameters = "redirect"},
     {"GET", "/v1/deletes/{delete_id}", "delete_status", delete_status_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .parameters = "wait timeout redirect"},
-    {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ, .offers = LISTED,
-     .parameters = "slot since_index channel_type channel_id operator reason since until limit cursor marks consistency"},
+    {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
+     .parameters = "slot since_index channel_type channel_id channel_prefix operator reason since until limit cursor "
+                   "marks consistency"},
 
+    {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
+     .offers = JSON, .takes = TAKES_JSON, .members = SELECTOR},
+    {"POST", "/v1/messages:export", "export_selected", selector_export_run, ROLE_READ | ACCESS_IN_BODY,
+     .offers = {MEDIA_NDJSON}, .parameters = "cursor", .takes = TAKES_JSON, .members = SELECTOR},
+    {"POST", "/v1/messages:delete", "delete_selected", selector_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
+     .takes = TAKES_JSON, .members = SELECTOR " forget_channels block dry_run erase " DELETE_ORIGIN},
     {"GET", "/v1/users/{from_uid}/messages:export", "export_user", user_export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
      .parameters = "cursor"},
-    {"DELETE", "/v1/users/{from_uid}/messages", "delete_user", user_delete_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "reason operator dry_run erase before channel_type channel_prefix block"},
+    {"DELETE", "/v1/users/{from_uid}/messages", "delete_user", user_delete_run, ROLE_DELETE | ACCESS_IN_BODY,
+     .offers = JSON, .parameters = DELETE_ORIGIN " dry_run erase before channel_type channel_prefix block"},
     {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/users/{from_uid}", "user", user_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
+
+    {"PUT", "/v1/consumers/{name}", "set_consumer", consumer_put_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
+     .takes = TAKES_JSON, .members = "channel_type channel_prefix cursor"},
+    {"GET", "/v1/consumers/{name}", "consumer", consumer_get_run, SEES_CONSUMER, .offers = JSON},
+    {"DELETE", "/v1/consumers/{name}", "remove_consumer", consumer_delete_run, ROLE_READ | ROLE_ADMIN | ACCESS_IN_BODY,
+     .offers = JSON},
+    {"GET", "/v1/consumers", "consumers", consumers_run, SEES_CONSUMER, .offers = JSON},
 
     {"GET", "/v1/cluster", "cluster", cluster_run, TELLS_STATE, .offers = JSON},
     {"GET", "/v1/nodes", "nodes", nodes_run, TELLS_STATE, .offers = JSON},
@@ -130,19 +152,21 @@ const struct route routes[] = {
      .takes = MAYBE_JSON, .members = "dry_run"},
     {"POST", "/v1/admin/checks", "check", check_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "slot"},
-    {"POST", "/v1/jobs/{job_id}:cancel", "cancel_job", job_cancel_run, ROLE_ADMIN | ROLE_DELETE, .offers = JSON,
+    {"POST", "/v1/jobs/{job_id}:cancel", "cancel_job", job_cancel_run, SEES_JOB, .offers = JSON,
      .takes = MAYBE_JSON},
     {"GET", "/v1/jobs", "jobs", jobs_run, ROLE_ADMIN, .offers = JSON},
-    {"GET", "/v1/jobs/{job_id}/certificate", "job_certificate", job_certificate_run, ROLE_ADMIN | ROLE_DELETE,
+    {"GET", "/v1/jobs/{job_id}/certificate", "job_certificate", job_certificate_run, SEES_JOB,
      .offers = JSON},
-    {"GET", "/v1/jobs/{job_id}", "job", job_run, ROLE_ADMIN | ROLE_DELETE, .offers = JSON},
+    {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait timeout"},
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
     {"POST", "/v1/admin/backups/{backup_id}:verify", "verify_backup", backup_verify_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON},
+    {"POST", "/v1/admin/backups/{backup_id}:download", "download_backup", backup_download_run, ROLE_ADMIN,
+     .offers = {MEDIA_TAR}, .takes = MAYBE_JSON},
     {"DELETE", "/v1/admin/backups/{backup_id}", "remove_backup", backup_remove_run, ROLE_ADMIN, .offers = JSON},
     {"POST", "/v1/admin/backups", "backup", backup_create_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
-     .members = "name node"},
+     .members = "name node replace"},
     {"GET", "/v1/admin/backups", "backups", backups_list_run, ROLE_ADMIN, .offers = JSON},
 
     {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON,

@@ -35,28 +35,26 @@ struct msg_source_estimate {
 };
 
 /* Takes the snapshot, in constant time. Close the source before the store. */
-MUST_USE enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret,
-                                  struct why *why);
+MUST_USE enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret, struct why *why);
 void msg_source_close(struct msg_source *source); /* NULL is fine */
 void msg_source_info(const struct msg_source *source, struct msg_source_info *ret);
 /* Estimates the size of a delta since base and of a full install. Takes a few seeks per channel of the slot. */
-MUST_USE enum err msg_source_estimate(struct msg_source *source, uint64_t base,
-                                      struct msg_source_estimate *ret, struct why *why);
+MUST_USE enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct msg_source_estimate *ret,
+                                      struct why *why);
 /* Sets what to send. Call it once, before the first msg_source_next. base: for a delta; 0 for a full install.
  * ERR_CONFLICT: a delta since base is not possible. */
-MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind,
-                                   uint64_t base, struct why *why);
+MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base,
+                                   struct why *why);
 /* Adds the rows after cursor to chunk, which chunk_out_init has begun: at least one, at most max_rows and about
  * max_bytes (0: the limits of a chunk). The same cursor always gives the same rows. Then end the chunk with
  * chunk_out_end and *ret_cursor. *ret_done: this is the last chunk. Send it even if it is empty, because the sink
  * needs its cursor. ERR_BAD_FORMAT: the cursor is not from this source. */
-MUST_USE enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows,
-                                  size_t max_bytes, struct chunk_out *chunk, struct buf *ret_cursor,
-                                  bool *ret_done, struct why *why);
+MUST_USE enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
+                                  struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why);
 /* Fills target, digest, counts and counts_count of an END frame. The caller fills the other fields. cursor is that
  * of the last chunk; ERR_BAD_FORMAT for any other. */
-MUST_USE enum err msg_source_end(const struct msg_source *source, struct bytes cursor,
-                                 struct chunk_end *ret, struct why *why);
+MUST_USE enum err msg_source_end(const struct msg_source *source, struct bytes cursor, struct chunk_end *ret,
+                                 struct why *why);
 
 /* ---- sink -------------------------------------------------------------------------------------- */
 struct msg_sink;
@@ -84,28 +82,29 @@ struct msg_sink_info {
  * over anything. On success the caller owns *ret.
  * Errors: ERR_CONFLICT  the applied index is not between base and target, an unfinished full install, or an
  *                       unfinished delta with a later target */
-MUST_USE enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
-                                 struct store_batch *batch, struct msg_sink **ret, struct why *why);
+MUST_USE enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options, struct store_batch *batch,
+                                 struct msg_sink **ret, struct why *why);
 /* Continues an unfinished session after a restart. ERR_NOT_FOUND: the slot has none. */
-MUST_USE enum err msg_sink_resume(struct msg *msg, uint32_t slot, struct msg_sink **ret,
-                                  struct why *why);
+MUST_USE enum err msg_sink_resume(struct msg *msg, uint32_t slot, struct msg_sink **ret, struct why *why);
 void msg_sink_info(const struct msg_sink *sink, struct msg_sink_info *ret);
 /* Writes the rows of a chunk and the progress in one batch, without sync. Ignores a chunk that was written before.
  * msg_sink_info then has the number of the next chunk.
  * Errors: ERR_IGNORED   a later chunk than the next one: fetch that one again
  *         ERR_CORRUPT   invalid rows or cursor. The chunk has no effect: fetch it again or begin a full install */
-MUST_USE enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows,
-                                struct why *why);
+MUST_USE enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *rows, struct why *why);
+/* Brings the rows that msg_sink_rows will read for a chunk of a delta into the store's cache. Several threads can divide
+ * the work: share is below shares. It reports nothing: msg_sink_rows meets the same errors. Thread: any */
+void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_t share, uint32_t shares);
 /* Checks that the install is complete and correct. Then adds the applied index, term and digest to batch, and the
  * removal of the marker and the progress. The caller writes and syncs batch, together with its Raft state. After
  * that, entries can be applied to the slot again. Only msg_sink_free may follow.
  * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the source. batch is unchanged. */
-MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end,
-                                  struct store_batch *batch, struct why *why);
+MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch,
+                                  struct why *why);
 /* Writes the open apply batch. Then adds to batch the removal of the whole state of the slot and a new marker, as if
  * a full install had begun. Do not apply entries to the slot until a full install is complete. */
-MUST_USE enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker,
-                           struct store_batch *batch, struct why *why);
+MUST_USE enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch,
+                           struct why *why);
 /* Frees the memory only: msg_sink_resume can continue the session. NULL is fine. */
 void msg_sink_free(struct msg_sink *sink);
 

@@ -15,12 +15,19 @@ struct msg;
 struct msg_options {
     struct store *store; /* borrowed */
     uint32_t slot_count;
-    uint32_t cache_channels; /* channels whose last seq and counts are kept in memory; 0: 150,000 */
+    uint64_t memory_bytes;    /* for the caches of channels, users and dedup ids; 0: 64 MiB */
+    uint32_t recent_changes;  /* that all slots together keep in memory for readers; 0: 131,072 */
     uint64_t batch_max_bytes; /* the open batch is written above this size; 0: 4 MiB */
 };
 
 struct msg *msg_new(const struct msg_options *options);
 void msg_free(struct msg *msg);
+
+/* The cache of channels. A miss reads rows. */
+struct msg_cache_stats {
+    uint64_t bytes, limit_bytes, hits, misses;
+};
+struct msg_cache_stats msg_cache_stats(const struct msg *msg); /* Thread: any */
 
 /* ---- apply: one thread ----------------------------------------------------------------------
  * Changes of entries are added to one open batch. msg_apply_flush writes the batch. msg_apply also writes it when it is
@@ -30,40 +37,106 @@ void msg_free(struct msg *msg);
  * Errors: ERR_BAD_FORMAT, ERR_WRONG_FORMAT  malformed or unknown command: stop the process.
  *         ERR_CORRUPT      a row that the entry needs fails its checksum. The entry has changed nothing, and other
  *                          slots can continue.
+ *         ERR_WOULD_WAIT   see store_forbid_waiting. Likewise nothing has changed: apply the entry again later.
  *         ERR_DISK_FAILED  stop the process. */
-MUST_USE enum err msg_apply(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                            struct bytes command, struct msg_result **ret_result, struct why *why);
+MUST_USE enum err msg_apply(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct bytes command,
+                            struct msg_result **ret_result, struct why *why);
 /* Applies an EMPTY or CONFIG entry: only sets the applied index. */
-MUST_USE enum err msg_apply_nothing(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                    struct why *why);
+MUST_USE enum err msg_apply_nothing(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct why *why);
 /* Whether entries were applied since the last call although a row that they read is damaged. */
 bool msg_has_passed_damage(struct msg *msg);
 /* Writes the open batch, without sync. It includes the digests and applied indexes of the slots it changes. */
 MUST_USE enum err msg_apply_flush(struct msg *msg, struct why *why);
 
+/* The lookups of a command that would wait for a table. Zero it at first; the caller frees `messages`. */
+struct msg_missing {
+    struct msg_missing_message {
+        uint32_t part, message;
+        bool has_head;        /* the channel is in the cache */
+    } *messages;              /* of an append */
+    uint32_t count, capacity; /* count 0: those of the whole command, and of its slot */
+};
+/* Makes the lookups of an encoded command (empty: an entry without one) that is applied later, without waiting. Changes
+ * only caches, so that msg_apply of an append seldom reads a row. The open batch must be written, and no install may be
+ * changing the slot. Errors: ERR_WOULD_WAIT  *ret says what to pass to msg_read_missing; as msg_check_needed */
+MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,
+                                 struct why *why);
+/* Brings these rows into the store's cache. Several threads can divide the work: share is below shares, which is at most
+ * the count, or 1. Thread: any. Errors: as msg_check_needed */
+MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes encoded,
+                                   const struct msg_missing *missing, uint32_t share, uint32_t shares, struct why *why);
+
 /* Raises the last seq of a channel to through_seq. The seqs in between are never used, and do not count as deleted.
  * Creates the channel at time_ms if necessary. Does nothing if the last seq is through_seq or higher.
  * This is not a command, so it is only for a store without other replicas (src/rescue). */
-MUST_USE enum err msg_skip_seqs(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                struct channel channel, uint64_t through_seq, uint64_t time_ms,
-                                struct why *why);
+MUST_USE enum err msg_skip_seqs(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct channel channel,
+                                uint64_t through_seq, uint64_t time_ms, struct why *why);
+/* The first message of a channel will get the seq after seq_base, which must be above the slot's present one. Like
+ * msg_skip_seqs, only for a store without other replicas. Errors: ERR_BAD_PARAMETER  2^62 or more */
+MUST_USE enum err msg_raise_seq_base(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, uint64_t seq_base,
+                                     struct why *why);
+/* Withdraws what the consumers have confirmed: an index of the old cluster may mean another entry here. They keep their
+ * cursors. Only for a store without other replicas. */
+MUST_USE enum err msg_restore_consumers(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct why *why);
+
+/* Replaces the histories that the slot descends from. Only for a store without other replicas. */
+MUST_USE enum err msg_set_ancestors(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
+                                    const struct msg_ancestors *ancestors, struct why *why);
 
 struct command;
 /* Applies a DELETE that another store has applied. Its seqs were used there, even if this store lacks them: they are
  * deleted here, and the last seq becomes at least their end. Seqs above known_seq that are in no delete are skipped, as
  * by msg_skip_seqs. Like it, only for a store without other replicas. */
 MUST_USE enum err msg_replay_delete(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                    const struct command *command, uint64_t known_seq,
+                                    const struct command *command, uint64_t known_seq, struct why *why);
+
+/* The jobs of a slot as another store had them. */
+struct msg_replayed_jobs {
+    const struct msg_user_deletion *items;
+    uint32_t count;
+    uint64_t through_index; /* they are the state at this log index: a job that changed later stays as it is */
+    uint64_t applied,
+        log_end;        /* this store has applied the entries (applied, log_end], which may not have been committed */
+    bool lacks_deletes; /* then no job becomes done, because its certificate could be false */
+};
+/* Stores the jobs with their blocks, after their deletes were replayed. If a job becomes done, this
+ * reads all messages of the slot, and removes the rows of users that the job has removed in the other store.
+ * Uses the log indexes after *index, and sets it to the last one. Only for a store without other replicas. */
+MUST_USE enum err msg_replay_jobs(struct msg *msg, uint32_t slot, uint64_t *index, uint64_t term,
+                                  const struct msg_replayed_jobs *jobs, struct why *why);
+
+/* Adds the dedup rows that this store lacks, as the entry `index`. Their messages count as deleted. Reads all dedup rows
+ * of the slot. Only for a store without other replicas. */
+MUST_USE enum err msg_replay_retries(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
+                                     const struct msg_retry *retries, uint32_t count, struct why *why);
+
+struct command_forget;
+/* Applies a FORGET as a part of the last entry, without a limit of rows and without a delete record of its own. Only
+ * for a store without other replicas. */
+MUST_USE enum err msg_replay_forget(struct msg *msg, uint32_t slot, uint64_t term, const struct command_forget *forget,
                                     struct why *why);
+/* Adds a delete record of a forgotten channel that this store does not have, as the entry record->log_index. Its seqs
+ * are not used again. Only for a store without other replicas. */
+MUST_USE enum err msg_replay_trace(struct msg *msg, uint32_t slot, uint64_t term,
+                                   const struct row_delete_record *record, struct why *why);
 
 /* ---- queries: any thread. Slices and arrays of answers are in arena ------------------------------ */
-MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *query,
-                               struct arena *arena, struct msg_page *ret, struct why *why);
+MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena,
+                               struct msg_page *ret, struct why *why);
+/* See msg/changes.h. Errors: ERR_BAD_PARAMETER  a channel is in another slot; ERR_UNREADY  the history is 0 */
+MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,
+                                  struct msg_changes *ret, struct why *why);
+/* See msg/feed.h. Errors: ERR_BAD_PARAMETER  the place is ahead of the slot, or made up; ERR_UNKNOWN_HISTORY */
+MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
+                               struct feed_step *ret, struct why *why);
+MUST_USE enum err msg_get_ancestors(struct msg *msg, uint32_t slot, struct msg_ancestors *ret, struct why *why);
+/* Finds the last log index that the slot shares with an earlier history. Errors: ERR_UNKNOWN_HISTORY */
+MUST_USE enum err msg_find_ancestor(struct msg *msg, uint32_t slot, uint64_t history, uint64_t *ret_shared_index,
+                                    struct why *why);
 /* Errors: ERR_SEQ_NOT_FOUND  seq is above the last seq
  *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if its record was removed */
-MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq,
-                                  struct arena *arena, struct msg_message *ret,
-                                  uint64_t *ret_delete_index, uint64_t *ret_applied_index,
+MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
+                                  struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
                                   struct why *why);
 /* Returns the visible messages of query->seqs in ascending order, without duplicates. page->deleted has the deleted
  * seqs. */
@@ -72,82 +145,106 @@ MUST_USE enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, s
 /* Finds messages of the channel by client_msg_no. With from_uid, finds those within the dedup window. Without it,
  * searches the messages of all senders, the newest first. One call looks at no more than 2,000 messages or 4 MiB, so
  * an answer can be empty and still have `more`. */
-MUST_USE enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query,
-                                         struct arena *arena, struct msg_page *ret,
-                                         struct why *why);
+MUST_USE enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, struct arena *arena,
+                                         struct msg_page *ret, struct why *why);
 /* Finds a message of the channel by message_id. ERR_NOT_FOUND */
-MUST_USE enum err msg_find_message_id(struct msg *msg, struct channel channel, uint64_t message_id,
-                                      struct arena *arena, struct msg_message *ret,
-                                      struct why *why);
+MUST_USE enum err msg_find_message_id(struct msg *msg, struct channel channel, uint64_t message_id, struct arena *arena,
+                                      struct msg_message *ret, struct why *why);
 /* An unknown channel is OK, with zeros. */
-MUST_USE enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *arena,
-                                  struct msg_channel *ret, struct why *why);
-/* Like msg_get_channel, but works if the last message is damaged: it reports the last message before the damage. */
-MUST_USE enum err msg_get_damaged_channel(struct msg *msg, struct channel channel,
-                                          struct arena *arena, struct msg_channel *ret,
-                                          struct why *why);
-MUST_USE enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query,
-                                    struct arena *arena, struct msg_channels *ret, struct why *why);
-MUST_USE enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query,
-                                   struct arena *arena, struct msg_deletes *ret, struct why *why);
-/* Adds up the first `max` delete records of the slot above since_index and up to through_index. */
-MUST_USE enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index,
-                                  uint64_t through_index, uint64_t max, struct msg_deletes_sum *ret,
+MUST_USE enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *arena, struct msg_channel *ret,
                                   struct why *why);
-/* Errors: ERR_NOT_FOUND; ERR_COLLECTED  the record was removed */
-MUST_USE enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index,
-                                 struct arena *arena, struct msg_delete_record *ret,
-                                 struct why *why);
+/* Like msg_get_channel, but works if the last message is damaged: it reports the last message before the damage. */
+MUST_USE enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct arena *arena,
+                                          struct msg_channel *ret, struct why *why);
+MUST_USE enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query, struct arena *arena,
+                                    struct msg_channels *ret, struct why *why);
+MUST_USE enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query, struct arena *arena,
+                                   struct msg_deletes *ret, struct why *why);
+/* Adds up the first `max` delete records of the slot above since_index and up to through_index. */
+MUST_USE enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index,
+                                  uint64_t max, struct msg_deletes_sum *ret, struct why *why);
+/* Returns the record. If it continues earlier deletes of the same request, its ranges and counts include those.
+ * Errors: ERR_NOT_FOUND; ERR_COLLECTED  one of the records was removed */
+MUST_USE enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index, struct arena *arena,
+                                 struct msg_delete_record *ret, struct why *why);
 /* Returns what a delete would do now. ret->ranges are the ranges for COMMAND_DELETE; none: nothing to delete. If a
  * range ends above the last seq and clamp is not set, this returns OK and ret->err is ERR_END_BEYOND_LAST. */
-MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request,
-                                     struct arena *arena, struct msg_delete_result *ret,
-                                     uint64_t *ret_applied_index, struct why *why);
+MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request, struct arena *arena,
+                                     struct msg_delete_result *ret, uint64_t *ret_applied_index, struct why *why);
 /* Reads the rows that an encoded command needs. A committed one that cannot be applied stops its slot, so damage must
  * be found before. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode */
-MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded,
-                                   struct why *why);
-/* Finds the messages of one user in a slot. If *ret has `more`, call it again with its next and next_seq. */
-MUST_USE enum err msg_get_user(struct msg *msg, const struct msg_user_query *query,
-                               struct arena *arena, struct msg_user *ret, struct why *why);
-/* Returns the jobs of a slot that delete the messages of a user. job: only this one; empty: all. */
-MUST_USE enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job,
-                                          struct arena *arena, struct msg_user_deletions *ret,
-                                          struct why *why);
-/* Answers any of the queries above. Also fills ret->err and ret->text on failure. Returns ret->err. */
-MUST_USE enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena,
-                          struct msg_answer *ret, struct why *why);
-struct msg_retention_plan {
-    uint64_t through_seq; /* delete messages up to this seq; 0: none */
-    const char *reason;   /* static string: max_age, max_messages or max_bytes */
+MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
+/* Whether an encoded command is an append of which every message would get ERR_USER_BLOCKED now. In doubt: false. It
+ * reads rows only for messages of blocked users that have a client_msg_no, and does not wait for a table. */
+bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
+/* Whether an encoded command is an append that has a retry of a deleted message, or a message of a blocked user, now. In
+ * doubt: true. */
+bool msg_has_retry(struct msg *msg, uint32_t slot, struct bytes encoded);
+/* An append, divided into such messages and the rest. */
+struct msg_screened {
+    struct msg_result *result; /* owned; of all messages, without slot, log index and term */
+    struct blob *rest; /* owned; the command to propose. NULL: nothing would be stored, and result is complete */
+    uint32_t *sources; /* private: for each message, the one of the rest that has its result or its last seq */
 };
-/* Finds the messages that the retention limits of channel (from msg_list_channels) would delete now. now_ms 0:
- * ignores max_age. */
-MUST_USE enum err msg_plan_retention(struct msg *msg, const struct msg_channel *channel,
-                                     uint64_t now_ms, struct msg_retention_plan *ret,
-                                     struct why *why);
-MUST_USE enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_state *ret,
-                                     struct why *why);
+/* NULL: the command has no such message, or that cannot be told without waiting for a table (see msg_look_ahead). If it
+ * has one, this may wait for the rows of its channels. */
+struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes encoded);
+void msg_screened_add(struct msg_screened *screened, const struct msg_result *of_rest); /* completes the result */
+void msg_screened_free(struct msg_screened *screened);                                  /* NULL is fine */
+/* Finds the messages of one user in a slot. If *ret has `more`, call it again with its next and next_seq. */
+MUST_USE enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena,
+                               struct msg_user *ret, struct why *why);
+/* Returns the jobs of a slot that delete the messages of a user. job: only this one; empty: all. */
+MUST_USE enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
+                                          struct msg_user_deletions *ret, struct why *why);
+/* Returns the consumers of a slot. Without finds_lags, pending_since_ms is 0, and no delete record is read. */
+MUST_USE enum err msg_list_consumers(struct msg *msg, uint32_t slot, bool finds_lags, struct arena *arena,
+                                     struct msg_consumers *ret, struct why *why);
+struct msg_forgets_query {
+    uint32_t slot;
+    struct selection selection; /* with users: only channels in which one of them has written */
+    uint64_t below_index;       /* only channels that earlier entries created */
+    struct channel after;       /* `last` of the previous answer; no id: from the beginning */
+};
+struct msg_forgets {
+    const struct command_forget *commands; /* without origin. A channel can need several: ask until none is left */
+    uint32_t count;
+    bool more; /* there may be channels after `last` */
+    struct channel last;
+    uint64_t applied_index;
+};
+/* Returns commands that forget the selected channels without messages. It may read all rows of users in the slot. */
+MUST_USE enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
+                                   struct msg_forgets *ret, struct why *why);
+/* The seq above which the channel would begin, in a slot with this seq base. */
+MUST_USE enum err msg_get_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t slot_base,
+                                   uint64_t *ret, struct why *why);
+/* Answers any of the queries above. Also fills ret->err and ret->text on failure. Returns ret->err. */
+MUST_USE enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                          struct why *why);
+MUST_USE enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_state *ret, struct why *why);
+/* Visits the channels that got messages or deletes, or were forgotten, in the applied entries (after, through]. Reads
+ * only memory. False: they are not known, because the entries are too old or an install has replaced them. */
+bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t through, msg_on_changed *on_changed,
+                       void *arg);
 
 /* ---- checks ------------------------------------------------------------------------------------ */
 struct msg_check {
     uint64_t applied_index;
     struct hash128 stored, recomputed;
     uint64_t messages, channels, intervals, delete_records, dedup_rows;
-    bool counts_fit;  /* all rows are consistent with each other (see check.c) */
-    char misfit[192]; /* describes the first inconsistency; empty: none */
+    bool is_consistent;      /* all rows are consistent with each other (see check.c) */
+    char inconsistency[192]; /* describes the first inconsistency; empty: none */
 };
 /* Recomputes the digest of a slot from the rows in one snapshot, and checks them. ERR_CORRUPT: why names the row. */
-MUST_USE enum err msg_recompute(struct msg *msg, uint32_t slot, struct msg_check *ret,
-                                struct why *why);
+MUST_USE enum err msg_recompute(struct msg *msg, uint32_t slot, struct msg_check *ret, struct why *why);
 /* Called about every 256 KiB with the number of bytes read so far. It may wait to limit the rate. Returns false to
  * end the check. */
 typedef bool msg_on_check_progress(uint64_t bytes_read, void *arg);
 /* Like msg_recompute, for a snapshot of the caller (NULL: a new one). ERR_CONFLICT: on_progress ended the check. */
-MUST_USE enum err msg_recompute_paced(struct msg *msg, uint32_t slot,
-                                      struct store_snapshot *snapshot,
-                                      msg_on_check_progress *on_progress, void *arg,
-                                      struct msg_check *ret, struct why *why);
+MUST_USE enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapshot *snapshot,
+                                      msg_on_check_progress *on_progress, void *arg, struct msg_check *ret,
+                                      struct why *why);
 /* Returns what a value of a slot adds to its digest. It is zero for keys that are not replicated state. */
 struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
 

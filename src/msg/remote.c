@@ -3,6 +3,7 @@
 #include "msg/remote.h"
 
 #include "base/codec.h"
+#include "wire/command.h"
 #include "wire/limits.h"
 
 enum { TEXT_MAX_BYTES = 256 };
@@ -25,13 +26,18 @@ static void channels_query_fields(struct codec *codec, struct msg_channels_query
 {
     uint32_t type = (uint32_t)(query->type + 1); /* -1 means all types */
     codec_u32(codec, &type, UINT8_MAX + 1);
-    if (codec_is_reading(codec)) {
+    if (codec_is_reading(codec))
         query->type = (int)type - 1;
-    }
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     codec_block(codec, &query->prefix, CHANNEL_ID_MAX_BYTES);
     codec_channel(codec, &query->after, true);
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
+}
+
+static void retries_at_fields(struct codec *codec, struct msg_retries_at *at)
+{
+    codec_u8(codec, &at->of, MSG_RETRIES_FORGOTTEN);
+    CODEC_NUMBERS(codec, &at->generation, &at->id_high);
 }
 
 static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *query)
@@ -45,9 +51,13 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     }
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     CODEC_NUMBERS(codec, &query->since_index, &query->since_ms, &query->until_ms);
-    codec_block(codec, &query->operator_name, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &query->reason, COMMAND_TEXT_MAX_BYTES);
+    codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
+    codec_block(codec, &query->reason, DELETE_TEXT_MAX_BYTES);
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
+    codec_bool(codec, &query->is_journal);
+    codec_channel(codec, &query->next, true);
+    if (query->is_journal)
+        retries_at_fields(codec, &query->retries_at);
 }
 
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
@@ -57,6 +67,7 @@ static void preview_query_fields(struct codec *codec, struct msg_delete_request 
     codec_ranges(codec, &query->ranges, &query->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &query->through_seq, &query->keep, &query->before_ms);
     codec_bool(codec, &query->clamp);
+    codec_bool(codec, &query->erase);
 }
 
 static void seq_field(struct codec *codec, uint64_t *seq)
@@ -66,27 +77,76 @@ static void seq_field(struct codec *codec, uint64_t *seq)
 
 static void name_field(struct codec *codec, struct bytes *name)
 {
-    codec_block(codec, name, COMMAND_CLIENT_MSG_NO_MAX_BYTES);
+    codec_block(codec, name, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
 }
 
 static void text_field(struct codec *codec, struct bytes *text)
 {
-    codec_block(codec, text, COMMAND_TEXT_MAX_BYTES);
+    codec_block(codec, text, DELETE_TEXT_MAX_BYTES);
 }
 
 static void user_query_fields(struct codec *codec, struct msg_user_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
-    codec_block(codec, &query->from_uid, COMMAND_FROM_UID_MAX_BYTES);
-    codec_check(codec, query->from_uid.len > 0);
+    fields_codec(codec, selection_fields(&query->selection));
+    codec_check(codec, selection_check(&query->selection, NULL) == OK);
     codec_u8(codec, &query->wants, MSG_USER_RANGES);
     codec_u32(codec, &query->rows_max, MSG_USER_ROWS_MAX);
     codec_u32(codec, &query->limit, MSG_USER_ROWS_MAX);
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
-    codec_u32(codec, &query->channel_types, UINT8_MAX + 1);
-    codec_block(codec, &query->channel_prefix, CHANNEL_ID_MAX_BYTES);
     codec_channel(codec, &query->next, true);
-    CODEC_NUMBERS(codec, &query->before_ms, &query->below_index, &query->next_seq);
+    CODEC_NUMBERS(codec, &query->below_index, &query->next_seq);
+}
+
+void msg_position_fields(struct codec *codec, struct msg_position *position)
+{
+    CODEC_NUMBERS(codec, &position->history, &position->index, &position->seq, &position->doubted_seq,
+                  &position->scan_seq, &position->scan_index);
+    codec_check(codec, msg_position_is_valid(position));
+}
+
+static void reader_fields(struct codec *codec, struct msg_reader *reader)
+{
+    codec_channel(codec, &reader->channel, false);
+    msg_position_fields(codec, &reader->position);
+    codec_bool(codec, &reader->is_by_index);
+    CODEC_NUMBERS(codec, &reader->read_seq);
+}
+
+/* The node that answers sets the history. */
+static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
+{
+    codec_u32(codec, &query->slot, SLOTS_MAX - 1);
+    CODEC_ARRAY(codec, query->readers, query->readers_count, MSG_READERS_MAX, reader_fields);
+    codec_u32(codec, &query->limit, MSG_PAGE_MAX_MESSAGES);
+    codec_check(codec, query->readers_count > 0 && query->limit > 0);
+    codec_bool(codec, &query->newest);
+    codec_bool(codec, &query->wants_records);
+    codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
+    CODEC_NUMBERS(codec, &query->through_index);
+}
+
+static void place_fields(struct codec *codec, struct feed_place *place)
+{
+    codec_u64(codec, &place->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
+    CODEC_NUMBERS(codec, &place->ancestor, &place->sent_id);
+    feed_scan_fields(codec, &place->scan);
+    codec_channel(codec, &place->at, true);
+}
+
+static void feed_query_fields(struct codec *codec, struct feed_query *query)
+{
+    uint32_t type = (uint32_t)(query->filter.type + 1);
+    codec_u32(codec, &type, UINT8_MAX + 1);
+    if (codec_is_reading(codec))
+        query->filter.type = (int)type - 1;
+    codec_block(codec, &query->filter.prefix, CHANNEL_ID_MAX_BYTES);
+    codec_u32(codec, &query->slot, SLOTS_MAX - 1);
+    place_fields(codec, &query->place);
+    codec_u32(codec, &query->max_items, FEED_ITEMS_MAX);
+    codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
+    codec_check(codec, query->max_bytes > 0);
+    codec_bool(codec, &query->may_scan);
 }
 
 /* Returns false if the kind is not known. */
@@ -107,8 +167,15 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         preview_query_fields(codec, &query->preview);
         return true;
     case MSG_QUERY_DELETE:
+    case MSG_QUERY_CONSUMERS:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
         codec_u64(codec, &query->number, UINT64_MAX);
+        return true;
+    case MSG_QUERY_FEED:
+        feed_query_fields(codec, &query->feed);
+        return true;
+    case MSG_QUERY_CHANGES:
+        changes_query_fields(codec, &query->changes);
         return true;
     case MSG_QUERY_USER:
         user_query_fields(codec, &query->user);
@@ -126,7 +193,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         codec_u64(codec, &query->number, UINT64_MAX);
         CODEC_ARRAY(codec, query->seqs, query->seqs_count, MSG_QUERY_ITEMS_MAX, seq_field);
         CODEC_ARRAY(codec, query->names, query->names_count, MSG_QUERY_ITEMS_MAX, name_field);
-        codec_block(codec, &query->from_uid, COMMAND_FROM_UID_MAX_BYTES);
+        codec_block(codec, &query->from_uid, MESSAGE_FROM_UID_MAX_BYTES);
         return true;
     case MSG_QUERY_KINDS:
         break;
@@ -145,22 +212,19 @@ void msg_encode_queries(struct buf *buf, const struct msg_query *queries, uint32
     }
 }
 
-enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struct msg_query **ret,
-                            uint32_t *ret_count, struct why *why)
+enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struct msg_query **ret, uint32_t *ret_count,
+                            struct why *why)
 {
     struct codec codec = codec_reader(bytes, arena);
     uint32_t count = 0;
     codec_count(&codec, &count, MSG_QUERIES_MAX);
     codec_check(&codec, count > 0);
     struct msg_query *queries = arena_zero(arena, count * sizeof(*queries));
-    for (uint32_t i = 0; i < count && !codec.in.failed; i++) {
-        if (!query_fields(&codec, &queries[i]) && !codec.in.failed) {
+    for (uint32_t i = 0; i < count && !codec.in.failed; i++)
+        if (!query_fields(&codec, &queries[i]) && !codec.in.failed)
             return why_set(why, ERR_NOT_SUPPORTED, "unknown kind of query: %u", queries[i].kind);
-        }
-    }
-    if (!codec_is_done(&codec)) {
+    if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "malformed queries (%zu bytes)", bytes.len);
-    }
     *ret = queries;
     *ret_count = count;
     return OK;
@@ -168,24 +232,15 @@ enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struc
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-static void message_fields(struct codec *codec, struct msg_message *message)
+static void found_message_fields(struct codec *codec, struct msg_message *message)
 {
     CODEC_NUMBERS(codec, &message->seq, &message->message_id, &message->timestamp_ms);
-    codec_block(codec, &message->from_uid, COMMAND_FROM_UID_MAX_BYTES);
-    codec_block(codec, &message->client_msg_no, COMMAND_CLIENT_MSG_NO_MAX_BYTES);
-    codec_block(codec, &message->payload, COMMAND_MAX_BYTES);
-    codec_block(codec, &message->topic, COMMAND_TOPIC_MAX_BYTES);
-    codec_u8(codec, &message->payload_encoding, UINT8_MAX);
-    codec_u8(codec, &message->setting, UINT8_MAX);
-    for (size_t i = 0; i < ARRAY_LEN(message->header); i++) {
-        codec_u8(codec, &message->header[i], UINT8_MAX);
-    }
-    codec_u32(codec, &message->expire_s, UINT32_MAX);
+    fields_codec(codec, message_fields(&message->body));
 }
 
 static void page_fields(struct codec *codec, struct msg_page *page)
 {
-    CODEC_ARRAY(codec, page->messages, page->messages_count, MSG_PAGE_MAX_MESSAGES, message_fields);
+    CODEC_ARRAY(codec, page->messages, page->messages_count, MSG_PAGE_MAX_MESSAGES, found_message_fields);
     codec_ranges(codec, &page->deleted, &page->deleted_count, MSG_PAGE_MAX_DELETED);
     codec_ranges(codec, &page->damaged, &page->damaged_count, MSG_PAGE_MAX_DELETED);
     codec_bool(codec, &page->more);
@@ -196,10 +251,9 @@ static void channel_fields(struct codec *codec, struct msg_channel *channel)
 {
     codec_channel(codec, &channel->channel, true);
     codec_u32(codec, &channel->slot, SLOTS_MAX - 1);
-    CODEC_NUMBERS(codec, &channel->first_seq, &channel->last_seq, &channel->message_count,
-                  &channel->deleted_count, &channel->bytes, &channel->last_timestamp_ms,
-                  &channel->delete_version, &channel->created_ms, &channel->retention_max_age_ms,
-                  &channel->retention_max_messages, &channel->retention_max_bytes,
+    CODEC_NUMBERS(codec, &channel->first_seq, &channel->last_seq, &channel->message_count, &channel->deleted_count,
+                  &channel->bytes, &channel->last_timestamp_ms, &channel->delete_version, &channel->created_ms,
+                  &channel->retention_max_age_ms, &channel->retention_max_messages, &channel->retention_max_bytes,
                   &channel->applied_index);
     codec_ranges(codec, &channel->skipped, &channel->skipped_count, DELETE_RANGES_MAX);
 }
@@ -215,12 +269,12 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
 {
     codec_u32(codec, &record->slot, SLOTS_MAX - 1);
     codec_channel(codec, &record->channel, true);
+    if (record->channel.id.len == 0)
+        codec_trace(codec, &record->trace);
     codec_ranges(codec, &record->ranges, &record->ranges_count, DELETE_RANGES_MAX);
-    CODEC_NUMBERS(codec, &record->log_index, &record->after_index, &record->deleted_at_ms,
-                  &record->deleted_count, &record->already_deleted);
-    codec_block(codec, &record->operator_name, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &record->reason, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &record->request_id, COMMAND_TEXT_MAX_BYTES);
+    CODEC_NUMBERS(codec, &record->log_index, &record->after_index, &record->deleted_at_ms, &record->deleted_count,
+                  &record->already_deleted);
+    fields_codec(codec, delete_origin_fields(&record->origin));
 }
 
 static void listed_record_fields(struct codec *codec, struct msg_delete_record *record)
@@ -229,22 +283,13 @@ static void listed_record_fields(struct codec *codec, struct msg_delete_record *
     codec_check(codec, record->ranges_count > 0);
 }
 
-static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
-{
-    CODEC_ARRAY(codec, deletes->records, deletes->count, MSG_LIST_MAX, listed_record_fields);
-    codec_bool(codec, &deletes->more);
-    CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->last_index,
-                  &deletes->applied_index);
-}
-
 static void delete_result_fields(struct codec *codec, struct msg_delete_result *result)
 {
     codec_err(codec, &result->err);
     codec_bool(codec, &result->logged);
     codec_ranges(codec, &result->ranges, &result->ranges_count, DELETE_RANGES_MAX);
-    CODEC_NUMBERS(codec, &result->start_seq, &result->end_seq, &result->deleted_count,
-                  &result->already_deleted, &result->first_seq, &result->last_seq,
-                  &result->deleted_at_ms);
+    CODEC_NUMBERS(codec, &result->start_seq, &result->end_seq, &result->deleted_count, &result->already_deleted,
+                  &result->first_seq, &result->last_seq, &result->deleted_at_ms, &result->first_index);
 }
 
 static void user_channel_fields(struct codec *codec, struct msg_user_channel *channel)
@@ -252,18 +297,16 @@ static void user_channel_fields(struct codec *codec, struct msg_user_channel *ch
     uint32_t messages = channel->messages == NULL ? 0 : (uint32_t)channel->count;
     codec_channel(codec, &channel->channel, false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
-    CODEC_ARRAY(codec, channel->messages, messages, MSG_USER_ROWS_MAX, message_fields);
+    CODEC_ARRAY(codec, channel->messages, messages, MSG_USER_ROWS_MAX, found_message_fields);
     codec_check(codec, messages == 0 || messages == channel->count);
-    if (codec_is_reading(codec) && messages == 0) {
+    if (codec_is_reading(codec) && messages == 0)
         channel->messages = NULL;
-    }
     codec_ranges(codec, &channel->ranges, &channel->ranges_count, DELETE_RANGES_MAX);
 }
 
 static void user_fields(struct codec *codec, struct msg_user *user)
 {
-    CODEC_ARRAY(codec, user->channels, user->channels_count, MSG_USER_ROWS_MAX,
-                user_channel_fields);
+    CODEC_ARRAY(codec, user->channels, user->channels_count, MSG_USER_ROWS_MAX, user_channel_fields);
     codec_bool(codec, &user->is_blocked);
     codec_bool(codec, &user->more);
     codec_channel(codec, &user->next, true);
@@ -275,17 +318,97 @@ static void user_deletion_fields(struct codec *codec, struct msg_user_deletion *
 {
     codec_u32(codec, &deletion->slot, SLOTS_MAX - 1);
     codec_u8(codec, &deletion->state, 2);
-    codec_block(codec, &deletion->job, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &deletion->from_uid, COMMAND_FROM_UID_MAX_BYTES);
+    codec_block(codec, &deletion->job, DELETE_TEXT_MAX_BYTES);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->erases);
-    codec_block(codec, &deletion->operator_name, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &deletion->reason, COMMAND_TEXT_MAX_BYTES);
-    codec_u32(codec, &deletion->channel_types, UINT8_MAX + 1);
-    codec_block(codec, &deletion->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &deletion->log_index, &deletion->before_ms, &deletion->began_ms,
-                  &deletion->ended_ms, &deletion->deletes, &deletion->messages,
-                  &deletion->last_index);
+    fields_codec(codec, selection_fields(&deletion->selection));
+    fields_codec(codec, delete_origin_fields(&deletion->origin));
+    CODEC_NUMBERS(codec, &deletion->log_index, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes,
+                  &deletion->messages, &deletion->last_index, &deletion->changed_index);
+    codec_block(codec, &deletion->removed_rows, REMOVED_ROWS_MAX_BYTES);
+}
+
+static void listed_consumer_fields(struct codec *codec, struct msg_consumer *consumer)
+{
+    consumer_state_fields(codec, &consumer->state);
+    CODEC_NUMBERS(codec, &consumer->pending_since_ms);
+}
+
+static void consumers_fields(struct codec *codec, struct msg_consumers *consumers)
+{
+    CODEC_ARRAY(codec, consumers->items, consumers->count, CONSUMERS_MAX, listed_consumer_fields);
+    CODEC_NUMBERS(codec, &consumers->applied_index);
+}
+
+static void limits_fields(struct codec *codec, struct msg_limits *limits)
+{
+    codec_channel(codec, &limits->channel, false);
+    CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes);
+}
+
+static void retry_fields(struct codec *codec, struct msg_retry *retry)
+{
+    codec_hash(codec, &retry->id);
+    CODEC_NUMBERS(codec, &retry->seq, &retry->log_index, &retry->timestamp_ms);
+    codec_u32(codec, &retry->position, ENTRY_MESSAGES_MAX - 1);
+}
+
+static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
+{
+    CODEC_ARRAY(codec, deletes->records, deletes->count, MSG_LIST_MAX, listed_record_fields);
+    codec_bool(codec, &deletes->more);
+    CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->last_index, &deletes->applied_index,
+                  &deletes->erase);
+    CODEC_ARRAY(codec, deletes->limits, deletes->limits_count, MSG_LIST_MAX, limits_fields);
+    codec_channel(codec, &deletes->next, true);
+    CODEC_ARRAY(codec, deletes->retries, deletes->retries_count, MSG_LIST_MAX, retry_fields);
+    retries_at_fields(codec, &deletes->retries_at);
+    CODEC_ARRAY(codec, deletes->jobs, deletes->jobs_count, UINT32_MAX, user_deletion_fields);
+}
+
+static void change_fields(struct codec *codec, struct msg_change *change)
+{
+    codec_err(codec, &change->err);
+    codec_bool(codec, &change->is_behind);
+    codec_bool(codec, &change->is_changed);
+    codec_bool(codec, &change->more);
+    codec_ranges(codec, &change->deleted, &change->deleted_count, MSG_CHANGE_RANGES_MAX);
+    CODEC_ARRAY(codec, change->records, change->records_count, MSG_LIST_MAX, listed_record_fields);
+    CODEC_ARRAY(codec, change->messages, change->messages_count, MSG_PAGE_MAX_MESSAGES, found_message_fields);
+    CODEC_NUMBERS(codec, &change->gap.start, &change->gap.end, &change->first_seq, &change->last_seq, &change->unread);
+    msg_position_fields(codec, &change->start);
+    msg_position_fields(codec, &change->next);
+    codec_check(codec, change->err != OK || (change->start.history != 0 && change->next.history != 0));
+}
+
+static void changes_fields(struct codec *codec, struct msg_changes *changes)
+{
+    CODEC_ARRAY(codec, changes->items, changes->count, MSG_READERS_MAX, change_fields);
+    CODEC_NUMBERS(codec, &changes->bytes, &changes->applied_index);
+}
+
+static void event_fields(struct codec *codec, struct feed_event *event)
+{
+    codec_u8(codec, &event->kind, FEED_LOST);
+    codec_channel(codec, &event->channel, event->kind == FEED_FORGET || event->kind == FEED_LOST);
+    CODEC_NUMBERS(codec, &event->number, &event->deleted_at_ms);
+    if (event->kind == FEED_MESSAGE) {
+        if (codec_is_reading(codec))
+            event->message = arena_zero(codec->arena, sizeof(*event->message));
+        found_message_fields(codec, (struct msg_message *)event->message);
+    } else if (event->kind != FEED_LOST) {
+        codec_ranges(codec, &event->ranges, &event->ranges_count, MSG_CHANGE_RANGES_MAX);
+        codec_check(codec, event->ranges_count > 0);
+    }
+}
+
+static void step_fields(struct codec *codec, struct feed_step *step)
+{
+    CODEC_ARRAY(codec, step->events, step->count, FEED_EVENTS_MAX, event_fields);
+    place_fields(codec, &step->next);
+    codec_bool(codec, &step->more);
+    codec_bool(codec, &step->needs_scan);
+    CODEC_NUMBERS(codec, &step->applied_index);
 }
 
 static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *answer)
@@ -301,7 +424,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_MESSAGE:
     case MSG_QUERY_MESSAGE_ID:
-        message_fields(codec, &answer->message);
+        found_message_fields(codec, &answer->message);
         return;
     case MSG_QUERY_CHANNEL:
         channel_fields(codec, &answer->channel);
@@ -318,6 +441,13 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
     case MSG_QUERY_PREVIEW:
         delete_result_fields(codec, &answer->preview);
         return;
+    case MSG_QUERY_FEED:
+        step_fields(codec, &answer->feed);
+        return;
+    case MSG_QUERY_CHANGES:
+        changes_fields(codec, &answer->changes);
+        codec_check(codec, answer->err != OK || answer->changes.count > 0);
+        return;
     case MSG_QUERY_USER:
         user_fields(codec, &answer->user);
         return;
@@ -325,6 +455,10 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         CODEC_ARRAY(codec, answer->user_deletions.items, answer->user_deletions.count, UINT32_MAX,
                     user_deletion_fields);
         CODEC_NUMBERS(codec, &answer->user_deletions.applied_index);
+        consumers_fields(codec, &answer->consumers);
+        return;
+    case MSG_QUERY_CONSUMERS:
+        consumers_fields(codec, &answer->consumers);
         return;
     case MSG_QUERY_KINDS:
         break;
@@ -336,19 +470,18 @@ void msg_encode_answer(struct buf *buf, uint8_t kind, const struct msg_answer *a
 {
     struct codec codec = codec_writer(buf);
     struct msg_answer cut = *answer;
-    cut.text.len = cut.text.len > TEXT_MAX_BYTES ? TEXT_MAX_BYTES : cut.text.len;
+    cut.text.len = MIN(cut.text.len, TEXT_MAX_BYTES);
     answer_fields(&codec, kind, &cut);
 }
 
-enum err msg_decode_answer(struct bytes bytes, uint8_t kind, struct arena *arena,
-                           struct msg_answer *ret, struct why *why)
+enum err msg_decode_answer(struct bytes bytes, uint8_t kind, struct arena *arena, struct msg_answer *ret,
+                           struct why *why)
 {
     struct codec codec = codec_reader(bytes, arena);
     struct msg_answer answer = {0};
     answer_fields(&codec, kind, &answer);
-    if (!codec_is_done(&codec)) {
+    if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "malformed answer (%zu bytes)", bytes.len);
-    }
     *ret = answer;
     return OK;
 }
@@ -360,8 +493,8 @@ static void append_result_fields(struct codec *codec, struct msg_append_result *
     codec_err(codec, &result->err);
     codec_bool(codec, &result->duplicate);
     codec_bool(codec, &result->deleted);
-    CODEC_NUMBERS(codec, &result->seq, &result->message_id, &result->timestamp_ms,
-                  &result->log_index, &result->last_seq);
+    CODEC_NUMBERS(codec, &result->seq, &result->message_id, &result->timestamp_ms, &result->log_index,
+                  &result->last_seq);
 }
 
 static void result_fields(struct codec *codec, struct msg_result *result)
@@ -369,9 +502,10 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     codec_u8(codec, &result->kind, UINT8_MAX);
     codec_u32(codec, &result->slot, SLOTS_MAX - 1);
     CODEC_NUMBERS(codec, &result->log_index, &result->term, &result->floor, &result->removed);
-    CODEC_ARRAY(codec, result->appends, result->appends_count, ENTRY_MESSAGES_MAX,
-                append_result_fields);
+    CODEC_ARRAY(codec, result->appends, result->appends_count, ENTRY_MESSAGES_MAX, append_result_fields);
     delete_result_fields(codec, &result->deleted);
+    if (result->kind == COMMAND_CONSUMER)
+        codec_err(codec, &result->consumer_err);
 }
 
 void msg_encode_result(struct buf *buf, const struct msg_result *result)
@@ -385,9 +519,8 @@ struct msg_result *msg_decode_result(struct bytes bytes)
     struct msg_result *ret = msg_result_new(0);
     struct codec codec = codec_reader(bytes, &ret->arena);
     result_fields(&codec, ret);
-    if (codec_is_done(&codec)) {
+    if (codec_is_done(&codec))
         return ret;
-    }
     msg_result_free(ret);
     return NULL;
 }

@@ -27,8 +27,8 @@ uint64_t skipped_in(struct bytes skipped, struct range range)
     uint64_t sum = 0;
     for (uint32_t i = 0; i < skipped_count(skipped); i++) {
         struct range one = skipped_at(skipped, i);
-        uint64_t start = one.start > range.start ? one.start : range.start;
-        uint64_t end = one.end < range.end ? one.end : range.end;
+        uint64_t start = MAX(one.start, range.start);
+        uint64_t end = MIN(one.end, range.end);
         sum += start > end ? 0 : end - start + 1;
     }
     return sum;
@@ -42,8 +42,7 @@ static void put_range(struct buf *buf, uint64_t start, uint64_t end)
 
 static struct bytes take(struct buf *buf)
 {
-    struct bytes ret =
-        buf->len == 0 ? BYTES_NONE : bytes_of(alloc_copy(buf->data, buf->len), buf->len);
+    struct bytes ret = buf->len == 0 ? BYTES_NONE : bytes_of(alloc_copy(buf->data, buf->len), buf->len);
     buf_done(buf);
     return ret;
 }
@@ -67,12 +66,10 @@ struct bytes skipped_remove(struct bytes skipped, struct range range)
             put_range(&buf, one.start, one.end);
             continue;
         }
-        if (one.start < range.start && !is_long) {
+        if (one.start < range.start && !is_long)
             put_range(&buf, one.start, range.start - 1);
-        }
-        if (one.end > range.end) {
+        if (one.end > range.end)
             put_range(&buf, range.end + 1, one.end);
-        }
     }
     return take(&buf);
 }

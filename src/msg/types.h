@@ -6,9 +6,14 @@
 
 #include "base/arena.h"
 #include "base/channel.h"
+#include "base/consumer.h"
+#include "base/delete_origin.h"
 #include "base/hash.h"
+#include "base/message.h"
 #include "base/ranges.h"
 #include "base/why.h"
+#include "msg/changes.h"
+#include "msg/feed.h"
 #include "msg/user_types.h"
 
 /* ---- results of commands ------------------------------------------------------------------- */
@@ -24,14 +29,15 @@ struct msg_append_result {
 };
 
 struct msg_delete_result {
-    enum err err; /* OK; END_BEYOND_LAST: nothing was deleted */
-    bool logged;  /* false: there was nothing to delete, so there is no delete record */
+    enum err err;               /* OK; END_BEYOND_LAST: nothing was deleted */
+    bool logged;                /* false: there was nothing to delete, so there is no delete record */
     const struct range *ranges; /* ascending; ranges that touch are joined */
     uint32_t ranges_count;
     uint64_t start_seq, end_seq; /* of the first and the last range */
     uint64_t deleted_count, already_deleted;
     uint64_t deleted_bytes; /* payloads; only known where the command was applied */
     uint64_t first_seq, last_seq, deleted_at_ms;
+    uint64_t first_index; /* only in a preview: as in struct delete_origin */
 };
 
 /* The result of one command. Free it with msg_result_free. */
@@ -41,12 +47,15 @@ struct msg_result {
     uint64_t log_index, term;
     struct msg_append_result *appends; /* APPEND: one per message, in the order of the command */
     uint32_t appends_count;
-    struct msg_delete_result deleted; /* DELETE */
+    struct msg_delete_result deleted; /* DELETE; FORGET: `logged` if the channel is gone */
     uint64_t floor;                   /* RAISE_FLOOR: the new floor */
     uint64_t removed;                 /* RAISE_FLOOR, DEDUP_GENERATION: number of rows removed */
     enum err members_err;             /* MEMBERS: OK; CONFLICT: it was based on another revision */
     uint64_t members_revision;        /* MEMBERS: the current revision */
-    struct arena arena;               /* owned */
+    /* CONSUMER: OK, or why nothing has changed: as consumer_check_same; BAD_PARAMETER: the index is in the future;
+     * TOO_LARGE: the slot has CONSUMERS_MAX others */
+    enum err consumer_err;
+    struct arena arena; /* owned */
 };
 
 struct msg_result *msg_result_new(uint8_t kind);
@@ -55,10 +64,7 @@ void msg_result_free(struct msg_result *result); /* NULL is fine */
 /* ---- queries -------------------------------------------------------------------------------- */
 struct msg_message {
     uint64_t seq, message_id, timestamp_ms;
-    struct bytes from_uid, client_msg_no, payload, topic;
-    uint8_t payload_encoding, setting;
-    uint8_t header[3];
-    uint32_t expire_s;
+    struct message_body body;
 };
 
 enum {
@@ -89,9 +95,9 @@ struct msg_page {
     uint32_t damaged_count;
     uint64_t first_seq, last_seq; /* of the channel: first visible seq (0: none) and last seq */
     bool more;                    /* there are more messages; with `newest`, older ones */
-    uint64_t next_seq; /* where the next page starts; 0: there is none. With `newest`, the next page
+    uint64_t next_seq;            /* where the next page starts; 0: there is none. With `newest`, the next page
                                    * has to_seq = next_seq and is descending */
-    uint64_t applied_index; /* of the snapshot */
+    uint64_t applied_index;       /* of the snapshot */
 };
 
 struct msg_channel {
@@ -131,7 +137,8 @@ struct msg_delete_record {
     const struct range *ranges;
     uint32_t ranges_count;
     uint64_t deleted_count, already_deleted;
-    struct bytes operator_name, reason, request_id;
+    struct delete_origin origin;
+    struct channel_trace trace; /* if the channel was forgotten; its id is then empty */
 };
 
 /* The sum of some records. */
@@ -141,6 +148,20 @@ struct msg_deletes_sum {
     uint64_t last_index; /* log index of the last one; 0: none */
 };
 
+/* The dedup row of a deleted message (struct row_dedup). */
+struct msg_retry {
+    struct hash128 id;
+    uint64_t seq, log_index, timestamp_ms;
+    uint32_t position;
+};
+
+/* Where a journal continues, if an answer has ended within the dedup rows of a channel. */
+enum msg_retries_of { MSG_RETRIES_NONE, MSG_RETRIES_OF_NEXT, MSG_RETRIES_FORGOTTEN };
+struct msg_retries_at {
+    uint8_t of; /* enum msg_retries_of */
+    uint64_t generation, id_high;
+};
+
 struct msg_deletes_query {
     uint32_t slot;
     const struct channel *channel; /* NULL: all of the slot */
@@ -148,6 +169,15 @@ struct msg_deletes_query {
     uint64_t since_ms, until_ms;
     struct bytes operator_name, reason; /* empty: any */
     uint32_t limit;
+    bool is_journal;     /* after the last record, also return the limits and retries of channels, and then the jobs */
+    struct channel next; /* is_journal: `next` of the previous answer */
+    struct msg_retries_at retries_at; /* likewise */
+};
+
+/* The retention limits of a channel. 0: no limit. */
+struct msg_limits {
+    struct channel channel;
+    uint64_t max_age_ms, max_messages, max_bytes;
 };
 
 struct msg_deletes {
@@ -157,6 +187,16 @@ struct msg_deletes {
     uint64_t next_index; /* with more: since_index of the next query */
     uint64_t floor, applied_index;
     uint64_t last_index; /* of the slot's newest record, or the floor */
+    /* With is_journal: */
+    uint64_t erase;                  /* as in struct msg_slot_state */
+    const struct msg_limits *limits; /* of channels that have some */
+    uint32_t limits_count;
+    const struct msg_retry *retries; /* of messages that a request or a job has deleted */
+    uint32_t retries_count;
+    struct msg_retries_at retries_at;     /* with more */
+    struct channel next;                  /* with more: the last channel that was looked at; no id: none yet */
+    const struct msg_user_deletion *jobs; /* without more: all jobs of the slot */
+    uint32_t jobs_count;
 };
 
 /* The messages that a delete request selects. */
@@ -175,6 +215,18 @@ struct msg_delete_request {
     uint32_t ranges_count;
     uint64_t through_seq, keep, before_ms;
     bool clamp; /* cut ranges at the last seq instead of failing */
+    bool erase; /* KEEP, BEFORE: also select the deleted messages before the first one that stays */
+};
+
+struct msg_consumer {
+    struct consumer_state state;
+    uint64_t pending_since_ms; /* it has a delete to confirm since then; 0: none */
+};
+
+struct msg_consumers {
+    const struct msg_consumer *items; /* ascending by name */
+    uint32_t count;
+    uint64_t applied_index;
 };
 
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */
@@ -190,7 +242,10 @@ enum msg_query_kind {
     MSG_QUERY_DELETE,         /* slot, number: the log index */
     MSG_QUERY_PREVIEW,        /* preview */
     MSG_QUERY_USER,           /* user */
-    MSG_QUERY_USER_DELETIONS, /* slot, names[0]: the id of a job; no names: all */
+    MSG_QUERY_USER_DELETIONS, /* slot, names[0]: the id of a job, and answer.consumers is filled too; no names: all */
+    MSG_QUERY_CHANGES,        /* changes */
+    MSG_QUERY_FEED,           /* feed */
+    MSG_QUERY_CONSUMERS,      /* slot, number: 1 to find their lags */
     MSG_QUERY_KINDS           /* one more than the last */
 };
 
@@ -203,8 +258,7 @@ struct msg_query {
     uint8_t kind; /* enum msg_query_kind */
     struct channel channel;
     uint32_t slot;
-    uint64_t
-        number; /* SEQS, CLIENT_MSG_NO: next_seq of the previous answer; 0: from the beginning */
+    uint64_t number; /* SEQS, CLIENT_MSG_NO: next_seq of the previous answer; 0: from the beginning */
     const uint64_t *seqs;
     uint32_t seqs_count;
     const struct bytes *names; /* client_msg_nos to find */
@@ -216,6 +270,8 @@ struct msg_query {
         struct msg_deletes_query deletes;
         struct msg_delete_request preview;
         struct msg_user_query user;
+        struct msg_changes_query changes;
+        struct feed_query feed;
     };
 };
 
@@ -232,8 +288,14 @@ struct msg_answer {
     struct msg_delete_record record;
     struct msg_delete_result preview;
     struct msg_user user;
+    struct msg_changes changes;
+    struct feed_step feed;
     struct msg_user_deletions user_deletions;
+    struct msg_consumers consumers;
 };
+
+/* Gets the channel_hash of a channel that the entry at index has changed. It runs with a lock, and must be short. */
+typedef void msg_on_changed(void *arg, uint64_t channel, uint64_t index);
 
 struct msg_slot_state {
     uint32_t slot;
@@ -241,6 +303,8 @@ struct msg_slot_state {
     struct hash128 digest;
     uint64_t floor, delete_log_count, channels_count;
     uint64_t erase;             /* deletes up to this log index are to be purged now */
+    uint64_t forgotten;         /* log index of the last command that removed the name of a channel; 0: none */
+    uint64_t seq_base;          /* the first message of a channel gets the seq after this one */
     uint64_t dedup_rows;        /* in all live generations */
     uint32_t dedup_generations; /* live generations; 0: no command has started one yet */
     uint64_t dedup_started_ms;  /* start of the newest generation; 0: likewise */

@@ -6,7 +6,6 @@
 #include "net/address.h"
 
 #include <arpa/inet.h>
-#include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <pthread.h>
@@ -31,20 +30,18 @@ struct net_lookup {
     struct why why;
 };
 
-void net_address_format(const struct sockaddr *raw, socklen_t len,
-                        char ret_text[NET_ADDRESS_TEXT_SIZE])
+void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text[NET_ADDRESS_TEXT_SIZE])
 {
     char host[INET6_ADDRSTRLEN] = "?";
     char port[8] = "?";
-    (void)getnameinfo(raw, len, host, sizeof(host), port, sizeof(port),
-                      NI_NUMERICHOST | NI_NUMERICSERV);
+    (void)getnameinfo(raw, len, host, sizeof(host), port, sizeof(port), NI_NUMERICHOST | NI_NUMERICSERV);
     const char *format = raw->sa_family == AF_INET6 ? "[%s]:%s" : "%s:%s";
     (void)snprintf(ret_text, NET_ADDRESS_TEXT_SIZE, format, host, port);
 }
 
 /* Splits "host:port" or "[host]:port". The results are strings in text_copy. */
-static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], char **ret_host,
-                      char **ret_port, struct why *why)
+static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], char **ret_host, char **ret_port,
+                      struct why *why)
 {
     size_t len = strlen(text);
     if (len >= NET_ADDRESS_MAX_BYTES) {
@@ -75,23 +72,18 @@ static enum err look_up(const char *text, int flags, struct net_addresses *ret, 
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
     enum err err = split(text, copy, &host, &port, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
-    if (host[0] == '\0' && !(flags & AI_PASSIVE)) {
+    if (host[0] == '\0' && !(flags & AI_PASSIVE))
         return why_set(why, ERR_BAD_PARAMETER, "address '%s' has no host", text);
-    }
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     hints.ai_flags = flags | AI_NUMERICSERV;
     struct addrinfo *list = NULL;
     int failed = getaddrinfo(host[0] == '\0' ? NULL : host, port, &hints, &list);
-    if (failed != 0) {
-        return why_set(why, ERR_BAD_PARAMETER, "cannot resolve host '%s': %s", host,
-                       gai_strerror(failed));
-    }
+    if (failed != 0)
+        return why_set(why, ERR_BAD_PARAMETER, "cannot resolve host '%s': %s", host, gai_strerror(failed));
     *ret = (struct net_addresses){0};
-    for (struct addrinfo *at = list; at != NULL && ret->count < NET_ADDRESSES_MAX;
-         at = at->ai_next) {
+    for (struct addrinfo *at = list; at != NULL && ret->count < NET_ADDRESSES_MAX; at = at->ai_next) {
         struct net_address *item = &ret->items[ret->count++];
         memcpy(&item->raw, at->ai_addr, at->ai_addrlen);
         item->len = at->ai_addrlen;
@@ -104,9 +96,8 @@ enum err net_address_of_listener(const char *text, struct net_address *ret, stru
 {
     struct net_addresses found;
     enum err err = look_up(text, AI_PASSIVE, &found, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     *ret = found.items[0];
     return OK;
 }
@@ -140,37 +131,30 @@ static void *answer_thread(void *arg)
     struct net_addresses found;
     struct why why = {0};
     enum err err = look_up(lookup->text, AI_ADDRCONFIG, &found, &why);
-    if (err != OK) { /* in a container that only has a loopback address */
+    if (err != OK) /* in a container that only has a loopback address */
         err = look_up(lookup->text, 0, &found, &why);
-    }
     mutex_lock(&lookup->lock);
     lookup->err = err;
     lookup->why = why;
-    if (err == OK) {
+    if (err == OK)
         lookup->found = found;
-    }
     bool is_wanted = lookup->loop != NULL;
-    if (is_wanted) {
+    if (is_wanted)
         net_post(lookup->loop, on_answer, lookup); /* passes the reference of the thread */
-    }
     mutex_unlock(&lookup->lock);
-    if (!is_wanted) {
+    if (!is_wanted)
         lookup_unref(lookup);
-    }
     return NULL;
 }
 
-struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text,
-                                       net_on_addresses *on_done, void *arg,
-                                       struct net_addresses *ret, enum err *ret_err,
-                                       struct why *why)
+struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
+                                       struct net_addresses *ret, enum err *ret_err, struct why *why)
 {
     *ret_err = look_up(text, AI_NUMERICHOST, ret, why);
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
-    if (*ret_err == OK || split(text, copy, &host, &port, NULL) != OK || host[0] == '\0') {
+    if (*ret_err == OK || split(text, copy, &host, &port, NULL) != OK || host[0] == '\0')
         return NULL;
-    }
     struct net_lookup *lookup = alloc_zero(sizeof(*lookup));
     mutex_init(&lookup->lock);
     lookup->refs = 2;
@@ -183,8 +167,7 @@ struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text,
     if (failed != 0) {
         mutex_done(&lookup->lock);
         free(lookup);
-        *ret_err =
-            why_set(why, ERR_IO, "cannot create a thread for a lookup: %s", strerror(failed));
+        *ret_err = why_set(why, ERR_IO, "cannot create a thread for a lookup: %s", strerror(failed));
         return NULL;
     }
     (void)pthread_detach(thread);
@@ -193,9 +176,8 @@ struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text,
 
 void net_address_cancel(struct net_lookup *lookup)
 {
-    if (lookup == NULL) {
+    if (lookup == NULL)
         return;
-    }
     mutex_lock(&lookup->lock);
     lookup->loop = NULL;
     mutex_unlock(&lookup->lock);

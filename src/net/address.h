@@ -25,13 +25,11 @@ struct net_addresses {
 enum { NET_ADDRESS_TEXT_SIZE = 64 };
 
 /* "127.0.0.1:7101", "[::1]:7101". */
-void net_address_format(const struct sockaddr *raw, socklen_t len,
-                        char ret_text[NET_ADDRESS_TEXT_SIZE]);
+void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text[NET_ADDRESS_TEXT_SIZE]);
 
 /* Parses an address to listen on. An empty host means all interfaces. Blocks while it resolves a host name.
  * Errors: ERR_BAD_PARAMETER  not host:port, or unknown host */
-MUST_USE enum err net_address_of_listener(const char *text, struct net_address *ret,
-                                          struct why *why);
+MUST_USE enum err net_address_of_listener(const char *text, struct net_address *ret, struct why *why);
 
 /* A running lookup of a host name. */
 struct net_lookup;
@@ -40,10 +38,8 @@ typedef void net_on_addresses(const struct net_addresses *found, const struct wh
 /* Resolves host:port. A numeric host needs no lookup: returns NULL and sets *ret and *ret_err. For a host name,
  * returns a lookup that runs in its own thread and ends with one call of on_done in the loop's thread, either
  * on_done(found, NULL, arg) or on_done(NULL, why, arg). Thread: loop */
-struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text,
-                                       net_on_addresses *on_done, void *arg,
-                                       struct net_addresses *ret, enum err *ret_err,
-                                       struct why *why);
+struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
+                                       struct net_addresses *ret, enum err *ret_err, struct why *why);
 /* Ends a lookup without a call of on_done. lookup may be NULL. Thread: loop */
 void net_address_cancel(struct net_lookup *lookup);
 

@@ -53,49 +53,43 @@ static const char *address_of(const struct net *net, node_id id)
 }
 
 /* Node id is at the address of a member. If only one side has joined a cluster, id is a new node in place of the
- * member. If both have this address by the table of nodes, it has replaced the member. Otherwise a configuration is
+ * member. If both have this address by the member table, it has replaced the member. Otherwise a configuration is
  * wrong. */
-static void explain_place(const struct net *net, node_id id, node_id member, struct bytes address,
-                          bool is_new, struct why *why)
+static void explain_place(const struct net *net, node_id id, node_id member, struct bytes address, bool is_new,
+                          struct why *why)
 {
     unsigned long long self = id, other = member;
     const char *own = address_of(net, id);
     if (is_new) {
-        (void)why_set(
-            why, ERR_WRONG_IDENTITY,
-            "node %llu is at the address of node %llu: to replace node %llu, run 'lethectl "
-            "node replace %llu %llu@%.*s'",
-            self, other, other, other, self, (int)(address.len < 80 ? address.len : 80),
-            (const char *)address.data);
-    } else if (own[0] != 0 && strcmp(own, address_of(net, member)) == 0) {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu now has the address of node %llu", self,
-                      other);
-    } else {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %llu is at the address of node %llu: correct 'cluster.members'", self,
-                      other);
+                      "node %llu is at the address of node %llu: to replace node %llu, run 'lethectl "
+                      "node replace %llu %llu@%.*s'",
+                      self, other, other, other, self, (int)(MIN(address.len, 80)), (const char *)address.data);
+    } else if (own[0] != 0 && strcmp(own, address_of(net, member)) == 0) {
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu now has the address of node %llu", self, other);
+    } else {
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu is at the address of node %llu: correct 'cluster.members'",
+                      self, other);
     }
 }
 
 /* Checks cluster, node id, slot count and protocol version. */
-static enum err check_place(struct net *net, const struct hello *hello, node_id expected,
-                            struct why *why)
+static enum err check_place(struct net *net, const struct hello *hello, node_id expected, struct why *why)
 {
     unsigned long long node = hello->node, self = net->self, to = hello->to;
     if (hello_common_version(hello) == 0) {
         (void)why_set(why, ERR_WRONG_FORMAT,
                       "node %llu has protocol versions %u to %u, node %llu has %d to %d: upgrade "
                       "one version at a time",
-                      node, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN,
-                      WIRE_VERSION_MAX);
+                      node, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
         return net_greet_refuse(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
     }
     if (!bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id))) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       "node %llu belongs to cluster '%.*s', node %llu to '%s': check 'cluster.id' "
                       "and the addresses in 'cluster.members'",
-                      node, (int)(hello->cluster_id.len < 64 ? hello->cluster_id.len : 64),
-                      (const char *)hello->cluster_id.data, self, net->cluster_id);
+                      node, (int)(MIN(hello->cluster_id.len, 64)), (const char *)hello->cluster_id.data, self,
+                      net->cluster_id);
         return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
     if (hello->node == net->self) {
@@ -112,11 +106,10 @@ static enum err check_place(struct net *net, const struct hello *hello, node_id 
         bool is_blank = cluster_identity_is_none(&net->identity);
         bool is_peer_blank = cluster_identity_is_none(&hello->identity);
         if (expected != 0) {
-            explain_place(net, hello->node, expected, hello->peer_address,
-                          is_peer_blank && !is_blank, why);
+            explain_place(net, hello->node, expected, hello->peer_address, is_peer_blank && !is_blank, why);
         } else {
-            explain_place(net, net->self, hello->to, bytes_of_string(net->peer_address),
-                          is_blank && !is_peer_blank, why);
+            explain_place(net, net->self, hello->to, bytes_of_string(net->peer_address), is_blank && !is_peer_blank,
+                          why);
         }
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
@@ -141,8 +134,8 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
     (void)why_set(why, ERR_WRONG_IDENTITY,
                   "node %llu has data of the cluster %s, node %llu of the cluster %s: start one of "
                   "them with an empty data directory, after an export if its messages are needed",
-                  (unsigned long long)hello->node, cluster_identity_text(theirs).text,
-                  (unsigned long long)net->self, cluster_identity_text(own).text);
+                  (unsigned long long)hello->node, cluster_identity_text(theirs).text, (unsigned long long)net->self,
+                  cluster_identity_text(own).text);
     return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
 }
 
@@ -150,32 +143,26 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
  * to tell. */
 static bool continues(const struct net_peer *peer, uint64_t met, const struct hello *hello)
 {
-    if (MUTANT(counter_alone)) {
+    if (MUTANT(counter_alone))
         return true;
-    }
-    if (!peer->has_nonce || hello->boot <= met ||
-        hello->boot - met > hello->starts.len / HELLO_START_BYTES) {
+    if (!peer->has_nonce || hello->boot <= met || hello->boot - met > hello->starts.len / HELLO_START_BYTES)
         return true;
-    }
     const uint8_t *start = hello->starts.data + (hello->boot - met - 1) * HELLO_START_BYTES;
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
 
 /* Checks that the peer has the data directory that this node knows, in its latest state. */
-static enum err check_identity(struct net *net, const struct net_peer *peer,
-                               const struct hello *hello, struct why *why)
+static enum err check_identity(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
 {
     unsigned long long node = hello->node;
     uint64_t incarnation = COUNT_OF(peer->incarnation), boot = COUNT_OF(peer->boot);
-    if (MUTANT(any_incarnation)) {
+    if (MUTANT(any_incarnation))
         incarnation = 0;
-    }
     if (incarnation != 0 && hello->incarnation != incarnation) {
-        (void)why_set(
-            why, ERR_NEW_DIRECTORY,
-            "node %llu has a new data directory (%016llx, was %016llx): replace it with a new "
-            "node that has an unused id (lethectl node replace)",
-            node, (unsigned long long)hello->incarnation, (unsigned long long)incarnation);
+        (void)why_set(why, ERR_NEW_DIRECTORY,
+                      "node %llu has a new data directory (%016llx, was %016llx): replace it with a new "
+                      "node that has an unused id (lethectl node replace)",
+                      node, (unsigned long long)hello->incarnation, (unsigned long long)incarnation);
         return net_greet_refuse(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
     if (hello->boot < boot) {
@@ -186,8 +173,7 @@ static enum err check_identity(struct net *net, const struct net_peer *peer,
                       node, (unsigned long long)hello->boot, (unsigned long long)boot);
         return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
-    if (hello->boot == boot && peer->has_nonce &&
-        memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
+    if (hello->boot == boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "two processes have the node id %llu and are at start %llu: one data "
                       "directory is a copy; stop that node",
@@ -207,30 +193,24 @@ static enum err check_identity(struct net *net, const struct net_peer *peer,
 
 static bool is_known(const struct net_peer *peer, const struct hello *hello)
 {
-    return COUNT_OF(peer->incarnation) == hello->incarnation &&
-           COUNT_OF(peer->boot) == hello->boot && peer->has_nonce &&
-           memcmp(peer->nonce, hello->nonce, sizeof(peer->nonce)) == 0;
+    return COUNT_OF(peer->incarnation) == hello->incarnation && COUNT_OF(peer->boot) == hello->boot &&
+           peer->has_nonce && memcmp(peer->nonce, hello->nonce, sizeof(peer->nonce)) == 0;
 }
 
-static enum err remember(struct net *net, const struct net_peer *peer, const struct hello *hello,
-                         struct why *why)
+static enum err remember(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
 {
-    if (net->events.on_peer_learn == NULL || is_known(peer, hello)) {
+    if (net->events.on_peer_learn == NULL || is_known(peer, hello))
         return OK;
-    }
-    struct net_identity identity = {.id = peer->id,
-                                    .incarnation = hello->incarnation,
-                                    .boot = hello->boot,
-                                    .feature_level = hello->feature_level};
+    struct net_identity identity = {
+        .id = peer->id, .incarnation = hello->incarnation, .boot = hello->boot, .feature_level = hello->feature_level};
     _Static_assert(sizeof(identity.nonce) == sizeof(hello->nonce), "the handshake's nonce");
     memcpy(identity.nonce, hello->nonce, sizeof(identity.nonce));
     struct why own = {0};
     enum err err = net->events.on_peer_learn(&identity, &own, net->events.arg);
-    if (err == OK) {
+    if (err == OK)
         return OK;
-    }
-    (void)why_set(why, err, "node %llu cannot store the identity of node %llu: %s",
-                  (unsigned long long)net->self, (unsigned long long)peer->id, own.text);
+    (void)why_set(why, err, "node %llu cannot store the identity of node %llu: %s", (unsigned long long)net->self,
+                  (unsigned long long)peer->id, own.text);
     return net_greet_refuse(net, NET_REFUSAL_UNSAVED, err);
 }
 
@@ -239,80 +219,68 @@ static enum err remember(struct net *net, const struct net_peer *peer, const str
 static enum err check_certificate(struct net_link *link, const struct hello *hello, struct why *why)
 {
     struct net *net = link->net;
-    if (net->tls == NULL || link->certified == hello->node) {
+    if (net->tls == NULL || link->certified == hello->node)
         return OK;
-    }
-    (void)why_set(why, ERR_WRONG_IDENTITY,
-                  "node %llu has the certificate of node %llu: each node needs its own",
+    (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu has the certificate of node %llu: each node needs its own",
                   (unsigned long long)hello->node, (unsigned long long)link->certified);
     return net_greet_refuse(net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
 }
 
 static const struct net_peer *find_address(const struct net *net, struct bytes address)
 {
-    for (uint32_t i = 0; i < net->peers_count; i++) {
-        if (bytes_is_equal(bytes_of_string(net->peers[i]->address), address)) {
+    for (uint32_t i = 0; i < net->peers_count; i++)
+        if (bytes_is_equal(bytes_of_string(net->peers[i]->address), address))
             return net->peers[i];
-        }
-    }
     return NULL;
 }
 
-enum err net_greet_check(struct net_link *link, const struct hello *hello, node_id expected,
-                         struct net_peer **ret_peer, struct why *why)
+enum err net_greet_check(struct net_link *link, const struct hello *hello, node_id expected, struct net_peer **ret_peer,
+                         struct why *why)
 {
     struct net *net = link->net;
     enum err err = OK;
-    if (!MUTANT(any_node_certified)) {
+    if (!MUTANT(any_node_certified))
         err = check_certificate(link, hello, why);
-    }
-    if (err == OK) {
+    if (err == OK)
         err = check_place(net, hello, expected, why);
-    }
-    if (err == OK) {
+    bool is_call = expected == 0 && hello->to != 0; /* a probe names no receiver */
+    if (err == OK && is_call && !cluster_identity_is_none(&hello->identity) && net->events.on_called != NULL)
+        net->events.on_called(hello->node, &hello->identity, net->events.arg);
+    if (err == OK)
         err = check_cluster(net, hello, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     struct net_peer *peer = net_find_peer(net, hello->node);
     if (!MUTANT(any_incarnation) && peer == NULL && net_is_removed(net, hello->node)) {
-        (void)why_set(
-            why, ERR_REMOVED,
-            "node %llu was removed from the cluster: to use this machine again, start it with an "
-            "empty data directory and an unused node id, then add it",
-            (unsigned long long)hello->node);
+        (void)why_set(why, ERR_REMOVED,
+                      "node %llu was removed from the cluster: to use this machine again, start it with an "
+                      "empty data directory and an unused node id, then add it",
+                      (unsigned long long)hello->node);
         return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
-    bool is_new =
-        cluster_identity_is_none(&hello->identity) && !cluster_identity_is_none(&net->identity);
+    bool is_new = cluster_identity_is_none(&hello->identity) && !cluster_identity_is_none(&net->identity);
     const struct net_peer *replaced = is_new ? find_address(net, hello->peer_address) : NULL;
     if (peer == NULL && replaced != NULL) {
         explain_place(net, hello->node, replaced->id, hello->peer_address, true, why);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
-    if (peer == NULL && !is_new && !cluster_identity_is_none(&net->identity) &&
-        !MUTANT(old_table_refuses)) {
+    if (peer == NULL && !is_new && !cluster_identity_is_none(&net->identity) && !MUTANT(old_table_refuses))
         peer = net_meet_newer(net, hello);
-    }
     if (peer == NULL) {
-        (void)why_set(
-            why, ERR_WRONG_IDENTITY,
-            "node %llu is not a member of the cluster of node %llu: add it with 'lethectl node "
-            "add'",
-            (unsigned long long)hello->node, (unsigned long long)net->self);
+        (void)why_set(why, ERR_WRONG_IDENTITY,
+                      "node %llu is not a member of the cluster of node %llu: add it with 'lethectl node "
+                      "add'",
+                      (unsigned long long)hello->node, (unsigned long long)net->self);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
     /* A node without a cluster does not vote or store entries yet, so it accepts any data directory of others. */
     if (!cluster_identity_is_none(&net->identity)) {
         err = check_identity(net, peer, hello, why);
-        if (err == OK) {
+        if (err == OK)
             err = remember(net, peer, hello, why);
-        }
     }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     *ret_peer = peer;
     return OK;
 }

@@ -57,6 +57,7 @@ enum { NET_OUTLETS = HELLO_LANES - 1 };
 struct net_peer {
     struct net *net;
     node_id id;
+    struct net_addresses known;          /* of the last lookup of address that succeeded */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
     struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, by lane */
@@ -67,8 +68,8 @@ struct net_peer {
     bool is_newer; /* the members do not have it yet (net_meet_newer): it is not reported as up */
     struct log_gate lost_gate;
     atomic_bool status_up, status_can_send, status_can_receive;
-    net_count heard_ms, round_trip_us, incarnation, boot, sent_bytes, received_bytes, sent_packets,
-        received_packets, dropped, waiting_bytes, connects, garbage;
+    net_count heard_ms, round_trip_us, incarnation, boot, sent_bytes, received_bytes, sent_packets, received_packets,
+        dropped, waiting_bytes, connects, garbage;
 };
 
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member);
@@ -80,13 +81,10 @@ void net_peer_start(struct net_peer *peer);
 /* Forgets its data directory, and makes all connections again. */
 void net_peer_reset(struct net_peer *peer);
 /* Takes an accepted link with a valid HELLO. Replaces the previous one of that lane. */
-void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello,
-                      uint16_t version);
-void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause,
-                      const struct why *why);
+void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version);
+void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why);
 /* Handles a frame from an accepted, open link. */
-enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame,
-                          struct why *why);
+enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why);
 struct net_outlet *net_peer_outlet(struct net_peer *peer, uint8_t lane);
 /* Connects now instead of waiting for the timer. */
 void net_outlet_hurry(struct net_outlet *outlet);
@@ -97,8 +95,8 @@ void net_outlet_hurry(struct net_outlet *outlet);
 void net_greet_fill(const struct net *net, node_id to, uint8_t lane, struct hello *ret);
 /* Checks a HELLO received on link, and finds its peer. Counts a refusal, and returns an error with the reason in
  * why. expected: the node this one connected to, 0 for accepted connections */
-MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hello,
-                                  node_id expected, struct net_peer **ret_peer, struct why *why);
+MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hello, node_id expected,
+                                  struct net_peer **ret_peer, struct why *why);
 /* Counts a refusal and returns err. */
 enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err);
 
@@ -124,7 +122,7 @@ struct net {
     struct cluster_identity identity;
     char *cluster_id, *peer_address, *http_address, *software, *zone; /* owned */
     struct net_tls *tls;                                              /* owned; NULL: no TLS */
-    atomic_bool has_reloaded; /* files of tls were read again. Thread: any */
+    atomic_bool has_reloaded;                                         /* files of tls were read again. Thread: any */
     struct net_events events;
     size_t bulk_max_bytes;
     uint64_t handshake_ms, ping_ms, silent_ms;
@@ -153,7 +151,6 @@ struct net_peer *net_meet_newer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);
 /* Calls on_peer_refused, if there is one. */
-void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err err,
-                        const char *text);
+void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err err, const char *text);
 
 #endif

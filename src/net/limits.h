@@ -13,14 +13,13 @@ enum {
     NET_ADDRESSES_MAX = 8, /* per host name; others are ignored */
 
     /* ---- send queue of a link ---- */
-    NET_BULK_MAX_BYTES = 64 * 1024 * 1024,  /* above: packets are dropped; Raft sends again */
-    NET_URGENT_MAX_BYTES = 8 * 1024 * 1024, /* likewise; about 100,000 heartbeats */
-    NET_INSTALL_MAX_BYTES =
-        12 * 1024 * 1024,              /* link for installs; their sender waits for credits */
-    NET_FRAME_SOFT_BYTES = 256 * 1024, /* a frame takes no more packets from here on */
-    NET_AHEAD_BYTES = 256 * 1024,      /* buffered in front of the socket, plus one frame */
-    NET_UNSENT_BYTES = 128 * 1024,     /* unsent bytes in the kernel: TCP_NOTSENT_LOWAT */
-    NET_ANSWER_MAX_BYTES = 64 * 1024,  /* waiting PONGs; above, the link is closed */
+    NET_BULK_MAX_BYTES = 64 * 1024 * 1024,    /* above: packets are dropped; Raft sends again */
+    NET_URGENT_MAX_BYTES = 8 * 1024 * 1024,   /* likewise; about 100,000 heartbeats */
+    NET_INSTALL_MAX_BYTES = 12 * 1024 * 1024, /* link for installs; their sender waits for credits */
+    NET_FRAME_SOFT_BYTES = 256 * 1024,        /* a frame takes no more packets from here on */
+    NET_AHEAD_BYTES = 256 * 1024,             /* buffered in front of the socket, plus one frame */
+    NET_UNSENT_BYTES = 128 * 1024,            /* unsent bytes in the kernel: TCP_NOTSENT_LOWAT */
+    NET_ANSWER_MAX_BYTES = 64 * 1024,         /* waiting PONGs; above, the link is closed */
 
     /* ---- reading ---- */
     NET_READ_BYTES = 256 * 1024,    /* per link and event, so that no link starves others */

@@ -24,6 +24,7 @@
 #include <event2/event.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
@@ -39,15 +40,13 @@ enum { DIRECT_READ_BYTES = 64 * 1024 };
 
 static void link_destroy(struct net_link *link)
 {
-    if (!link->is_ours) {
+    if (!link->is_ours)
         link->net->strangers_count -= link->peer_was_known ? 0 : 1;
-    }
     list_remove(&link->item);
     frame_reader_done(&link->reader);
     evbuffer_free(link->ready);
-    if (link->bev != NULL) {
+    if (link->bev != NULL)
         bufferevent_free(link->bev);
-    }
     link->magic = 0;
     free(link);
 }
@@ -62,41 +61,35 @@ static void link_enter(struct net_link *link)
 static bool link_leave(struct net_link *link)
 {
     link->is_busy = false;
-    if (!link->is_closed) {
+    if (!link->is_closed)
         return false;
-    }
     link_destroy(link);
     return true;
 }
 
 void net_link_free(struct net_link *link)
 {
-    if (link == NULL || link->is_closed) {
+    if (link == NULL || link->is_closed)
         return;
-    }
     link->is_closed = true;
-    if (!link->is_busy) {
+    if (!link->is_busy)
         link_destroy(link);
-    }
 }
 
 void net_link_close(struct net_link *link, enum net_close cause, const struct why *why)
 {
-    if (link->is_closed) {
+    if (link->is_closed)
         return;
-    }
     link->is_closed = true;
     bool was_busy = link->is_busy;
     link->is_busy = true;
     link->owner->on_closed(link, cause, why);
     link->is_busy = was_busy;
-    if (!was_busy) {
+    if (!was_busy)
         link_destroy(link);
-    }
 }
 
-static void link_close_text(struct net_link *link, enum net_close cause, enum err err,
-                            const char *text)
+static void link_close_text(struct net_link *link, enum net_close cause, enum err err, const char *text)
 {
     struct why why;
     (void)why_set(&why, err, "%s", text);
@@ -107,25 +100,20 @@ static void link_close_text(struct net_link *link, enum net_close cause, enum er
 
 static enum err take_ping(struct net_link *link, const struct frame *frame, struct why *why)
 {
-    if ((frame->kind == FRAME_PONG) != link->is_ours) {
-        return why_set(why, ERR_BAD_FORMAT,
-                       "a ping from the accepting side, or a pong from the connecting side");
-    }
+    if ((frame->kind == FRAME_PONG) != link->is_ours)
+        return why_set(why, ERR_BAD_FORMAT, "a ping from the accepting side, or a pong from the connecting side");
     uint64_t number = 0;
     enum err err = frame_decode_ping(frame->body, &number, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     if (link->is_ours) {
         uint64_t now_us = clock_mono_us();
-        if (link->peer != NULL && number <= now_us) {
+        if (link->peer != NULL && number <= now_us)
             COUNT_SET(link->peer->round_trip_us, now_us - number);
-        }
         return OK;
     }
-    if (net_link_waiting_bytes(link) > NET_ANSWER_MAX_BYTES) {
+    if (net_link_waiting_bytes(link) > NET_ANSWER_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "the peer sends pings but does not read the replies");
-    }
     struct buf buf = BUF_INIT;
     frame_encode_ping(&buf, true, number);
     net_link_write(link, buf_bytes(&buf));
@@ -140,13 +128,11 @@ static void take_frames(struct net_link *link)
         bool has_frame = false;
         struct why why = {0};
         enum err err = frame_reader_next(&link->reader, &frame, &has_frame, &why);
-        if (err == OK && !has_frame) {
+        if (err == OK && !has_frame)
             return;
-        }
         if (err == OK) {
             bool is_ping = frame.kind == FRAME_PING || frame.kind == FRAME_PONG;
-            err =
-                is_ping ? take_ping(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
+            err = is_ping ? take_ping(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
         }
         if (err != OK) {
             COUNT(link->net->garbage, 1);
@@ -180,8 +166,7 @@ static void read_more(struct net_link *link)
     }
     uint8_t part[DIRECT_READ_BYTES];
     ssize_t len = sizeof(part);
-    for (size_t total = 0; !link->is_closed && len == sizeof(part) && total < NET_READ_BYTES;
-         total += sizeof(part)) {
+    for (size_t total = 0; !link->is_closed && len == sizeof(part) && total < NET_READ_BYTES; total += sizeof(part)) {
         len = read(bufferevent_getfd(link->bev), part, sizeof(part));
         if (len < 0 && errno != EAGAIN && errno != EINTR) {
             close_failed(link, errno);
@@ -200,11 +185,9 @@ static void on_read(struct bufferevent *bev, void *arg)
     struct evbuffer *input = bufferevent_get_input(bev);
     link_enter(link);
     count_received(link, evbuffer_get_length(input));
-    bool has_more =
-        link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
-    if (link->state == NET_LINK_ENDING) { /* ignore data after a refusal */
+    bool has_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
+    if (link->state == NET_LINK_ENDING) /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
-    }
     while (!link->is_closed && evbuffer_get_length(input) > 0) {
         struct evbuffer_iovec part;
         (void)evbuffer_peek(input, -1, NULL, &part, 1);
@@ -213,9 +196,8 @@ static void on_read(struct bufferevent *bev, void *arg)
         (void)evbuffer_drain(input, part.iov_len);
         take_frames(link);
     }
-    if (has_more) {
+    if (has_more)
         read_more(link);
-    }
     (void)link_leave(link);
 }
 
@@ -240,19 +222,15 @@ static void on_write(struct bufferevent *bev, void *arg)
 static bool take_certificate(struct net_link *link)
 {
     struct why why = {0};
-    if (link->session == NULL) {
+    if (link->session == NULL)
         return true;
-    }
     enum err err = net_tls_identify(link->net->tls, link->session, &link->certified, &why);
-    if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why)) {
+    if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why))
         err = ERR_WRONG_IDENTITY; /* revoked during the handshake */
-    }
-    if (MUTANT(any_certificate)) {
+    if (MUTANT(any_certificate))
         err = OK;
-    }
-    if (err == OK) {
+    if (err == OK)
         return true;
-    }
     (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, err);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
     return false;
@@ -263,11 +241,10 @@ static bool take_certificate(struct net_link *link)
 static void close_unproven(struct net_link *link, unsigned long error)
 {
     struct why why = {0};
-    if (net_tls_explain(link->session, error, &why) || !link->is_ours) {
+    if (net_tls_explain(link->session, error, &why) || !link->is_ours)
         (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
-    } else {
+    else
         COUNT(link->net->refused_there, 1);
-    }
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 
@@ -275,12 +252,10 @@ static void close_unproven(struct net_link *link, unsigned long error)
 static unsigned long take_tls_error(struct net_link *link)
 {
     unsigned long ret = 0, error;
-    if (link->session == NULL) {
+    if (link->session == NULL)
         return 0;
-    }
-    while ((error = bufferevent_get_openssl_error(link->bev)) != 0) {
+    while ((error = bufferevent_get_openssl_error(link->bev)) != 0)
         ret = net_tls_is_error(error) ? error : ret;
-    }
     return ret;
 }
 
@@ -288,9 +263,8 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
 {
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
-    if (link->is_connecting_now) {
+    if (link->is_connecting_now)
         return; /* net_link_connect returns it as its own failure */
-    }
     int error = EVUTIL_SOCKET_ERROR();
     unsigned long tls_error = take_tls_error(link);
     link_enter(link);
@@ -319,9 +293,8 @@ static void set_socket_options(const struct net *net, int fd)
     /* None of them is needed for a link to work; where one is not known, our own pings do. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
-    if (MUTANT(silence_is_fine)) {
+    if (MUTANT(silence_is_fine))
         return;
-    }
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
@@ -333,20 +306,17 @@ static void set_socket_options(const struct net *net, int fd)
 static struct bufferevent *new_bufferevent(struct net_link *link, int fd)
 {
     struct event_base *base = net_loop_base(link->net->loop);
-    if (link->net->tls == NULL) {
+    if (link->net->tls == NULL)
         return bufferevent_socket_new(base, fd, BEV_OPT_CLOSE_ON_FREE);
-    }
     link->session = net_tls_session(link->net->tls);
     struct bufferevent *ret = bufferevent_openssl_socket_new(
-        base, fd, link->session,
-        link->is_ours ? BUFFEREVENT_SSL_CONNECTING : BUFFEREVENT_SSL_ACCEPTING,
+        base, fd, link->session, link->is_ours ? BUFFEREVENT_SSL_CONNECTING : BUFFEREVENT_SSL_ACCEPTING,
         BEV_OPT_CLOSE_ON_FREE);
     assert(ret != NULL);
     return ret;
 }
 
-static struct net_link *link_new_take(struct net *net, const struct net_link_owner *owner, int fd,
-                                      bool is_ours)
+static struct net_link *link_new_take(struct net *net, const struct net_link_owner *owner, int fd, bool is_ours)
 {
     struct net_link *link = alloc_zero(sizeof(*link));
     link->magic = LINK_MAGIC;
@@ -357,9 +327,8 @@ static struct net_link *link_new_take(struct net *net, const struct net_link_own
     link->ready = evbuffer_new();
     frame_reader_init(&link->reader);
     list_append(&net->links, &link->item);
-    if (!is_ours) {
+    if (!is_ours)
         net->strangers_count++;
-    }
     set_socket_options(net, fd);
     link->bev = new_bufferevent(link, fd);
     bufferevent_setcb(link->bev, on_read, on_write, on_event, link);
@@ -369,14 +338,12 @@ static struct net_link *link_new_take(struct net *net, const struct net_link_own
     return link;
 }
 
-enum err net_link_connect(struct net *net, const struct net_link_owner *owner,
-                          const struct net_address *address, struct net_link **ret_link,
-                          struct why *why)
+enum err net_link_connect(struct net *net, const struct net_link_owner *owner, const struct net_address *address,
+                          struct net_link **ret_link, struct why *why)
 {
     int fd = socket(address->raw.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
+    if (fd < 0)
         return why_set(why, ERR_IO, "no socket: %s", strerror(errno));
-    }
     struct net_link *link = link_new_take(net, owner, fd, true);
     const struct sockaddr *raw = (const struct sockaddr *)&address->raw;
     net_address_format(raw, address->len, link->remote);
@@ -408,9 +375,8 @@ void net_link_open(struct net_link *link)
 {
     assert(link->state == NET_LINK_GREETING);
     link->state = NET_LINK_OPEN;
-    if (!link->is_ours && !link->peer_was_known) {
+    if (!link->is_ours && !link->peer_was_known)
         link->net->strangers_count--;
-    }
     link->peer_was_known = true;
     frame_reader_trust(&link->reader);
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
@@ -446,16 +412,14 @@ static size_t pump_into(struct net_link *link, struct net_sendq *sendq, struct e
 
 void net_link_pump(struct net_link *link, struct net_sendq *sendq)
 {
-    if (link->state != NET_LINK_OPEN || link->is_closed) {
+    if (link->state != NET_LINK_OPEN || link->is_closed)
         return;
-    }
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
         bool is_direct = evbuffer_get_length(output) == 0;
         size_t given = pump_into(link, sendq, is_direct ? link->ready : output);
-        if (given == 0 || !is_direct || !write_ready(link)) {
+        if (given == 0 || !is_direct || !write_ready(link))
             return;
-        }
     }
     /* The socket is fast enough for more: continue from the loop, so that other links get their turn. */
     (void)pump_into(link, sendq, output);
@@ -463,9 +427,8 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
 
 void net_link_write(struct net_link *link, struct bytes bytes)
 {
-    if (link->is_closed) {
+    if (link->is_closed)
         return;
-    }
     link->given_bytes += bytes.len;
     if (net_link_waiting_bytes(link) > 0) {
         (void)bufferevent_write(link->bev, bytes.data, bytes.len);
@@ -482,9 +445,8 @@ void net_link_write_last(struct net_link *link, struct bytes bytes)
     net_link_write(link, bytes);
     link->state = NET_LINK_ENDING;
     link->opened_ms = clock_mono_ms();
-    if (net_link_waiting_bytes(link) == 0) {
+    if (net_link_waiting_bytes(link) == 0)
         (void)shutdown(bufferevent_getfd(link->bev), SHUT_WR);
-    }
 }
 
 size_t net_link_waiting_bytes(const struct net_link *link)
@@ -505,13 +467,11 @@ static void check_open(struct net_link *link, uint64_t now_ms)
 {
     size_t waiting = net_link_waiting_bytes(link);
     uint64_t written = link->given_bytes - waiting;
-    if (waiting > 0 && written > link->written_bytes) {
+    if (waiting > 0 && written > link->written_bytes)
         link->heard_ms = now_ms;
-    }
     link->written_bytes = written;
-    if (MUTANT(silence_is_fine)) {
+    if (MUTANT(silence_is_fine))
         link->heard_ms = now_ms;
-    }
     if (now_ms >= link->heard_ms + link->net->silent_ms) {
         COUNT(link->net->timeouts, 1);
         link_close_text(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "no data from the peer for too long");
@@ -529,9 +489,8 @@ static void check_open(struct net_link *link, uint64_t now_ms)
 bool net_link_close_revoked(struct net_link *link)
 {
     struct why why = {0};
-    if (link->session == NULL || !net_tls_is_revoked(link->net->tls, link->session, &why)) {
+    if (link->session == NULL || !net_tls_is_revoked(link->net->tls, link->session, &why))
         return false;
-    }
     (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
     return true;
@@ -553,9 +512,8 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
         check_open(link, now_ms);
         return;
     case NET_LINK_ENDING:
-        if (now_ms >= link->opened_ms + NET_GOODBYE_MS) {
+        if (now_ms >= link->opened_ms + NET_GOODBYE_MS)
             link_close_text(link, NET_CLOSE_REFUSED, ERR_CLOSED, "the handshake was refused");
-        }
         return;
     }
 }

@@ -51,8 +51,7 @@ struct net_link {
     struct net_outlet *outlet; /* borrowed; if is_ours */
     void *arg;                 /* for the owner */
     uint64_t opened_ms, heard_ms, pinged_ms;
-    uint64_t given_bytes,
-        written_bytes; /* given to the socket's buffer; of them, written at the last check */
+    uint64_t given_bytes, written_bytes; /* given to the socket's buffer; of them, written at the last check */
     char remote[NET_ADDRESS_TEXT_SIZE];
 };
 
@@ -67,8 +66,7 @@ struct net_link_owner {
 
 /* Starts to connect. Errors: ERR_IO */
 MUST_USE enum err net_link_connect(struct net *net, const struct net_link_owner *owner,
-                                   const struct net_address *address, struct net_link **ret_link,
-                                   struct why *why);
+                                   const struct net_address *address, struct net_link **ret_link, struct why *why);
 /* Creates a link from an accepted socket, and owns fd. */
 struct net_link *net_link_accept_take(struct net *net, const struct net_link_owner *owner, int fd,
                                       const struct sockaddr *remote, socklen_t remote_len);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <event2/listener.h>
 #include <string.h>
+#include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -13,8 +14,8 @@
 
 static void refuse(struct net_link *link, enum err err, const struct why *why)
 {
-    log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection",
-              "address=%s error=%s detail=%s", link->remote, err_slug(err), LOG_QUOTED(why->text));
+    log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection", "address=%s error=%s detail=%s", link->remote,
+              err_slug(err), LOG_QUOTED(why->text));
     struct hello_reply reply = {.err = err, .text = bytes_of_string(why->text)};
     net_greet_fill(link->net, 0, HELLO_LANE_MAIN, &reply.hello);
     struct buf buf = BUF_INIT;
@@ -25,21 +26,18 @@ static void refuse(struct net_link *link, enum err err, const struct why *why)
 
 static enum err take_hello(struct net_link *link, const struct frame *frame, struct why *why)
 {
-    if (frame->kind != FRAME_HELLO) {
+    if (frame->kind != FRAME_HELLO)
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u before the handshake", frame->kind);
-    }
     struct hello hello;
     enum err err = hello_decode(frame->body, &hello, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     struct net_peer *peer = NULL;
     struct why own = {0};
     err = net_greet_check(link, &hello, 0, &peer, &own);
     if (err != OK) {
-        if (net_find_peer(link->net, hello.node) != NULL) {
+        if (net_find_peer(link->net, hello.node) != NULL)
             net_report_refused(link->net, hello.node, false, err, own.text);
-        }
         refuse(link, err, &own);
     } else {
         net_peer_take_in(peer, link, &hello, hello_common_version(&hello));
@@ -52,30 +50,26 @@ static enum err take_refusal(struct net_link *link, const struct frame *frame, s
 {
     struct hello_reply reply;
     enum err err = hello_decode_reply(frame->body, &reply, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
-    if (reply.err == OK) {
+    if (reply.err == OK)
         return why_set(why, ERR_BAD_FORMAT, "an unexpected reply to a handshake");
-    }
     struct why theirs;
     (void)why_set(&theirs, reply.err, "%.*s", (int)reply.text.len, (const char *)reply.text.data);
     COUNT(link->net->refused_there, 1);
     log_every(1000, LOG_LEVEL_ERROR, "net", "a peer that connected refuses this node",
-              "peer=%llu address=%s error=%s detail=%s", (unsigned long long)reply.hello.node,
-              link->remote, err_slug(reply.err), LOG_QUOTED(theirs.text));
+              "peer=%llu address=%s error=%s detail=%s", (unsigned long long)reply.hello.node, link->remote,
+              err_slug(reply.err), LOG_QUOTED(theirs.text));
     net_link_close(link, NET_CLOSE_REFUSED, &theirs);
     return OK;
 }
 
 static enum err on_in_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
-    if (link->state == NET_LINK_GREETING) {
+    if (link->state == NET_LINK_GREETING)
         return take_hello(link, frame, why);
-    }
-    if (frame->kind == FRAME_HELLO_REPLY) {
+    if (frame->kind == FRAME_HELLO_REPLY)
         return take_refusal(link, frame, why);
-    }
     return net_peer_receive(link->peer, link, frame, why);
 }
 
@@ -94,10 +88,9 @@ static void on_in_closed(struct net_link *link, enum net_close cause, const stru
     if (link->peer != NULL) {
         net_peer_lose_in(link->peer, link, cause, why);
     } else if (cause == NET_CLOSE_GARBAGE) {
-        log_every(1000, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data",
-                  "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
-    } else if (cause == NET_CLOSE_REFUSED && why->err == ERR_WRONG_IDENTITY &&
-               link->state == NET_LINK_CONNECTING) {
+        log_every(1000, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data", "address=%s detail=%s",
+                  link->remote, LOG_QUOTED(why->text));
+    } else if (cause == NET_CLOSE_REFUSED && why->err == ERR_WRONG_IDENTITY && link->state == NET_LINK_CONNECTING) {
         log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection without a valid certificate",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     }
@@ -122,13 +115,10 @@ static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
-        const struct net_addresses *known =
-            &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
-        for (unsigned k = 0; k < known->count; k++) {
-            if (has_host(link, &known->items[k])) {
+        const struct net_addresses *known = &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
+        for (unsigned k = 0; k < known->count; k++)
+            if (has_host(link, &known->items[k]))
                 return true;
-            }
-        }
     }
     return false;
 }
@@ -139,16 +129,13 @@ static void make_room(struct net *net)
     struct net_link *oldest = NULL;
     for (struct list *item = net->links.next; item != &net->links; item = item->next) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
-        if (link->is_ours || link->peer_was_known) {
+        if (link->is_ours || link->peer_was_known)
             continue;
-        }
         bool is_stranger = !is_from_peer(link);
-        if (oldest == NULL || is_stranger) {
+        if (oldest == NULL || is_stranger)
             oldest = link;
-        }
-        if (is_stranger) {
+        if (is_stranger)
             break;
-        }
     }
     assert(oldest != NULL);
     log_every(1000, LOG_LEVEL_WARN, "net", "too many connections without a handshake, closing one",
@@ -156,8 +143,8 @@ static void make_room(struct net *net)
     net_link_free(oldest);
 }
 
-static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struct sockaddr *remote,
-                      int remote_len, void *arg)
+static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struct sockaddr *remote, int remote_len,
+                      void *arg)
 {
     (void)listener;
     struct net *net = arg;
@@ -190,29 +177,50 @@ static enum err read_port(struct net *net, int fd, struct why *why)
 {
     struct sockaddr_storage own = {0};
     socklen_t len = sizeof(own);
-    if (getsockname(fd, (struct sockaddr *)&own, &len) != 0) {
+    if (getsockname(fd, (struct sockaddr *)&own, &len) != 0)
         return why_set(why, ERR_IO, "getsockname: %s", strerror(errno));
-    }
     net->port = ntohs(own.ss_family == AF_INET6 ? ((struct sockaddr_in6 *)&own)->sin6_port
                                                 : ((struct sockaddr_in *)&own)->sin_port);
     return OK;
 }
 
+/* Returns a socket that is bound to all interfaces of IPv6 and IPv4, or -1, for example if there is no IPv6. */
+static int bind_both(const struct net_address *any)
+{
+    struct sockaddr_in6 address = {.sin6_family = AF_INET6};
+    int off = 0, on = 1;
+    address.sin6_port = any->raw.ss_family == AF_INET6 ? ((const struct sockaddr_in6 *)&any->raw)->sin6_port
+                                                       : ((const struct sockaddr_in *)&any->raw)->sin_port;
+    int fd = socket(AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && (setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off)) != 0 ||
+                    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
+                    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) != 0 ||
+                    bind(fd, (const struct sockaddr *)&address, sizeof(address)) != 0)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
 enum err net_listen_start(struct net *net, const char *listen, struct why *why)
 {
     struct net_address address;
-    enum err err = net_address_of_listener(listen, &address, why);
-    if (err != OK) {
+    /* All interfaces. Without IPv6, the empty host gives those of IPv4. */
+    const char *text = strncmp(listen, "[::]:", 5) == 0 ? listen + 4 : listen;
+    enum err err = net_address_of_listener(text, &address, why);
+    if (err != OK)
         return err;
-    }
+    unsigned flags = LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC | LEV_OPT_REUSEABLE;
+    struct event_base *base = net_loop_base(net->loop);
+    int fd = text[0] == ':' ? bind_both(&address) : -1;
     errno = 0;
-    net->listener = evconnlistener_new_bind(
-        net_loop_base(net->loop), on_accept, net,
-        LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC | LEV_OPT_REUSEABLE, NET_BACKLOG,
-        (const struct sockaddr *)&address.raw, (int)address.len);
-    if (net->listener == NULL) {
+    net->listener = fd >= 0 ? evconnlistener_new(base, on_accept, net, flags, NET_BACKLOG, fd)
+                            : evconnlistener_new_bind(base, on_accept, net, flags, NET_BACKLOG,
+                                                      (const struct sockaddr *)&address.raw, (int)address.len);
+    if (net->listener == NULL && fd >= 0)
+        close(fd);
+    if (net->listener == NULL)
         return why_set(why, ERR_IO, "cannot listen on '%s': %s", listen, strerror(errno));
-    }
     evconnlistener_set_error_cb(net->listener, on_accept_error);
     net_timer_init(&net->accept_timer, net->loop, on_accept_pause_over, net);
     return read_port(net, evconnlistener_get_fd(net->listener), why);

@@ -13,6 +13,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -54,11 +55,10 @@ static void *event_resize(void *ptr, size_t size)
 
 static void event_log(int severity, const char *text)
 {
-    if (severity == EVENT_LOG_DEBUG) {
+    if (severity == EVENT_LOG_DEBUG)
         return;
-    }
-    log_every(1000, severity == EVENT_LOG_ERR ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "net",
-              "libevent reported an error", "detail=%s", LOG_QUOTED(text));
+    log_every(1000, severity == EVENT_LOG_ERR ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "net", "libevent reported an error",
+              "detail=%s", LOG_QUOTED(text));
 }
 
 /* Called once per process. */
@@ -76,23 +76,19 @@ static void on_wake_event(evutil_socket_t fd, short what, void *arg)
 static enum err loop_open(struct net_loop *loop, struct why *why)
 {
     loop->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (loop->event_fd < 0) {
+    if (loop->event_fd < 0)
         return why_set(why, ERR_IO, "eventfd: %s", strerror(errno));
-    }
     struct event_config *config = event_config_new();
     event_config_set_flag(config, EVENT_BASE_FLAG_NOLOCK);
     event_config_require_features(config, EV_FEATURE_ET);
     loop->base = event_base_new_with_config(config);
     event_config_free(config);
-    if (loop->base == NULL) {
+    if (loop->base == NULL)
         return why_set(why, ERR_IO, "cannot create an event loop: %s", strerror(errno));
-    }
-    loop->wake_event =
-        event_new(loop->base, loop->event_fd, EV_READ | EV_ET | EV_PERSIST, on_wake_event, NULL);
+    loop->wake_event = event_new(loop->base, loop->event_fd, EV_READ | EV_ET | EV_PERSIST, on_wake_event, NULL);
     loop->deadline_event = event_new(loop->base, -1, 0, on_wake_event, NULL);
-    if (event_add(loop->wake_event, NULL) != 0) {
+    if (event_add(loop->wake_event, NULL) != 0)
         return why_set(why, ERR_IO, "cannot watch an eventfd: %s", strerror(errno));
-    }
     return OK;
 }
 
@@ -117,9 +113,8 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
 
 static void run_jobs(struct net_loop *loop)
 {
-    if (!atomic_exchange(&loop->has_jobs, false)) {
+    if (!atomic_exchange(&loop->has_jobs, false))
         return;
-    }
     mutex_lock(&loop->lock);
     struct net_job *job = loop->first_job;
     loop->first_job = NULL;
@@ -135,23 +130,19 @@ static void run_jobs(struct net_loop *loop)
 
 void net_loop_free(struct net_loop *loop)
 {
-    if (loop == NULL) {
+    if (loop == NULL)
         return;
-    }
     assert(!loop->thread.is_started);
-    while (atomic_load(&loop->has_jobs)) {
+    while (atomic_load(&loop->has_jobs))
         run_jobs(loop);
-    }
     if (loop->wake_event != NULL) {
         event_free(loop->wake_event);
         event_free(loop->deadline_event);
     }
-    if (loop->base != NULL) {
+    if (loop->base != NULL)
         event_base_free(loop->base);
-    }
-    if (loop->event_fd >= 0) {
+    if (loop->event_fd >= 0)
         (void)close(loop->event_fd);
-    }
     mutex_done(&loop->lock);
     free(loop);
 }
@@ -170,16 +161,15 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     uint64_t now_ms = clock_mono_ms();
     if (deadline_ms > now_ms) {
         uint64_t left_ms = deadline_ms - now_ms;
-        left_ms = left_ms < SLEEP_MAX_MS ? left_ms : SLEEP_MAX_MS;
+        left_ms = MIN(left_ms, SLEEP_MAX_MS);
         struct timeval left = {(time_t)(left_ms / 1000), (suseconds_t)(left_ms % 1000 * 1000)};
         (void)event_add(loop->deadline_event, &left);
     }
     atomic_store(&loop->is_asleep, true);
     loop_poll(loop, deadline_ms > now_ms && !atomic_load(&loop->is_wanted));
     atomic_store(&loop->is_asleep, false);
-    for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++) {
+    for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
         loop_poll(loop, false);
-    }
     (void)atomic_exchange(&loop->is_wanted, false);
 }
 
@@ -199,12 +189,28 @@ void net_loop_run(struct net_loop *loop)
     for (;;) {
         run_jobs(loop);
         uint64_t deadline_ms = loop->on_turn != NULL ? loop->on_turn(loop->arg) : UINT64_MAX;
-        if (deadline_ms == 0 || atomic_load(&loop->is_stopping)) {
+        if (deadline_ms == 0 || atomic_load(&loop->is_stopping))
             break;
-        }
         loop_wait(loop, deadline_ms);
     }
     thread_release(&loop->owner);
+}
+
+void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back)
+{
+    thread_claim(&loop->owner);
+    block_pipe_signal();
+    while (!atomic_load(is_back)) {
+        run_jobs(loop);
+        uint64_t deadline_ms = loop->on_turn(loop->arg);
+        if (!atomic_load(is_back))
+            loop_wait(loop, deadline_ms);
+    }
+}
+
+void net_loop_resume(struct net_loop *loop)
+{
+    thread_claim(&loop->owner);
 }
 
 static void loop_thread(void *arg)
@@ -227,9 +233,8 @@ void net_loop_join(struct net_loop *loop)
 
 void net_loop_wake(struct net_loop *loop)
 {
-    if (atomic_exchange(&loop->is_wanted, true) || !atomic_exchange(&loop->is_asleep, false)) {
+    if (atomic_exchange(&loop->is_wanted, true) || !atomic_exchange(&loop->is_asleep, false))
         return;
-    }
     uint64_t one = 1;
     ssize_t put;
     do {
@@ -281,8 +286,7 @@ static void on_timer_event(evutil_socket_t fd, short what, void *arg)
     timer->on_time(timer->arg);
 }
 
-void net_timer_init(struct net_timer *timer, struct net_loop *loop, void (*on_time)(void *arg),
-                    void *arg)
+void net_timer_init(struct net_timer *timer, struct net_loop *loop, void (*on_time)(void *arg), void *arg)
 {
     timer->event = event_new(loop->base, -1, 0, on_timer_event, timer);
     timer->on_time = on_time;

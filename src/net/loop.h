@@ -7,6 +7,7 @@
 #ifndef NET_LOOP_H
 #define NET_LOOP_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -20,8 +21,7 @@ struct net_loop;
 typedef uint64_t net_on_turn(void *arg);
 
 /* on_turn may be NULL. arg is borrowed. Errors: ERR_IO  no descriptors left */
-MUST_USE enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loop,
-                               struct why *why);
+MUST_USE enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loop, struct why *why);
 /* The loop must not run any more. Executes remaining posts. loop may be NULL. */
 void net_loop_free(struct net_loop *loop);
 
@@ -29,6 +29,11 @@ void net_loop_free(struct net_loop *loop);
 void net_loop_run(struct net_loop *loop);
 MUST_USE enum err net_loop_start(struct net_loop *loop, const char *thread_name, struct why *why);
 void net_loop_join(struct net_loop *loop); /* does nothing if it was not started */
+
+/* Runs the loop in the calling thread, while its own thread is blocked in on_turn and uses nothing of the loop. Returns after
+ * *is_back was set and net_loop_wake was called. The loop's own thread then calls net_loop_resume. */
+void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back);
+void net_loop_resume(struct net_loop *loop);
 
 /* Causes a call of on_turn soon. Cheap if the loop is awake. Thread: any */
 void net_loop_wake(struct net_loop *loop);
@@ -48,8 +53,7 @@ struct net_timer {
     void *arg; /* borrowed */
 };
 
-void net_timer_init(struct net_timer *timer, struct net_loop *loop, void (*on_time)(void *arg),
-                    void *arg);
+void net_timer_init(struct net_timer *timer, struct net_loop *loop, void (*on_time)(void *arg), void *arg);
 void net_timer_set(struct net_timer *timer, uint64_t after_ms); /* replaces an earlier time */
 void net_timer_clear(struct net_timer *timer);
 void net_timer_done(struct net_timer *timer); /* timer may be zeroed */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/net.h"
 
-#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -26,11 +26,9 @@ void net_options_init(struct net_options *options)
 
 struct net_peer *net_find_peer(const struct net *net, node_id id)
 {
-    for (uint32_t i = 0; i < net->peers_count; i++) {
-        if (net->peers[i]->id == id) {
+    for (uint32_t i = 0; i < net->peers_count; i++)
+        if (net->peers[i]->id == id)
             return net->peers[i];
-        }
-    }
     return NULL;
 }
 
@@ -44,24 +42,19 @@ static void check_links(struct net *net)
     uint64_t pause_ms = late_ms > 3 * NET_CHECK_MS ? late_ms - NET_CHECK_MS : 0;
     net->checked_ms = now_ms;
     bool has_reloaded = atomic_exchange(&net->has_reloaded, false);
-    struct list *item = net->links.next;
-    while (item != &net->links) {
+    LIST_EACH (item, &net->links) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
-        item = item->next;
-        if (!has_reloaded || !net_link_close_revoked(link)) {
+        if (!has_reloaded || !net_link_close_revoked(link))
             net_link_check(link, now_ms, pause_ms);
-        }
     }
 }
 
 /* Closes an idle install link. Returns the number of bytes waiting to be sent. */
 static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
 {
-    if (outlet->link == NULL) {
+    if (outlet->link == NULL)
         return 0;
-    }
-    size_t waiting = net_sendq_bytes(&outlet->sendq, NET_URGENT) +
-                     net_sendq_bytes(&outlet->sendq, NET_BULK) +
+    size_t waiting = net_sendq_bytes(&outlet->sendq, NET_URGENT) + net_sendq_bytes(&outlet->sendq, NET_BULK) +
                      net_link_waiting_bytes(outlet->link);
     if (outlet->lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OPEN && waiting == 0 &&
         now_ms >= outlet->used_ms + NET_INSTALL_IDLE_MS) {
@@ -78,9 +71,8 @@ static void on_check(void *arg)
     check_links(net);
     for (uint32_t i = 0; i < net->peers_count; i++) {
         size_t waiting = 0;
-        for (unsigned k = 0; k < NET_OUTLETS; k++) {
+        for (unsigned k = 0; k < NET_OUTLETS; k++)
             waiting += check_outlet(&net->peers[i]->outlets[k], net->checked_ms);
-        }
         COUNT_SET(net->peers[i]->waiting_bytes, waiting);
     }
     net_timer_set(&net->check_timer, NET_CHECK_MS);
@@ -93,13 +85,12 @@ static enum err check_options(const struct net_options *options, struct why *why
     assert(options->events.on_packet != NULL && options->events.on_frame != NULL);
     assert(options->events.on_peer_up != NULL && options->events.on_peer_down != NULL);
     struct bytes cluster_id = bytes_of_string(options->cluster_id);
-    if (cluster_id.len == 0 || cluster_id.len > WIRE_CLUSTER_ID_MAX_BYTES ||
-        !utf8_is_valid(cluster_id) || utf8_has_control(cluster_id)) {
+    if (cluster_id.len == 0 || cluster_id.len > WIRE_CLUSTER_ID_MAX_BYTES || !utf8_is_valid(cluster_id) ||
+        utf8_has_control(cluster_id)) {
         return why_set(why, ERR_BAD_PARAMETER, "'cluster.id' must have 1 to %d printable bytes",
                        WIRE_CLUSTER_ID_MAX_BYTES);
     }
-    const char *const texts[] = {options->peer_address, options->http_address, options->software,
-                                 options->zone};
+    const char *const texts[] = {options->peer_address, options->http_address, options->software, options->zone};
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct bytes text = bytes_of_string(texts[i]);
         if (text.len >= NET_ADDRESS_MAX_BYTES || !utf8_is_valid(text) || utf8_has_control(text)) {
@@ -118,8 +109,7 @@ static void take_starts(struct net *net, const struct net_options *options)
     }
     memcpy(net->nonce, options->starts, sizeof(net->nonce));
     for (uint32_t i = 1; i < options->starts_count && i <= HELLO_STARTS_MAX; i++) {
-        memcpy(net->starts + net->starts_len, options->starts + (size_t)i * NET_NONCE_BYTES,
-               HELLO_START_BYTES);
+        memcpy(net->starts + net->starts_len, options->starts + (size_t)i * NET_NONCE_BYTES, HELLO_START_BYTES);
         net->starts_len += HELLO_START_BYTES;
     }
 }
@@ -141,8 +131,7 @@ static struct net *net_new(const struct net_options *options)
     net->software = alloc_string(options->software);
     net->zone = alloc_string(options->zone);
     net->events = options->events;
-    net->bulk_max_bytes =
-        options->bulk_max_bytes != 0 ? options->bulk_max_bytes : NET_BULK_MAX_BYTES;
+    net->bulk_max_bytes = options->bulk_max_bytes != 0 ? options->bulk_max_bytes : NET_BULK_MAX_BYTES;
     net->handshake_ms = options->handshake_ms != 0 ? options->handshake_ms : NET_HANDSHAKE_MS;
     net->ping_ms = options->ping_ms != 0 ? options->ping_ms : NET_PING_MS;
     net->silent_ms = options->silent_ms != 0 ? options->silent_ms : NET_SILENT_MS;
@@ -158,17 +147,14 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
 {
     assert(net_loop_is_here(options->loop));
     enum err err = check_options(options, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     struct net *net = net_new(options);
     net_timer_init(&net->check_timer, net->loop, on_check, net);
-    if (options->tls != NULL) {
+    if (options->tls != NULL)
         err = net_tls_open(options->tls, net->cluster_id, net->self, &net->tls, why);
-    }
-    if (err == OK) {
+    if (err == OK)
         err = net_listen_start(net, options->listen, why);
-    }
     if (err != OK) {
         net_stop(net);
         return err;
@@ -181,19 +167,16 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
 
 void net_stop(struct net *net)
 {
-    if (net == NULL) {
+    if (net == NULL)
         return;
-    }
     assert(net_loop_is_here(net->loop));
     net_listen_stop(net);
     net_timer_done(&net->check_timer);
     net_probes_end(net);
-    for (uint32_t i = 0; i < net->peers_count; i++) {
+    for (uint32_t i = 0; i < net->peers_count; i++)
         net_peer_free(net->peers[i]);
-    }
-    while (!list_is_empty(&net->links)) { /* those without a peer */
+    while (!list_is_empty(&net->links)) /* those without a peer */
         net_link_free(CONTAINER_OF(list_first(&net->links), struct net_link, item));
-    }
     net_tls_close(net->tls);
     mutex_done(&net->lock);
     free(net->cluster_id);
@@ -208,9 +191,8 @@ void net_stop(struct net *net)
 enum err net_reload(struct net *net, struct why *why)
 {
     enum err err = net->tls == NULL ? OK : net_tls_reload(net->tls, why);
-    if (err == OK) {
+    if (err == OK)
         atomic_store(&net->has_reloaded, true); /* on_check then checks open links */
-    }
     return err;
 }
 
@@ -221,14 +203,11 @@ uint16_t net_port(const struct net *net)
 
 /* ---- members -------------------------------------------------------------------------------------- */
 
-static const struct net_member *find_member(const struct net_member *members, uint32_t count,
-                                            node_id id)
+static const struct net_member *find_member(const struct net_member *members, uint32_t count, node_id id)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        if (members[i].id == id) {
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].id == id)
             return &members[i];
-        }
-    }
     return NULL;
 }
 
@@ -246,9 +225,8 @@ static void put_in(struct net *net, struct net_peer *peer)
 {
     assert(net->peers_count < NET_MEMBERS_MAX);
     uint32_t at = net->peers_count;
-    while (at > 0 && net->peers[at - 1]->id > peer->id) {
+    while (at > 0 && net->peers[at - 1]->id > peer->id)
         at--;
-    }
     mutex_lock(&net->lock);
     memmove(&net->peers[at + 1], &net->peers[at], (net->peers_count - at) * sizeof(net->peers[0]));
     net->peers[at] = peer;
@@ -262,38 +240,31 @@ static void drop_peer(struct net *net, uint32_t at)
     node_id id = peer->id;
     bool was_up = peer->is_up;
     net_peer_free(peer);
-    if (was_up) {
+    if (was_up)
         net->events.on_peer_down(id, false, net->events.arg);
-    }
 }
 
 bool net_is_removed(const struct net *net, node_id id)
 {
-    for (uint32_t i = 0; i < net->removed_count; i++) {
-        if (net->removed[i] == id) {
+    for (uint32_t i = 0; i < net->removed_count; i++)
+        if (net->removed[i] == id)
             return true;
-        }
-    }
     return false;
 }
 
-void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err err,
-                        const char *text)
+void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err err, const char *text)
 {
-    if (net->events.on_peer_refused != NULL) {
+    if (net->events.on_peer_refused != NULL)
         net->events.on_peer_refused(peer, is_by_peer, err, text, net->events.arg);
-    }
 }
 
 static void set_removed(struct net *net, const struct net_member *members, uint32_t count)
 {
     net->removed = alloc_resize(net->removed, count + 1, sizeof(net->removed[0]));
     net->removed_count = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        if (members[i].is_removed) {
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].is_removed)
             net->removed[net->removed_count++] = members[i].id;
-        }
-    }
 }
 
 static struct net_peer *add_peer(struct net *net, const struct net_member *member)
@@ -307,9 +278,8 @@ static struct net_peer *add_peer(struct net *net, const struct net_member *membe
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
 {
     struct net_member member = {.id = hello->node};
-    if (net->peers_count == NET_MEMBERS_MAX || hello->peer_address.len >= sizeof(member.address)) {
+    if (net->peers_count == NET_MEMBERS_MAX || hello->peer_address.len >= sizeof(member.address))
         return NULL;
-    }
     memcpy(member.address, hello->peer_address.data, hello->peer_address.len);
     struct net_peer *peer = add_peer(net, &member);
     peer->is_newer = true;
@@ -323,18 +293,15 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     for (uint32_t at = net->peers_count; at > 0; at--) {
         struct net_peer *peer = net->peers[at - 1];
         const struct net_member *member = find_member(members, count, peer->id);
-        if (member == NULL || member->is_removed) {
+        if (member == NULL || member->is_removed)
             drop_peer(net, at - 1);
-        } else {
+        else
             net_peer_update(peer, member);
-        }
     }
     for (uint32_t i = 0; i < count; i++) {
         assert(members[i].id > 0 && members[i].id <= WIRE_NODE_ID_MAX);
-        if (members[i].is_removed || members[i].id == net->self ||
-            net_find_peer(net, members[i].id) != NULL) {
+        if (members[i].is_removed || members[i].id == net->self || net_find_peer(net, members[i].id) != NULL)
             continue;
-        }
         add_peer(net, &members[i]);
     }
 }
@@ -343,9 +310,8 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity)
 {
     assert(net_loop_is_here(net->loop));
     net->identity = *identity;
-    for (uint32_t i = 0; i < net->peers_count; i++) {
+    for (uint32_t i = 0; i < net->peers_count; i++)
         net_peer_reset(net->peers[i]);
-    }
 }
 
 /* ---- sending -------------------------------------------------------------------------------------- */
@@ -355,17 +321,14 @@ static struct net_outlet *find_outlet(struct net *net, node_id to, uint8_t lane)
 {
     assert(net_loop_is_here(net->loop));
     struct net_peer *peer = net_find_peer(net, to);
-    if (peer == NULL) {
+    if (peer == NULL)
         return NULL;
-    }
     struct net_outlet *outlet = net_peer_outlet(peer, lane);
-    if (lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OFF) {
+    if (lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OFF)
         net_outlet_hurry(outlet);
-    }
     bool may_wait = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_RESTING;
-    if (outlet->state == NET_OUTLET_OPEN || may_wait) {
+    if (outlet->state == NET_OUTLET_OPEN || may_wait)
         return outlet;
-    }
     COUNT(peer->dropped, 1);
     return NULL;
 }
@@ -383,38 +346,32 @@ static bool count_added(struct net_outlet *outlet, bool is_added)
     return is_added;
 }
 
-bool net_send_packet(struct net *net, node_id to, enum net_lane lane,
-                     const struct raft_packet *packet)
+bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet)
 {
     struct net_outlet *outlet = find_outlet(net, to, HELLO_LANE_MAIN);
-    if (outlet == NULL) {
+    if (outlet == NULL)
         return false;
-    }
-    return count_added(
-        outlet, net_sendq_add_packet(&outlet->sendq, lane, packet, already_bytes(outlet, lane)));
+    return count_added(outlet, net_sendq_add_packet(&outlet->sendq, lane, packet, already_bytes(outlet, lane)));
 }
 
 bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body)
 {
-    assert(kind == FRAME_REQUEST || kind == FRAME_RESPONSE || kind == FRAME_INSTALL ||
-           kind == FRAME_DIGESTS || kind == FRAME_CLOCK);
+    assert(kind == FRAME_REQUEST || kind == FRAME_RESPONSE || kind == FRAME_INSTALL || kind == FRAME_DIGESTS ||
+           kind == FRAME_CLOCK);
     assert(body.len <= frame_max_bytes(kind));
     uint8_t lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = find_outlet(net, to, lane);
-    if (outlet == NULL) {
+    if (outlet == NULL)
         return false;
-    }
     enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
-    return count_added(outlet, net_sendq_add_frame(&outlet->sendq, queue, kind, body,
-                                                   already_bytes(outlet, queue)));
+    return count_added(outlet, net_sendq_add_frame(&outlet->sendq, queue, kind, body, already_bytes(outlet, queue)));
 }
 
 bool net_is_sending(const struct net *net, node_id to)
 {
     struct net_peer *peer = net_find_peer(net, to);
-    if (peer == NULL) {
+    if (peer == NULL)
         return false;
-    }
     const struct net_outlet *outlet = net_peer_outlet(peer, HELLO_LANE_INSTALL);
     return net_sendq_bytes(&outlet->sendq, NET_BULK) > 0 ||
            (outlet->state == NET_OUTLET_OPEN && !net_link_is_drained(outlet->link));
@@ -422,13 +379,11 @@ bool net_is_sending(const struct net *net, node_id to)
 
 static void flush_outlet(struct net_outlet *outlet)
 {
-    if (outlet->state != NET_OUTLET_OPEN) {
+    if (outlet->state != NET_OUTLET_OPEN)
         return;
-    }
     net_sendq_seal(&outlet->sendq);
-    if (!net_sendq_has_sealed(&outlet->sendq)) {
+    if (!net_sendq_has_sealed(&outlet->sendq))
         return;
-    }
     outlet->used_ms = outlet->peer->net->checked_ms;
     net_link_pump(outlet->link, &outlet->sendq);
 }
@@ -436,11 +391,9 @@ static void flush_outlet(struct net_outlet *outlet)
 void net_flush(struct net *net)
 {
     assert(net_loop_is_here(net->loop));
-    for (uint32_t i = 0; i < net->peers_count; i++) {
-        for (unsigned k = 0; k < NET_OUTLETS; k++) {
+    for (uint32_t i = 0; i < net->peers_count; i++)
+        for (unsigned k = 0; k < NET_OUTLETS; k++)
             flush_outlet(&net->peers[i]->outlets[k]);
-        }
-    }
 }
 
 uint64_t net_heard_ms(const struct net *net, node_id id)
@@ -483,9 +436,8 @@ void net_get_status(struct net *net, struct net_status *ret)
 {
     *ret = (struct net_status){0};
     mutex_lock(&net->lock);
-    for (uint32_t i = 0; i < net->peers_count; i++) {
+    for (uint32_t i = 0; i < net->peers_count; i++)
         get_peer_status(net->peers[i], &ret->peers[i]);
-    }
     ret->peers_count = net->peers_count;
     mutex_unlock(&net->lock);
     ret->accepted = COUNT_OF(net->accepted);
@@ -494,7 +446,6 @@ void net_get_status(struct net *net, struct net_status *ret)
     ret->timeouts = COUNT_OF(net->timeouts);
     ret->refused_there = COUNT_OF(net->refused_there);
     ret->certificate_expiry_s = net->tls == NULL ? 0 : net_tls_expiry_s(net->tls);
-    for (unsigned i = 0; i < NET_REFUSALS; i++) {
+    for (unsigned i = 0; i < NET_REFUSALS; i++)
         ret->refused_here[i] = COUNT_OF(net->refused_here[i]);
-    }
 }

@@ -71,8 +71,10 @@ struct net_events {
     void (*on_peer_down)(node_id peer, bool is_gone, void *arg);
     /* A handshake with a member was refused, by the peer if is_by_peer, else by this node. text is valid during the
      * call. Must not call functions of this module. May be NULL. */
-    void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text,
-                            void *arg);
+    void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg);
+    /* A node with data has connected because this node is one of its members. The handshake may still be refused. Must
+     * not call functions of this module. May be NULL. */
+    void (*on_called)(node_id from, const struct cluster_identity *identity, void *arg);
     void *arg; /* borrowed */
 };
 
@@ -101,8 +103,7 @@ struct net_options {
     const char *software, *zone;      /* likewise */
     const struct net_member *members; /* borrowed for the call; may contain self */
     uint32_t members_count;
-    const struct net_tls_files
-        *tls; /* borrowed for the call; NULL: no TLS, peers are not authenticated */
+    const struct net_tls_files *tls; /* borrowed for the call; NULL: no TLS, peers are not authenticated */
     struct net_events events;
     /* For tests; 0: the default of limits.h. */
     size_t bulk_max_bytes;
@@ -116,8 +117,7 @@ void net_options_init(struct net_options *options);
  * Errors: ERR_BAD_PARAMETER              invalid address or cluster id
  *         ERR_BAD_CONFIG, ERR_NOT_FOUND  a file of tls cannot be used
  *         ERR_IO                         cannot listen on the address */
-MUST_USE enum err net_start(const struct net_options *options, struct net **ret_net,
-                            struct why *why);
+MUST_USE enum err net_start(const struct net_options *options, struct net **ret_net, struct why *why);
 /* Closes all connections without callbacks. Unsent data is lost. Must not be called from a callback. net may be
  * NULL. */
 void net_stop(struct net *net);
@@ -137,8 +137,7 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity);
 
 /* Adds a packet to the send queue of the peer; net_flush sends it. Returns false, and counts the packet as
  * dropped, if there is no connection or the lane is full. wire/packet.h describes valid packets. */
-MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane,
-                              const struct raft_packet *packet);
+MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet);
 /* Likewise for the body of a REQUEST, RESPONSE or DIGESTS frame (lane BULK), of a CLOCK frame (lane URGENT), or of
  * an INSTALL frame. Installs use a separate connection, which is made when necessary. */
 MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body);
@@ -153,16 +152,15 @@ struct net_answer {
     uint32_t feature_level, slot_count;
     struct cluster_identity identity; /* none: its data directory is empty */
     bool speaks;                      /* it has a protocol version in common with this build */
-    enum err refusal; /* why it would not accept a link from this node; OK: it would */
+    enum err refusal;                 /* why it would not accept a link from this node; OK: it would */
     char cluster_id[NET_CLUSTER_ID_MAX_BYTES + 1];
 };
 /* answer: NULL if there was none, then why has the reason. Both are valid during the call. Thread: loop */
-typedef void net_on_probed(uint64_t number, const struct net_answer *answer, const struct why *why,
-                           void *arg);
-/* Finds out which node listens at host:port, where node `to` is expected. Calls on_done once with the caller's
+typedef void net_on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg);
+/* Finds out which node listens at host:port. Calls on_done once with the caller's
  * number, within about timeout_ms, unless net_stop comes first. */
-void net_probe(struct net *net, const char *address, node_id to, uint64_t number,
-               uint64_t timeout_ms, net_on_probed *on_done, void *arg);
+void net_probe(struct net *net, const char *address, uint64_t number, uint64_t timeout_ms, net_on_probed *on_done,
+               void *arg);
 /* Time of the last data from the peer (clock_mono_ms), including pings; 0 if it is down. */
 uint64_t net_heard_ms(const struct net *net, node_id id);
 /* Whether there is a connection to send packets on. */
@@ -194,7 +192,7 @@ struct net_peer_status {
     uint64_t round_trip_us;     /* of the last ping; 0: unknown */
     uint64_t incarnation, boot; /* from its last HELLO; 0: unknown */
     uint64_t sent_bytes, received_bytes, sent_packets, received_packets;
-    uint64_t dropped; /* packets and frames, without a connection or because the queue was full */
+    uint64_t dropped;       /* packets and frames, without a connection or because the queue was full */
     uint64_t waiting_bytes; /* in the send queue */
     uint64_t connects;      /* connections made to the peer */
     uint64_t garbage;       /* connections closed because of invalid data */

@@ -7,12 +7,14 @@
  *
  * The delay in RESTING is random and doubles up to NET_BACKOFF_MAX_MS. A connection that was open for NET_STEADY_MS
  * resets it, and a HELLO from the peer ends it at once. The host name is resolved each time, because a restarted
- * container may have another address. When a connection breaks, its send queue is cleared.
+ * container may have another address. If that fails, the last addresses are tried. When a connection breaks,
+ * its send queue is cleared.
  *
  * A peer is up while the MAIN connections in both directions are open. peer_refresh may call the owner's callbacks,
  * which may remove the peer: call it last. */
 #include <event2/buffer.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -46,8 +48,7 @@ static const char *lane_name(uint8_t lane)
 static bool outlet_is_needed(const struct net_outlet *outlet)
 {
     return outlet->lane == HELLO_LANE_MAIN ||
-           net_sendq_bytes(&outlet->sendq, NET_BULK) + net_sendq_bytes(&outlet->sendq, NET_URGENT) >
-               0;
+           net_sendq_bytes(&outlet->sendq, NET_BULK) + net_sendq_bytes(&outlet->sendq, NET_URGENT) > 0;
 }
 
 static void outlet_rest(struct net_outlet *outlet, const char *detail)
@@ -61,38 +62,33 @@ static void outlet_rest(struct net_outlet *outlet, const char *detail)
     uint64_t after_ms = rng_between(&rng, outlet->backoff_ms / 2, outlet->backoff_ms);
     net->random = rng.state;
     outlet->backoff_ms *= 2;
-    if (outlet->backoff_ms > NET_BACKOFF_MAX_MS) {
+    if (outlet->backoff_ms > NET_BACKOFF_MAX_MS)
         outlet->backoff_ms = NET_BACKOFF_MAX_MS;
-    }
     net_timer_set(&outlet->timer, after_ms);
     if (detail != NULL && is_lasting && now_ms >= outlet->complain_ms) {
         outlet->complain_ms = now_ms + NET_COMPLAIN_MS;
-        log_warn("net", "cannot reach a peer, retrying", "peer=%llu address=%s lane=%s detail=%s",
-                 id_of(outlet), LOG_QUOTED(outlet->peer->address), lane_name(outlet->lane),
-                 LOG_QUOTED(detail));
+        log_warn("net", "cannot reach a peer, retrying", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
+                 LOG_QUOTED(outlet->peer->address), lane_name(outlet->lane), LOG_QUOTED(detail));
     }
 }
 
 static void on_rested(void *arg)
 {
     struct net_outlet *outlet = arg;
-    if (outlet->state != NET_OUTLET_RESTING) {
+    if (outlet->state != NET_OUTLET_RESTING)
         return;
-    }
-    if (outlet_is_needed(outlet)) {
+    if (outlet_is_needed(outlet))
         outlet_start(outlet);
-    } else {
+    else
         outlet->state = NET_OUTLET_OFF;
-    }
 }
 
 void net_outlet_hurry(struct net_outlet *outlet)
 {
-    if (outlet->state == NET_OUTLET_RESTING && !outlet->is_refused) {
+    if (outlet->state == NET_OUTLET_RESTING && !outlet->is_refused)
         net_timer_set(&outlet->timer, 0);
-    } else if (outlet->state == NET_OUTLET_OFF) {
+    else if (outlet->state == NET_OUTLET_OFF)
         outlet_start(outlet);
-    }
 }
 
 /* ---- outlets: connecting -------------------------------------------------------------------------- */
@@ -101,11 +97,17 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
 {
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
-    if (found == NULL) {
+    if (found != NULL) {
+        outlet->peer->known = *found;
+    } else if (outlet->peer->known.count == 0) {
         outlet_rest(outlet, why->text);
         return;
+    } else {
+        log_every(NET_COMPLAIN_MS, LOG_LEVEL_WARN, "net",
+                  "cannot resolve the name of a peer, trying its last addresses", "peer=%llu detail=%s", id_of(outlet),
+                  LOG_QUOTED(why->text));
     }
-    outlet->addresses = *found;
+    outlet->addresses = outlet->peer->known;
     outlet->address_at = 0;
     outlet_try(outlet);
 }
@@ -118,11 +120,10 @@ static void outlet_start(struct net_outlet *outlet)
     outlet->is_refused = false;
     outlet->address_at = 0;
     outlet->state = NET_OUTLET_ASKING;
-    outlet->lookup = net_address_resolve(peer->net->loop, peer->address, on_addresses, outlet,
-                                         &outlet->addresses, &err, &why);
-    if (outlet->lookup != NULL) {
+    outlet->lookup =
+        net_address_resolve(peer->net->loop, peer->address, on_addresses, outlet, &outlet->addresses, &err, &why);
+    if (outlet->lookup != NULL)
         return;
-    }
     if (err != OK) {
         outlet_rest(outlet, why.text);
         return;
@@ -165,9 +166,8 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     struct why why;
     (void)why_set(&why, reply->err, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
     COUNT(link->net->refused_there, 1);
-    log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node",
-              "peer=%llu address=%s error=%s detail=%s", id_of(outlet), link->remote,
-              err_slug(reply->err), LOG_QUOTED(why.text));
+    log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node", "peer=%llu address=%s error=%s detail=%s",
+              id_of(outlet), link->remote, err_slug(reply->err), LOG_QUOTED(why.text));
     outlet->is_refused = true;
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     /* Only a node of this cluster can report that this node was removed. An empty data directory may have lost its
@@ -175,8 +175,7 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     const struct cluster_identity *own = &link->net->identity, *theirs = &reply->hello.identity;
     bool is_ours =
         bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id)) &&
-        (cluster_identity_is_same(own, theirs) ||
-         (cluster_identity_is_none(own) && !cluster_identity_is_none(theirs)));
+        (cluster_identity_is_same(own, theirs) || (cluster_identity_is_none(own) && !cluster_identity_is_none(theirs)));
     net_report_refused(link->net, outlet->peer->id, is_ours, reply->err, why.text);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
@@ -191,8 +190,8 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
     outlet->opened_ms = outlet->used_ms = clock_mono_ms();
     outlet->complain_ms = 0;
     COUNT(peer->connects, 1);
-    log_info("net", "connected to a peer", "peer=%llu address=%s lane=%s", id_of(outlet),
-             outlet->link->remote, lane_name(outlet->lane));
+    log_info("net", "connected to a peer", "peer=%llu address=%s lane=%s", id_of(outlet), outlet->link->remote,
+             lane_name(outlet->lane));
     net_sendq_seal(&outlet->sendq);
     net_link_pump(outlet->link, &outlet->sendq);
     peer_refresh(peer, false);
@@ -201,22 +200,18 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
 static enum err on_outlet_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct net_outlet *outlet = link->outlet;
-    if (link->state != NET_LINK_GREETING || frame->kind != FRAME_HELLO_REPLY) {
-        return why_set(why, ERR_BAD_FORMAT,
-                       "an unexpected frame of kind %u from the accepting side", frame->kind);
-    }
+    if (link->state != NET_LINK_GREETING || frame->kind != FRAME_HELLO_REPLY)
+        return why_set(why, ERR_BAD_FORMAT, "an unexpected frame of kind %u from the accepting side", frame->kind);
     struct hello_reply reply;
     enum err err = hello_decode_reply(frame->body, &reply, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     if (reply.err != OK) {
         outlet_refused(outlet, &reply);
         return OK;
     }
     if (reply.version != hello_common_version(&reply.hello)) {
-        return why_set(why, ERR_BAD_FORMAT,
-                       "the peer chose protocol version %u, which is not the highest common one",
+        return why_set(why, ERR_BAD_FORMAT, "the peer chose protocol version %u, which is not the highest common one",
                        reply.version);
     }
     struct net_peer *peer = NULL;
@@ -242,17 +237,15 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     outlet->link = NULL;
     COUNT(peer->garbage, cause == NET_CLOSE_GARBAGE ? 1 : 0);
     if (outlet->state == NET_OUTLET_OPEN) {
-        log_warn("net", "lost the link to a peer", "peer=%llu address=%s lane=%s detail=%s",
-                 id_of(outlet), link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
-        if (clock_mono_ms() >= outlet->opened_ms + NET_STEADY_MS) {
+        log_warn("net", "lost the link to a peer", "peer=%llu address=%s lane=%s detail=%s", id_of(outlet),
+                 link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
+        if (clock_mono_ms() >= outlet->opened_ms + NET_STEADY_MS)
             outlet->backoff_ms = NET_BACKOFF_MIN_MS;
-        }
         outlet_rest(outlet, NULL);
         peer_refresh(peer, cause == NET_CLOSE_GONE);
         return;
     }
-    if (!outlet->is_refused && cause != NET_CLOSE_GARBAGE &&
-        outlet->address_at + 1 < outlet->addresses.count) {
+    if (!outlet->is_refused && cause != NET_CLOSE_GARBAGE && outlet->address_at + 1 < outlet->addresses.count) {
         outlet->address_at++;
         outlet_try(outlet);
         return;
@@ -295,9 +288,8 @@ static void outlet_restart(struct net_outlet *outlet)
     net_sendq_clear(&outlet->sendq);
     outlet->state = NET_OUTLET_OFF;
     outlet->backoff_ms = NET_BACKOFF_MIN_MS;
-    if (outlet->lane == HELLO_LANE_MAIN) {
+    if (outlet->lane == HELLO_LANE_MAIN)
         outlet_start(outlet);
-    }
 }
 
 static void outlet_init(struct net_outlet *outlet, struct net_peer *peer, uint8_t lane)
@@ -334,9 +326,8 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member)
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
     COUNT_SET(peer->incarnation, member->incarnation);
     take_boot(peer, member);
-    for (uint8_t i = 0; i < NET_OUTLETS; i++) {
+    for (uint8_t i = 0; i < NET_OUTLETS; i++)
         outlet_init(&peer->outlets[i], peer, i + 1);
-    }
     return peer;
 }
 
@@ -353,27 +344,24 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
     uint64_t known = COUNT_OF(peer->incarnation);
     if (member->incarnation != 0 && member->incarnation != known) {
-        if (known != 0) { /* the known start and the connections are of another data directory */
+        if (known != 0) /* the known start and the connections are of another data directory */
             net_peer_reset(peer);
-        }
         COUNT_SET(peer->incarnation, member->incarnation);
     }
-    if (member->boot > COUNT_OF(peer->boot)) {
+    if (member->boot > COUNT_OF(peer->boot))
         take_boot(peer, member);
-    }
     if (peer->is_newer) {
         peer->is_newer = false;
         peer_refresh(peer, false);
     }
-    if (strcmp(peer->address, member->address) == 0) {
+    if (strcmp(peer->address, member->address) == 0)
         return;
-    }
     mutex_lock(&peer->net->lock);
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
+    peer->known.count = 0;
     mutex_unlock(&peer->net->lock);
-    for (unsigned i = 0; i < NET_OUTLETS; i++) {
+    for (unsigned i = 0; i < NET_OUTLETS; i++)
         outlet_restart(&peer->outlets[i]);
-    }
     peer_refresh(peer, false);
 }
 
@@ -411,9 +399,8 @@ static void peer_refresh(struct net_peer *peer, bool is_gone)
     atomic_store(&peer->status_can_send, can_send);
     atomic_store(&peer->status_can_receive, can_receive);
     bool is_up = can_send && can_receive && !peer->is_newer;
-    if (is_up == peer->is_up) {
+    if (is_up == peer->is_up)
         return;
-    }
     peer->is_up = is_up;
     atomic_store(&peer->status_up, is_up);
     if (is_up) {
@@ -428,9 +415,8 @@ static void peer_refresh(struct net_peer *peer, bool is_gone)
 static void learn_text(char *to, size_t size, struct bytes from)
 {
     size_t len = from.len < size ? from.len : 0;
-    if (len > 0) {
+    if (len > 0)
         memcpy(to, from.data, len);
-    }
     to[len] = '\0';
 }
 
@@ -456,8 +442,7 @@ static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_
 
 /* ---- connections from the peer -------------------------------------------------------------------- */
 
-void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello,
-                      uint16_t version)
+void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
     bool is_restarted = COUNT_OF(peer->boot) != hello->boot;
     uint8_t lane = hello->lane;
@@ -476,20 +461,17 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
     link->lane = lane;
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
-        if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_OF(peer->boot)) {
+        if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_OF(peer->boot))
             outlet_restart(outlet);
-        }
     }
     net_outlet_hurry(net_peer_outlet(peer, HELLO_LANE_MAIN));
-    if (lane == HELLO_LANE_MAIN) {
+    if (lane == HELLO_LANE_MAIN)
         peer_refresh(peer, is_restarted); /* reports the old connection as down */
-    }
     peer->in[lane - 1] = link;
     peer_refresh(peer, false);
 }
 
-void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause,
-                      const struct why *why)
+void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why)
 {
     assert(peer->in[link->lane - 1] == link);
     peer->in[link->lane - 1] = NULL;
@@ -497,45 +479,39 @@ void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_clo
     uint64_t suppressed = 0;
     bool is_idle_end = link->lane == HELLO_LANE_INSTALL && cause == NET_CLOSE_GONE;
     /* The debug log has all of them. */
-    enum log_level level =
-        log_gate_pass(&peer->lost_gate, 1000, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
+    enum log_level level = log_gate_pass(&peer->lost_gate, 1000, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
     if (!is_idle_end && log_is_on(level, "net")) {
-        log_write(level, "net", suppressed, "lost the link from a peer",
-                  " peer=%llu address=%s lane=%s detail=%s", (unsigned long long)peer->id,
-                  link->remote, lane_name(link->lane), LOG_QUOTED(why->text));
+        log_write(level, "net", suppressed, "lost the link from a peer", " peer=%llu address=%s lane=%s detail=%s",
+                  (unsigned long long)peer->id, link->remote, lane_name(link->lane), LOG_QUOTED(why->text));
     }
     peer_refresh(peer, cause == NET_CLOSE_GONE);
 }
 
-static enum err receive_packets(struct net_peer *peer, struct net_link *link,
-                                const struct frame *frame, struct why *why)
+static enum err receive_packets(struct net_peer *peer, struct net_link *link, const struct frame *frame,
+                                struct why *why)
 {
     struct net *net = peer->net;
     struct packet_in in;
     enum err err = packet_in_decode(frame->body, &in, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     for (uint32_t i = 0; i < in.packets_count && err == OK; i++) {
         if (in.packets[i].from != peer->id || in.packets[i].to != net->self) {
             err = why_set(why, ERR_BAD_FORMAT, "a packet from node %llu to %llu",
-                          (unsigned long long)in.packets[i].from,
-                          (unsigned long long)in.packets[i].to);
+                          (unsigned long long)in.packets[i].from, (unsigned long long)in.packets[i].to);
         }
     }
     if (err == OK) {
         COUNT(peer->received_packets, in.packets_count);
         /* A callback may remove the peer: then the link is closed, and peer is invalid. */
-        for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++) {
+        for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++)
             net->events.on_packet(&in.packets[i], net->events.arg);
-        }
     }
     packet_in_done(&in);
     return err;
 }
 
-enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame,
-                          struct why *why)
+enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why)
 {
     switch (frame->kind) {
     case FRAME_PACKETS:
@@ -546,8 +522,7 @@ enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const st
     case FRAME_INSTALL:
     case FRAME_DIGESTS:
     case FRAME_CLOCK:
-        return peer->net->events.on_frame(peer->id, frame->kind, frame->body, why,
-                                          peer->net->events.arg);
+        return peer->net->events.on_frame(peer->id, frame->kind, frame->body, why, peer->net->events.arg);
     default:
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u after the handshake", frame->kind);
     }

@@ -2,6 +2,7 @@
 /* Finds out which node listens at an address, before it is a member. Connects to each address of the host until one
  * replies to a HELLO. The other side usually refuses the handshake, as it does not know this node; but its reply
  * says who it is. The connection is then closed. With TLS the other side must show a valid certificate. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -13,7 +14,6 @@ _Static_assert((int)NET_CLUSTER_ID_MAX_BYTES == (int)WIRE_CLUSTER_ID_MAX_BYTES, 
 struct net_probe {
     struct list item; /* in net->probes */
     struct net *net;
-    node_id to;
     uint64_t number;
     struct net_lookup *lookup; /* running lookup of the host name */
     struct net_addresses addresses;
@@ -40,11 +40,9 @@ static void probe_free(struct net_probe *probe)
 static void on_time(void *arg)
 {
     struct net_probe *probe = arg;
-    if (!probe->is_answered && probe->why.err == OK) {
+    if (!probe->is_answered && probe->why.err == OK)
         (void)why_set(&probe->why, ERR_TIMEOUT, "no reply");
-    }
-    probe->on_done(probe->number, probe->is_answered ? &probe->answer : NULL, &probe->why,
-                   probe->arg);
+    probe->on_done(probe->number, probe->is_answered ? &probe->answer : NULL, &probe->why, probe->arg);
     probe_free(probe);
 }
 
@@ -56,18 +54,17 @@ static void end_soon(struct net_probe *probe)
 static void copy_text(char *to, size_t size, struct bytes from)
 {
     size_t len = from.len < size ? from.len : size - 1;
-    if (len > 0) {
+    if (len > 0)
         memcpy(to, from.data, len);
-    }
     to[len] = '\0';
 }
 
 static void on_connected(struct net_link *link)
 {
-    struct net_probe *probe = link->arg;
     struct hello hello;
     struct buf buf = BUF_INIT;
-    net_greet_fill(link->net, probe->to, HELLO_LANE_MAIN, &hello);
+    /* No receiver is named: the other side must not conclude that it is a member here. */
+    net_greet_fill(link->net, 0, HELLO_LANE_MAIN, &hello);
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
@@ -77,13 +74,11 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
 {
     struct net_probe *probe = link->arg;
     struct hello_reply reply;
-    if (frame->kind != FRAME_HELLO_REPLY) {
+    if (frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "the reply is not from a Lethe node");
-    }
     enum err err = hello_decode_reply(frame->body, &reply, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     const struct hello *hello = &reply.hello;
     if (link->certified != 0 && link->certified != hello->node) {
         return why_set(why, ERR_WRONG_IDENTITY, "it has the certificate of node %llu",
@@ -153,35 +148,29 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     probe_try(probe);
 }
 
-void net_probe(struct net *net, const char *address, node_id to, uint64_t number,
-               uint64_t timeout_ms, net_on_probed *on_done, void *arg)
+void net_probe(struct net *net, const char *address, uint64_t number, uint64_t timeout_ms, net_on_probed *on_done,
+               void *arg)
 {
     struct net_probe *probe = alloc_zero(sizeof(*probe));
     enum err err = OK;
     probe->net = net;
-    probe->to = to;
     probe->number = number;
     probe->on_done = on_done;
     probe->arg = arg;
     list_append(&net->probes, &probe->item);
     net_timer_init(&probe->timer, net->loop, on_time, probe);
     net_timer_set(&probe->timer, timeout_ms);
-    probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses,
-                                        &err, &probe->why);
-    if (probe->lookup != NULL) {
+    probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);
+    if (probe->lookup != NULL)
         return;
-    }
-    if (err != OK) {
+    if (err != OK)
         end_soon(probe);
-    } else {
+    else
         probe_try(probe);
-    }
 }
 
 void net_probes_end(struct net *net)
 {
-    for (struct list *item = list_first(&net->probes); item != NULL;
-         item = list_first(&net->probes)) {
+    for (struct list *item = list_first(&net->probes); item != NULL; item = list_first(&net->probes))
         probe_free(CONTAINER_OF(item, struct net_probe, item));
-    }
 }

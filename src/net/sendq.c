@@ -58,16 +58,14 @@ static void lane_end_frame(struct net_sendq_lane *lane)
 static void lane_seal(struct net_sendq_lane *lane)
 {
     lane_end_frame(lane);
-    if (lane->buf.len == 0) {
+    if (lane->buf.len == 0)
         return;
-    }
     struct net_sealed *sealed = alloc_zero(sizeof(*sealed));
     size_t capacity = lane->buf.capacity;
     sealed->data = buf_take(&lane->buf, &sealed->len);
     /* Release unused memory of frames that have to wait. */
-    if (lane->first != NULL && capacity - sealed->len > sealed->len / 4) {
+    if (lane->first != NULL && capacity - sealed->len > sealed->len / 4)
         sealed->data = alloc_resize(sealed->data, sealed->len, 1);
-    }
     lane->sealed_bytes += sealed->len;
     *lane->last = sealed;
     lane->last = &sealed->next;
@@ -79,17 +77,15 @@ static bool lane_has_room(const struct net_sendq_lane *lane, size_t more, size_t
     return used < lane->max_bytes && more <= lane->max_bytes - used;
 }
 
-bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which,
-                          const struct raft_packet *packet, size_t already_bytes)
+bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const struct raft_packet *packet,
+                          size_t already_bytes)
 {
     struct net_sendq_lane *lane = &sendq->lanes[which];
-    if (!lane_has_room(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes)) {
+    if (!lane_has_room(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
         return false;
-    }
     if (lane->is_open && packet_out_add(&lane->out, packet)) {
-        if (lane->buf.len >= NET_FRAME_SOFT_BYTES) {
+        if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
             lane_seal(lane);
-        }
         return true;
     }
     lane_seal(lane);
@@ -100,32 +96,28 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which,
         return false;
     }
     lane->is_open = true;
-    if (lane->buf.len >= NET_FRAME_SOFT_BYTES) {
+    if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
         lane_seal(lane);
-    }
     return true;
 }
 
-bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane which, uint8_t kind,
-                         struct bytes body, size_t already_bytes)
+bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane which, uint8_t kind, struct bytes body,
+                         size_t already_bytes)
 {
     struct net_sendq_lane *lane = &sendq->lanes[which];
-    if (!lane_has_room(lane, body.len + FRAME_HEADER_BYTES, already_bytes)) {
+    if (!lane_has_room(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
         return false;
-    }
     lane_end_frame(lane);
     frame_encode(&lane->buf, (enum frame_kind)kind, body);
-    if (lane->buf.len >= NET_FRAME_SOFT_BYTES) {
+    if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
         lane_seal(lane);
-    }
     return true;
 }
 
 void net_sendq_seal(struct net_sendq *sendq)
 {
-    for (unsigned i = 0; i < NET_LANES; i++) {
+    for (unsigned i = 0; i < NET_LANES; i++)
         lane_seal(&sendq->lanes[i]);
-    }
 }
 
 bool net_sendq_has_sealed(const struct net_sendq *sendq)
@@ -143,9 +135,8 @@ static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
 {
     struct net_sealed *sealed = lane->first;
     lane->first = sealed->next;
-    if (lane->first == NULL) {
+    if (lane->first == NULL)
         lane->last = &lane->first;
-    }
     size_t len = sealed->len;
     lane->sealed_bytes -= len;
     int failed = evbuffer_add_reference(out, sealed->data, len, free_moved, sealed->data);
@@ -160,12 +151,10 @@ size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t ahea
     size_t held = evbuffer_get_length(out);
     while (held + ret < ahead_bytes) {
         struct net_sendq_lane *lane = &sendq->lanes[NET_URGENT];
-        if (lane->first == NULL) {
+        if (lane->first == NULL)
             lane = &sendq->lanes[NET_BULK];
-        }
-        if (lane->first == NULL) {
+        if (lane->first == NULL)
             break;
-        }
         ret += lane_move_first(lane, out);
     }
     return ret;

@@ -41,11 +41,11 @@ size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane);
 
 /* Returns false if the lane is full, or the packet is larger than a frame. already_bytes: bytes outside of the queue
  * that count towards its limit */
-MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane,
-                                   const struct raft_packet *packet, size_t already_bytes);
+MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane, const struct raft_packet *packet,
+                                   size_t already_bytes);
 /* body must be within frame_max_bytes(kind) (asserts). */
-MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, uint8_t kind,
-                                  struct bytes body, size_t already_bytes);
+MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, uint8_t kind, struct bytes body,
+                                  size_t already_bytes);
 
 /* Completes all frames, so that they can be moved. */
 void net_sendq_seal(struct net_sendq *sendq);

@@ -7,6 +7,7 @@
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -48,15 +49,14 @@ static bool parse_uri(struct bytes uri, const char *cluster_id, node_id *ret_nod
 {
     char prefix[URI_MAX_BYTES];
     int len = snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
-    if (len < 0 || (size_t)len >= sizeof(prefix) || uri.len <= (size_t)len ||
-        uri.len - (size_t)len > 5 || memcmp(uri.data, prefix, (size_t)len) != 0) {
+    if (len < 0 || (size_t)len >= sizeof(prefix) || uri.len <= (size_t)len || uri.len - (size_t)len > 5 ||
+        memcmp(uri.data, prefix, (size_t)len) != 0) {
         return false;
     }
     node_id node = 0;
     for (size_t i = (size_t)len; i < uri.len; i++) {
-        if (uri.data[i] < '0' || uri.data[i] > '9') {
+        if (uri.data[i] < '0' || uri.data[i] > '9')
             return false;
-        }
         node = node * 10 + (node_id)(uri.data[i] - '0');
     }
     *ret_node = node;
@@ -72,9 +72,8 @@ static node_id node_of(X509 *certificate, const char *cluster_id)
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
         node_id node = 0;
-        if (name->type != GEN_URI) {
+        if (name->type != GEN_URI)
             continue;
-        }
         const ASN1_IA5STRING *uri = name->d.uniformResourceIdentifier;
         struct bytes text = bytes_of(ASN1_STRING_get0_data(uri), (size_t)ASN1_STRING_length(uri));
         if (parse_uri(text, cluster_id, &node)) {
@@ -91,9 +90,8 @@ static node_id node_of(X509 *certificate, const char *cluster_id)
 static uint64_t expiry_of(X509 *certificate)
 {
     struct tm end;
-    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) != 1) {
+    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) != 1)
         return 0;
-    }
     time_t seconds = timegm(&end);
     return seconds > 0 ? (uint64_t)seconds : 0;
 }
@@ -105,30 +103,27 @@ static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct wh
     X509 *own = SSL_CTX_get0_certificate(context);
     node_id node = node_of(own, tls->cluster_id);
     if (node != tls->self) {
-        return why_set(
-            why, ERR_BAD_CONFIG,
-            "%s is not the certificate of this node: it must have the URI lethe://%s/%llu as "
-            "a subject alternative name",
-            tls->certificate, tls->cluster_id, (unsigned long long)tls->self);
+        return why_set(why, ERR_BAD_CONFIG,
+                       "%s is not the certificate of this node: it must have the URI lethe://%s/%llu as "
+                       "a subject alternative name",
+                       tls->certificate, tls->cluster_id, (unsigned long long)tls->self);
     }
     STACK_OF(X509) *chain = NULL;
     SSL_CTX_get0_chain_certs(context, &chain);
     X509_STORE_CTX *check = X509_STORE_CTX_new();
-    bool is_ready = check != NULL &&
-                    X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), own, chain) == 1;
+    bool is_ready = check != NULL && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), own, chain) == 1;
     bool is_good = is_ready && X509_verify_cert(check) == 1;
     int fault = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
     X509_STORE_CTX_free(check);
     ERR_clear_error();
     if (!is_good && fault == X509_V_ERR_CERT_HAS_EXPIRED) {
-        log_error("net", "the certificate for peers has expired, other nodes refuse connections",
-                  "file=%s", LOG_QUOTED(tls->certificate));
+        log_error("net", "the certificate for peers has expired, other nodes refuse connections", "file=%s",
+                  LOG_QUOTED(tls->certificate));
         return OK;
     }
     if (!is_good) {
-        return why_set(why, ERR_BAD_CONFIG,
-                       "%s is not valid with the certificate authority in %s: %s", tls->certificate,
-                       tls->authority, X509_verify_cert_error_string(fault));
+        return why_set(why, ERR_BAD_CONFIG, "%s is not valid with the certificate authority in %s: %s",
+                       tls->certificate, tls->authority, X509_verify_cert_error_string(fault));
     }
     return OK;
 }
@@ -136,24 +131,22 @@ static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct wh
 static void set_rules(SSL_CTX *context)
 {
     (void)SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
-    (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET |
-                                           SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF);
+    (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION |
+                                           SSL_OP_IGNORE_UNEXPECTED_EOF);
     (void)SSL_CTX_set_num_tickets(context, 0);
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     /* libevent may retry a write from another buffer. */
     (void)SSL_CTX_set_mode(context, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_verify_depth(context, VERIFY_DEPTH_MAX);
-    if (!MUTANT(any_certificate)) {
+    if (!MUTANT(any_certificate))
         SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    }
 }
 
 /* Accepts expired revocation lists, and authorities without a list. All other errors stay errors. */
 static int on_verify(int is_good, X509_STORE_CTX *check)
 {
     int fault = X509_STORE_CTX_get_error(check);
-    if (!is_good &&
-        (fault == X509_V_ERR_CRL_HAS_EXPIRED || fault == X509_V_ERR_UNABLE_TO_GET_CRL)) {
+    if (!is_good && (fault == X509_V_ERR_CRL_HAS_EXPIRED || fault == X509_V_ERR_UNABLE_TO_GET_CRL)) {
         X509_STORE_CTX_set_error(check, X509_V_OK);
         return 1;
     }
@@ -163,16 +156,13 @@ static int on_verify(int is_good, X509_STORE_CTX *check)
 static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(context);
-    if (tls->revoked == NULL) {
+    if (tls->revoked == NULL)
         return OK;
-    }
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
-    if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1) {
+    if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1)
         return refuse(why, tls->revoked, "not a certificate revocation list");
-    }
-    if (!MUTANT(revoked_welcome)) {
+    if (!MUTANT(revoked_welcome))
         (void)X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
-    }
     X509_STORE_set_verify_cb(store, on_verify);
     return OK;
 }
@@ -180,22 +170,17 @@ static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct
 static enum err fill_context(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     set_rules(context);
-    if (SSL_CTX_load_verify_locations(context, tls->authority, NULL) != 1) {
+    if (SSL_CTX_load_verify_locations(context, tls->authority, NULL) != 1)
         return refuse(why, tls->authority, "not a CA certificate");
-    }
     enum err err = load_revoked(tls, context, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
-    if (SSL_CTX_use_certificate_chain_file(context, tls->certificate) != 1) {
+    if (SSL_CTX_use_certificate_chain_file(context, tls->certificate) != 1)
         return refuse(why, tls->certificate, "not a certificate");
-    }
-    if (SSL_CTX_use_PrivateKey_file(context, tls->key, SSL_FILETYPE_PEM) != 1) {
+    if (SSL_CTX_use_PrivateKey_file(context, tls->key, SSL_FILETYPE_PEM) != 1)
         return refuse(why, tls->key, "not a key, or not the key of the certificate");
-    }
-    if (SSL_CTX_check_private_key(context) != 1) {
+    if (SSL_CTX_check_private_key(context) != 1)
         return refuse(why, tls->key, "not the key of the certificate");
-    }
     return check_own(tls, context, why);
 }
 
@@ -209,9 +194,8 @@ static enum err load(const struct net_tls *tls, SSL_CTX **ret_context, struct wh
 {
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(TLS_method());
-    if (context == NULL) {
+    if (context == NULL)
         return refuse(why, tls->certificate, "cannot initialize TLS");
-    }
     SSL_CTX_set_default_passwd_cb(context, no_password);
     enum err err = fill_context(tls, context, why);
     if (err != OK) {
@@ -222,8 +206,8 @@ static enum err load(const struct net_tls *tls, SSL_CTX **ret_context, struct wh
     return OK;
 }
 
-enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, node_id self,
-                      struct net_tls **ret_tls, struct why *why)
+enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, node_id self, struct net_tls **ret_tls,
+                      struct why *why)
 {
     struct net_tls *tls = alloc_zero(sizeof(*tls));
     tls->authority = alloc_string(files->authority);
@@ -246,9 +230,8 @@ enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id,
 
 void net_tls_close(struct net_tls *tls)
 {
-    if (tls == NULL) {
+    if (tls == NULL)
         return;
-    }
     SSL_CTX_free(tls->context);
     mutex_done(&tls->lock);
     free(tls->authority);
@@ -263,9 +246,8 @@ enum err net_tls_reload(struct net_tls *tls, struct why *why)
 {
     SSL_CTX *fresh = NULL;
     enum err err = load(tls, &fresh, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     uint64_t expiry_s = expiry_of(SSL_CTX_get0_certificate(fresh));
     mutex_lock(&tls->lock);
     SSL_CTX *before = tls->context;
@@ -273,8 +255,7 @@ enum err net_tls_reload(struct net_tls *tls, struct why *why)
     tls->expiry_s = expiry_s;
     mutex_unlock(&tls->lock);
     SSL_CTX_free(before);
-    log_info("net", "reloaded the certificate for peers", "expiry=%llu",
-             (unsigned long long)expiry_s);
+    log_info("net", "reloaded the certificate for peers", "expiry=%llu", (unsigned long long)expiry_s);
     return OK;
 }
 
@@ -293,23 +274,20 @@ struct ssl_st *net_tls_session(struct net_tls *tls)
     mutex_lock(&tls->lock);
     SSL *session = SSL_new(tls->context);
     mutex_unlock(&tls->lock);
-    if (session == NULL) {
+    if (session == NULL)
         abort(); /* out of memory */
-    }
     return session;
 }
 
-enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *ret_node,
-                          struct why *why)
+enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *ret_node, struct why *why)
 {
     X509 *certificate = SSL_get0_peer_certificate(session);
     node_id node = certificate != NULL ? node_of(certificate, tls->cluster_id) : 0;
     if (node == 0) {
-        return why_set(
-            why, ERR_WRONG_IDENTITY,
-            "its certificate is not for a node of cluster '%s': it must have one URI such as "
-            "lethe://%s/1 as a subject alternative name",
-            tls->cluster_id, tls->cluster_id);
+        return why_set(why, ERR_WRONG_IDENTITY,
+                       "its certificate is not for a node of cluster '%s': it must have one URI such as "
+                       "lethe://%s/1 as a subject alternative name",
+                       tls->cluster_id, tls->cluster_id);
     }
     *ret_node = node;
     return OK;
@@ -318,24 +296,22 @@ enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why)
 {
     X509 *certificate = SSL_get0_peer_certificate(session);
-    if (tls->revoked == NULL || certificate == NULL) {
+    if (tls->revoked == NULL || certificate == NULL)
         return false;
-    }
     mutex_lock(&tls->lock);
     X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
     (void)X509_STORE_up_ref(store);
     mutex_unlock(&tls->lock);
     X509_STORE_CTX *check = X509_STORE_CTX_new();
-    bool is_ready = check != NULL && X509_STORE_CTX_init(check, store, certificate,
-                                                         SSL_get_peer_cert_chain(session)) == 1;
-    bool is_revoked = is_ready && X509_verify_cert(check) != 1 &&
-                      X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_REVOKED;
+    bool is_ready =
+        check != NULL && X509_STORE_CTX_init(check, store, certificate, SSL_get_peer_cert_chain(session)) == 1;
+    bool is_revoked =
+        is_ready && X509_verify_cert(check) != 1 && X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_REVOKED;
     X509_STORE_CTX_free(check);
     X509_STORE_free(store);
     ERR_clear_error();
-    if (is_revoked) {
+    if (is_revoked)
         (void)why_set(why, ERR_WRONG_IDENTITY, "its certificate is revoked in %s", tls->revoked);
-    }
     return is_revoked;
 }
 

@@ -16,8 +16,8 @@ struct net_tls;
 /* Reads the files, and checks that the certificate is valid and belongs to this node.
  * Errors: ERR_BAD_CONFIG         a file is invalid
  *         ERR_NOT_FOUND, ERR_IO  a file cannot be read */
-MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id,
-                               node_id self, struct net_tls **ret_tls, struct why *why);
+MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, node_id self,
+                               struct net_tls **ret_tls, struct why *why);
 void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls may be NULL */
 /* Reads the files again, for new sessions. An error changes nothing. */
 MUST_USE enum err net_tls_reload(struct net_tls *tls, struct why *why);
@@ -27,8 +27,7 @@ uint64_t net_tls_expiry_s(struct net_tls *tls); /* of this node's certificate, s
 struct ssl_st *net_tls_session(struct net_tls *tls);
 /* Returns the node id in the certificate of the other side, after the handshake.
  * Errors: ERR_WRONG_IDENTITY  it is not the certificate of a node of this cluster */
-MUST_USE enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *ret_node,
-                                   struct why *why);
+MUST_USE enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *ret_node, struct why *why);
 /* Whether the certificate of the other side was revoked since the handshake. Other faults, such as expiry, do not
  * affect open sessions. */
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why);

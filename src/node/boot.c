@@ -7,6 +7,8 @@
  *
  * If an entry is missing or damaged and the cluster has other nodes, the replica starts in amnesia:
  * it does not vote until it is up to date again. A cluster of one node refuses to start. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/catchup/marker.h"
 #include "node/engine/news.h"
@@ -28,47 +30,42 @@ struct boot_run {
     struct raft_config_at *later; /* those of entries that are not applied */
     uint32_t later_count, later_capacity;
     raft_index last_delete; /* of the entries that are not applied; 0: none */
+    bool is_removed;        /* boot.install is the marker of a removed replica */
     struct store_value value;
 };
 
-static enum err boot_fault(slot_id slot, enum err err, const char *what, uint64_t index,
-                           struct why *why)
+static enum err boot_fault(slot_id slot, enum err err, const char *what, uint64_t index, struct why *why)
 {
-    return why_set(why, err, "slot %u: %s at index %" PRIu64 ": %s", slot, what, index,
-                   err_sentence(err));
+    return why_set(why, err, "slot %u: %s at index %" PRIu64 ": %s", slot, what, index, err_sentence(err));
 }
 
-static enum err boot_term(struct node *node, slot_id slot, raft_index index, struct boot_run *run,
-                          raft_term *ret, struct why *why)
+static enum err boot_term(struct node *node, slot_id slot, raft_index index, struct boot_run *run, raft_term *ret,
+                          struct why *why)
 {
     struct raftlog_entry row;
     enum err err = store_get_entry(node->store, slot, index, &run->value, &row);
-    if (err != OK) {
-        return boot_fault(slot, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "no readable log entry",
-                          index, why);
-    }
+    if (err != OK)
+        return boot_fault(slot, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "no readable log entry", index, why);
     *ret = row.term;
     return OK;
 }
 
 /* Finds the last entry of the term that begins at first. */
-static enum err boot_run_end(struct node *node, slot_id slot, raft_index first, raft_term term,
-                             raft_index last, struct boot_run *run, raft_index *ret,
-                             struct why *why)
+static enum err boot_run_end(struct node *node, slot_id slot, raft_index first, raft_term term, raft_index last,
+                             struct boot_run *run, raft_index *ret, struct why *why)
 {
+    assert(first <= last);
     raft_index low = first, high = last; /* low has that term; the result is in [low, high] */
     raft_term at = 0;
     while (low < high) {
         raft_index middle = low == first && high == last ? last : low + (high - low + 1) / 2;
         enum err err = boot_term(node, slot, middle, run, &at, why);
-        if (err != OK) {
+        if (err != OK)
             return err;
-        }
-        if (at == term) {
+        if (at == term)
             low = middle;
-        } else {
+        else
             high = middle - 1;
-        }
     }
     *ret = low;
     return OK;
@@ -81,14 +78,11 @@ static enum err boot_trail(struct node *node, slot_id slot, struct boot_run *run
         raft_term term = 0;
         raft_index end = first;
         enum err err = boot_term(node, slot, first, run, &term, why);
-        if (err == OK) {
+        if (err == OK)
             err = boot_run_end(node, slot, first, term, run->boot.last, run, &end, why);
-        }
-        if (err != OK) {
+        if (err != OK)
             return err;
-        }
-        run->trail = alloc_grow(run->trail, run->trail_count, &run->trail_capacity,
-                                sizeof(struct raft_trail_run));
+        run->trail = alloc_grow(run->trail, run->trail_count, &run->trail_capacity, sizeof(struct raft_trail_run));
         run->trail[run->trail_count++] = (struct raft_trail_run){term, first};
         first = end + 1;
     }
@@ -97,15 +91,13 @@ static enum err boot_trail(struct node *node, slot_id slot, struct boot_run *run
 
 static raft_index settled_of(const struct boot_run *run)
 {
-    return run->boot.applied > run->boot.base.index ? run->boot.applied : run->boot.base.index;
+    return MAX(run->boot.applied, run->boot.base.index);
 }
 
-static enum err boot_later_config(struct boot_run *run, const struct raftlog_entry *entry,
-                                  struct why *why)
+static enum err boot_later_config(struct boot_run *run, const struct raftlog_entry *entry, struct why *why)
 {
-    if (entry->kind != RAFT_ENTRY_CONFIG) {
+    if (entry->kind != RAFT_ENTRY_CONFIG)
         return OK;
-    }
     struct raft_config_at at = {.pos = {entry->term, entry->index}};
     enum err err = wire_config_decode(entry->payload, &at.config, why);
     run->later = alloc_grow(run->later, run->later_count, &run->later_capacity, sizeof(at));
@@ -128,28 +120,21 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
             !MUTANT(delete_returns_after_kill)) {
             run->last_delete = next;
         }
-        run->sizes =
-            alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
+        run->sizes = alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
         run->sizes[run->sizes_count++] = (uint32_t)row->payload.len;
         next++;
     }
     enum err err = store_iter_done(iter);
-    if (bad != OK) {
+    if (bad != OK)
         return why_wrap(why, "slot %u: a configuration in its log", slot);
-    }
-    if (err == OK && next == last + 1) {
+    if (err == OK && next == last + 1)
         return OK;
-    }
-    if (err != OK && err != ERR_CORRUPT) {
+    if (err != OK && err != ERR_CORRUPT)
         return boot_fault(slot, err, "cannot read the log", next, why);
-    }
-    if (members_is_single(node)) {
+    if (members_is_single(node))
         return boot_fault(slot, ERR_CORRUPT, "a log entry is missing or damaged", next, why);
-    }
-    log_error(
-        "node",
-        "a log entry is missing or damaged, this replica does not vote until it is up to date",
-        "slot=%u index=%" PRIu64, slot, next);
+    log_error("node", "a log entry is missing or damaged, this replica does not vote until it is up to date",
+              "slot=%u index=%" PRIu64, slot, next);
     run->boot.suspect_log = true;
     run->boot.last = next - 1;
     return OK;
@@ -157,15 +142,13 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
 
 static void boot_add_config(struct boot_run *run, const struct raft_config_at *at)
 {
-    run->configs = alloc_grow(run->configs, run->configs_count, &run->configs_capacity,
-                              sizeof(struct raft_config_at));
+    run->configs = alloc_grow(run->configs, run->configs_count, &run->configs_capacity, sizeof(struct raft_config_at));
     run->configs[run->configs_count++] = *at;
 }
 
 /* Reads the stored configurations up to the applied index. Later rows may be older than the log, or newer: they are
  * replaced by what the log has. */
-static enum err boot_config_rows(struct group *group, struct boot_run *run,
-                                 struct store_batch *batch, struct why *why)
+static enum err boot_config_rows(struct group *group, struct boot_run *run, struct store_batch *batch, struct why *why)
 {
     struct store_iter *iter = store_iter_configs(group->node->store, group->slot);
     enum err bad = OK;
@@ -181,14 +164,12 @@ static enum err boot_config_rows(struct group *group, struct boot_run *run,
         group_add_config_row(group, at.pos.index);
     }
     enum err err = store_iter_done(iter);
-    if (bad != OK) {
+    if (bad != OK)
         return why_wrap(why, "slot %u: its configuration", group->slot);
-    }
     return err == OK ? OK : boot_fault(group->slot, err, "cannot read the configurations", 0, why);
 }
 
-static void boot_put_config(struct group *group, const struct raft_config_at *at,
-                            struct store_batch *batch)
+static void boot_put_config(struct group *group, const struct raft_config_at *at, struct store_batch *batch)
 {
     struct buf encoded = BUF_INIT;
     wire_config_encode(&encoded, &at->config);
@@ -198,34 +179,30 @@ static void boot_put_config(struct group *group, const struct raft_config_at *at
 }
 
 /* When a cluster begins, the first configuration is written, with index 0. */
-static enum err boot_configs(struct node *node, struct group *group, struct boot_run *run,
-                             struct store_batch *batch, struct why *why)
+static enum err boot_configs(struct node *node, struct group *group, struct boot_run *run, struct store_batch *batch,
+                             struct why *why)
 {
     enum err err = boot_config_rows(group, run, batch, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     for (uint32_t i = 0; i < run->later_count; i++) {
         boot_add_config(run, &run->later[i]);
         boot_put_config(group, &run->later[i], batch);
     }
     struct raft_pos first = run->configs_count == 0 ? (struct raft_pos){0} : run->configs[0].pos;
-    if (first.index > run->boot.base.index && first.index <= run->boot.applied) {
+    if (first.index > run->boot.base.index && first.index <= run->boot.applied)
         run->boot.base = first; /* the log was about to be compacted to this entry or a later one */
-    }
-    if (run->configs_count > 0) {
+    if (run->configs_count > 0)
         return OK;
-    }
     if (run->boot.last != 0) {
-        return boot_fault(group->slot, ERR_CORRUPT,
-                          "there is no configuration, but a log that ends", run->boot.last, why);
+        return boot_fault(group->slot, ERR_CORRUPT, "there is no configuration, but a log that ends", run->boot.last,
+                          why);
     }
     run->configs = alloc_zero(sizeof(struct raft_config_at));
     run->configs_count = 1;
     members_first_config(node, group->slot, &run->configs[0].config);
-    if (!members_is_blank(node)) {
+    if (!members_is_blank(node))
         boot_put_config(group, &run->configs[0], batch);
-    }
     return OK;
 }
 
@@ -233,49 +210,53 @@ static enum err boot_configs(struct node *node, struct group *group, struct boot
 static enum err boot_marker(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     struct bytes bytes;
-    enum err err =
-        store_get_slot_value(node->store, NULL, slot, STORE_SLOT_INSTALLING, &run->value, &bytes);
-    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0)) {
+    enum err err = store_get_slot_value(node->store, NULL, slot, STORE_SLOT_INSTALLING, &run->value, &bytes);
+    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
-    }
     struct marker marker;
-    if (err == OK) {
+    if (err == OK)
         err = marker_decode(bytes, &marker, why);
-    } else {
+    else
         err = boot_fault(slot, err, "cannot read the marker of an unfinished install", 0, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     run->boot.install = marker.install;
-    struct group *group = node_group(node, slot);
-    receiver_boot(group, &marker);
-    if (marker_is_removed(&marker)) {
-        replica_boot_removed(group);
-    }
+    run->is_removed = marker_is_removed(&marker);
+    receiver_boot(node_group(node, slot), &marker);
     return OK;
 }
 
 /* A quarantine lasts until an install has replaced the rows, over restarts too. */
-static enum err boot_quarantine(struct node *node, slot_id slot, struct boot_run *run,
-                                struct why *why)
+static enum err boot_quarantine(struct node *node, slot_id slot, struct boot_run *run, struct why *why)
 {
     struct bytes bytes;
-    enum err err =
-        store_get_slot_value(node->store, NULL, slot, STORE_SLOT_QUARANTINE, &run->value, &bytes);
-    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0)) {
+    enum err err = store_get_slot_value(node->store, NULL, slot, STORE_SLOT_QUARANTINE, &run->value, &bytes);
+    if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
-    }
-    if (err != OK) {
+    if (err != OK)
         return boot_fault(slot, err, "cannot read the quarantine mark", 0, why);
-    }
     struct group *group = node_group(node, slot);
     run->boot.quarantined = true;
     atomic_store(&group->is_diverged, true);
-    atomic_store(&group->is_unfit, true);
-    log_warn("node",
-             "this replica is quarantined: it refuses requests until a full copy replaces its data",
-             "slot=%u", slot);
+    log_warn("node", "this replica is quarantined: it refuses requests until a full copy replaces its data", "slot=%u",
+             slot);
+    return OK;
+}
+
+/* The mark lasts until a full install. The only voter cannot get one, and relies on the promise file. */
+static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *run, struct store_batch *batch,
+                             struct why *why)
+{
+    assert(run->configs_count > 0);
+    bool is_suspect = false;
+    enum err err = store_get_suspect(node->store, slot, &is_suspect);
+    if (err != OK)
+        return boot_fault(slot, err, "cannot read whether the log is complete", 0, why);
+    const struct raft_config *config = &run->configs[run->configs_count - 1].config;
+    if (is_suspect && config->voters_count == 1 && config->voters[0] == node->options.id)
+        store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, BYTES_NONE);
+    else
+        run->boot.suspect_log |= is_suspect;
     return OK;
 }
 
@@ -283,51 +264,54 @@ static enum err boot_bounds(struct node *node, slot_id slot, struct boot_run *ru
 {
     struct raftlog_state hard = {0};
     enum err err = store_get_hard_state(node->store, slot, &hard);
-    if (err != OK && err != ERR_NOT_FOUND) {
+    if (err != OK && err != ERR_NOT_FOUND)
         return boot_fault(slot, err, "cannot read term and vote", 0, why);
-    }
     struct row_applied applied = {0};
     struct raft_boot *boot = &run->boot;
     err = store_get_applied(node->store, NULL, slot, &applied);
-    if (err == OK) {
+    if (err == OK)
         err = store_log_bounds(node->store, slot, &boot->base.index, &boot->base.term, &boot->last);
-    }
-    if (err != OK) {
+    if (err != OK)
         return boot_fault(slot, err, "cannot read the bounds of the log", 0, why);
-    }
     if (err == OK) {
         err = boot_marker(node, slot, run, why);
         err = err == OK ? boot_quarantine(node, slot, run, why) : err;
-        if (err != OK) {
+        if (err != OK)
             return err;
-        }
     }
     boot->term = hard.term;
     boot->vote = hard.vote;
-    boot->commit = store_has_damaged_log(node->store) ? applied.index : hard.commit;
+    boot->commit = hard.commit;
     boot->applied = applied.index;
-    if (applied.index > boot->last) {
-        return boot_fault(slot, ERR_LOG_TOO_SHORT, "the log ends before the applied index",
-                          boot->last, why);
-    }
-    if (applied.index < boot->base.index && boot->install.kind != RAFT_FULL) {
-        return boot_fault(slot, ERR_CORRUPT, "the log begins after the applied index",
-                          boot->base.index, why);
-    }
+    if (applied.index > boot->last)
+        return boot_fault(slot, ERR_LOG_TOO_SHORT, "the log ends before the applied index", boot->last, why);
+    if (applied.index < boot->base.index && boot->install.kind != RAFT_FULL)
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       "slot %u: the disk has lost the rows up to index %" PRIu64
+                       ", at which the log begins: remove this node from the cluster, delete its data directory and "
+                       "add it again",
+                       slot, boot->base.index);
     struct promise_row promise;
     promise_get(store_promise(node->store), slot, &promise);
-    if (MUTANT(no_amnesia)) {
+    if (MUTANT(no_amnesia))
         promise = (struct promise_row){0};
-    }
     boot->promised_term = promise.term;
     boot->promised_vote = promise.vote;
     boot->promised_last = (struct raft_pos){promise.last_term, promise.last_index};
     return OK;
 }
 
-static void boot_raft(struct node *node, struct group *group, const struct node_boot *boot,
-                      struct boot_run *run)
+static enum replica_state stored_state(const struct boot_run *run)
 {
+    if (run->boot.install.kind != RAFT_INSTALL_NONE)
+        return run->is_removed ? REPLICA_REMOVED : REPLICA_INTERRUPTED;
+    return run->boot.quarantined ? REPLICA_QUARANTINED : REPLICA_NORMAL;
+}
+
+static void boot_raft(struct node *node, struct group *group, const struct node_boot *boot, struct boot_run *run)
+{
+    assert(group->raft == NULL);
+    assert(run->configs_count > 0);
     struct raft_options options;
     const struct store_identity *identity = store_identity(node->store);
     raft_options_init(&options, group->slot, node->options.id, identity->boot);
@@ -343,7 +327,6 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     }
     options.lazy_commit = true; /* ready_report_commits sends it */
     options.seed ^= node->world.random_u64(node->world.arg);
-    run->boot.suspect_log |= boot->suspect_log;
     run->boot.trail = run->trail;
     run->boot.trail_count = run->trail_count;
     run->boot.sizes = run->sizes;
@@ -359,16 +342,16 @@ static void boot_raft(struct node *node, struct group *group, const struct node_
     group->vote = status.vote;
     group->commit = status.commit;
     /* The stored commit index can be two seconds old, so a later delete may have been applied, too. */
-    group->readable_from = run->last_delete > status.commit ? run->last_delete : status.commit;
+    group->readable_from = MAX(run->last_delete, status.commit);
+    if (status.amnesia && run->boot.promised_last.index > group->readable_from)
+        group->readable_from = run->boot.promised_last.index; /* a lost entry may be a delete */
     group->last_at_start = status.last.index;
     group->applying = group->applied = group->durable_applied = run->boot.applied;
     news_applied(group);
     group->durable_seq = status.durable_seq;
     group->role = status.role;
-    atomic_store(&group->leads, status.role == RAFT_LEADER);
     group->leader = status.leader;
     group_set_voters(group, &status.config);
-    group->is_halted = false;
     if (status.amnesia) {
         log_warn("node",
                  "the disk lost acknowledged log entries, this replica does not vote until it has "
@@ -384,20 +367,22 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     struct boot_run run = {0};
     store_value_init(&run.value);
     enum err err = boot_bounds(node, group->slot, &run, why);
-    if (err == OK) {
+    if (err == OK)
         err = boot_sizes(node, group->slot, &run, why);
-    }
-    if (err == OK) {
+    if (err == OK)
         err = boot_configs(node, group, &run, batch, why);
-    }
-    if (err == OK) {
+    if (err == OK)
+        err = boot_suspect(node, group->slot, &run, batch, why);
+    if (err == OK)
         err = boot_trail(node, group->slot, &run, why);
-    }
     if (err == OK) {
         boot_raft(node, group, boot, &run);
-        if (group->is_alone) {
+        if (group->state == REPLICA_REMOVING)
+            replica_enter(group, stored_state(&run));
+        else /* a start of the node or of the cluster is not a transition */
+            group->state = stored_state(&run);
+        if (group_is_alone(group))
             raft_campaign(group->raft);
-        }
         group_dirty(group);
         group_touch(group);
     }
@@ -411,6 +396,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
 
 static enum err boot_again(struct group *group, struct why *why)
 {
+    assert(list_is_empty(&group->undurable));
     struct node *node = group->node;
     list_remove(&group->dirty);
     group_release_payloads(group);
@@ -439,12 +425,10 @@ enum err boot_groups(struct node *node, const struct node_boot *boot, struct why
     node->boot_again = boot_again;
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = OK;
-    for (slot_id i = 0; i < node->groups_count && err == OK; i++) {
+    for (slot_id i = 0; i < node->groups_count && err == OK; i++)
         err = boot_group(node, &node->groups[i], boot, batch, why);
-    }
-    if (err == OK && store_batch_count(batch) > 0) {
+    if (err == OK && store_batch_count(batch) > 0)
         err = store_write(node->store, batch, true, why);
-    }
     store_batch_free(batch);
     return err;
 }

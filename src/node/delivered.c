@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Processes the results of disk jobs: sends the packets that waited for them, reports durable and
  * applied entries to the Raft cores, and ends the calls whose commands are applied. */
+#include <stdlib.h>
+
 #include "node/engine/news.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/reads.h"
 #include "node/engine/space.h"
 #include "node/internal.h"
 #include "wire/command.h"
@@ -13,20 +16,17 @@
 static void group_release(struct group *group)
 {
     raft_term term = raft_current_term(group->raft);
-    struct list *item = group->held.next;
-    while (item != &group->held) {
+    LIST_EACH (item, &group->held) {
         struct held *held = CONTAINER_OF(item, struct held, link);
-        item = item->next;
-        if (held->packet.wait_seq > group->durable_seq) {
+        if (held->packet.wait_seq > group->durable_seq)
             continue;
-        }
         list_remove(&held->link);
+        assert(group->held_count > 0);
         group->held_count--;
-        if (held->packet.term >= term) {
+        if (held->packet.term >= term)
             ready_send(group, &held->packet);
-        } else {
+        else
             STAT_ADD(group->node, packets_dropped_total, 1);
-        }
         free(held);
     }
 }
@@ -42,13 +42,13 @@ static void group_persisted(struct group *group, uint64_t seq)
 
 static void group_applied(struct group *group, raft_index index)
 {
+    assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
     group->node->view_due |= group->applied < group->last_at_start; /* the node may be ready now */
     group->applied = index;
     raft_applied(group->raft, index, false);
-    if (list_is_empty(&group->undurable)) {
+    if (list_is_empty(&group->undurable))
         list_append(&group->node->undurable, &group->undurable);
-    }
     group_dirty(group);
     group_touch(group);
     news_applied(group);
@@ -59,25 +59,30 @@ static void group_applied(struct group *group, raft_index index)
  * not applied. */
 static void command_applied(struct node *node, struct node_call *call, struct disk_entry *entry)
 {
+    assert(call->priv.stage == WAITER_PROPOSED && call->priv.index <= entry->index);
     struct msg_result *result = entry->result;
-    if (call->index != entry->index || call->term != entry->term) {
+    if (call->priv.index != entry->index || call->priv.term != entry->term) {
         waiter_finish(node, call, ERR_PROVEN_LOST, NULL);
         return;
     }
-    if (result != NULL && call->admin != NULL) {
+    if (result != NULL && call->kind == NODE_CALL_COLLECT) {
         call->admin->floor_after = result->floor;
         call->admin->removed = result->removed;
     } else if (result != NULL) {
         stats_appends(node, result, call->command->len);
-        if (result->appends_count > 0) {
-            stat_observe(&node->stats.append, node_now_us(node) - call->started_us);
-        }
+        if (result->appends_count > 0)
+            stat_observe(&node->stats.append, node_now_us(node) - call->priv.started_us);
     }
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);
         return;
     }
-    if (call->admin == NULL) {
+    if (call->priv.screened != NULL && result != NULL) {
+        msg_screened_add(call->priv.screened, result);
+        route_answer_screened(node, call, (struct raft_pos){.index = entry->index, .term = entry->term});
+        return;
+    }
+    if (call->kind == NODE_CALL_COMMAND) {
         call->result = result;
         entry->result = NULL;
     }
@@ -86,6 +91,7 @@ static void command_applied(struct node *node, struct node_call *call, struct di
 
 static void applied_run(struct node *node, const struct disk_run *run, struct disk_entry *entries)
 {
+    assert(run->count > 0);
     struct group *group = node_group(node, run->slot);
     group_applied(group, entries[run->count - 1].index); /* first: the answers contain it */
     for (uint32_t i = 0; i < run->count; i++) {
@@ -96,12 +102,11 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
                 raft_log_save_commit(group); /* a restart applies it without a leader */
                 purge_deleted(group, &entry->result->deleted);
             }
-            if (entry->result->kind == COMMAND_USER_DELETION) {
-                user_deletion_changed(group);
-            }
+            if (entry->result->kind == COMMAND_USER_DELETION)
+                user_deletion_changed(group, entry->index, entry->payload);
         }
         struct node_call *call = waiter_first_command(group);
-        while (call != NULL && call->index <= entry->index) {
+        while (call != NULL && call->priv.index <= entry->index) {
             command_applied(node, call, entry);
             call = waiter_first_command(group);
         }
@@ -123,10 +128,18 @@ static void tasks_done(struct list *tasks)
 
 static void install_done(struct node *node, struct node_disk_job *job)
 {
-    for (uint32_t i = 0; i < job->installed_count; i++) {
+    for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_wrote_last(node_group(node, job->installed[i].slot));
-    }
     tasks_done(&job->install_tasks);
+}
+
+/* If an install has begun meanwhile, the entries are dropped, like those of the next job. */
+static void park(struct group *group, struct disk_apply *apply)
+{
+    if (disk_is_parked(group) || (!replica_is_complete(group) && !MUTANT(parks_during_install)))
+        return;
+    disk_park(group, apply);
+    reads_for_parked(group);
 }
 
 static void applied_done(struct node *node, struct node_disk_job *job)
@@ -134,14 +147,14 @@ static void applied_done(struct node *node, struct node_disk_job *job)
     for (uint32_t r = 0; r < job->apply.runs_count; r++) {
         const struct disk_run *run = &job->apply.runs[r];
         struct group *group = node_group(node, run->slot);
-        if (run->count > 0) {
+        if (run->count > 0)
             applied_run(node, run, &job->apply.entries[run->first]);
-        }
-        if (run->damage != NULL) {
+        if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
-        } else if (run->wants_state) {
+        else if (run->waiting > 0)
+            park(group, &job->apply);
+        else if (run->wants_state)
             digest_applied(group, &run->applied);
-        }
     }
     disk_apply_clear(node, &job->apply);
 }
@@ -149,15 +162,12 @@ static void applied_done(struct node *node, struct node_disk_job *job)
 static void written_done(struct node *node, struct node_disk_job *job)
 {
     struct disk_write *write = &job->write;
-    for (uint32_t i = 0; i < write->tickets_count; i++) {
+    for (uint32_t i = 0; i < write->tickets_count; i++)
         group_persisted(node_group(node, write->tickets[i].slot), write->tickets[i].seq);
-    }
-    for (uint32_t i = 0; i < write->compactions_count; i++) {
+    for (uint32_t i = 0; i < write->compactions_count; i++)
         raft_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
-    }
-    for (uint32_t i = 0; i < job->installed_count; i++) {
+    for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
-    }
     tasks_done(&job->write_tasks);
     disk_write_clear(write);
     disk_installed_clear(job);
@@ -168,10 +178,10 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     ASSERT_THREAD(&node->loop);
     assert(job == node->disk->flying);
     unsigned part = job->delivered;
+    assert(part < NODE_DISK_PARTS);
     node->now_ms = node_now_us(node) / 1000;
-    if (job->err[part] != OK && !node->is_failed) {
+    if (job->err[part] != OK && !node->is_failed)
         node_fail(node, job->err[part], job->why[part].text);
-    }
     if (!node->is_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
@@ -191,9 +201,8 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
         }
     }
     job->delivered = disk_part_from(job, part + 1);
-    if (job->delivered == NODE_DISK_PARTS) {
+    if (job->delivered == NODE_DISK_PARTS)
         node->disk->flying = NULL;
-    }
     return node->disk->flying == NULL;
 }
 

@@ -4,6 +4,7 @@
 #include "node/engine/alarm.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/limits.h"
 #include "node/engine/space.h"
 #include "sys/failpoint.h"
 #include "wire/command.h"
@@ -11,43 +12,41 @@
 /* A larger job takes much longer than waking the disk thread. */
 enum { SHORT_BYTES = 64 << 10 };
 
-/* Applies one entry, and reads it first if the job does not have it. Sets *ret_is_damaged if a row
- * that the entry needs is damaged; the entry then changes nothing. If the entry itself is damaged,
- * the node fails: its log is not sound. */
-static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_entry *entry,
-                                struct store_value *value, bool *ret_is_damaged, struct why *why)
+/* Reads an entry that the job does not have. If it is damaged, the node fails: its log is not sound. */
+static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct store_value *value,
+                               struct why *why)
+{
+    struct raftlog_entry row;
+    if (entry->kind != 0)
+        return OK;
+    enum err err = store_get_entry(node->store, slot, entry->index, value, &row);
+    if (err != OK) {
+        return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
+                       "cannot read committed entry %" PRIu64 " of slot %u: %s", entry->index, slot, err_sentence(err));
+    }
+    entry->kind = row.kind;
+    entry->term = row.term;
+    entry->payload = row.payload.len == 0 ? NULL : blob_copy(row.payload);
+    entry->is_from_log = true;
+    return OK;
+}
+
+/* After ERR_CORRUPT and ERR_WOULD_WAIT the entry has changed nothing. */
+static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
     struct bytes payload = entry->payload == NULL ? BYTES_NONE : blob_bytes(entry->payload);
-    if (entry->kind == 0) {
-        struct raftlog_entry row;
-        enum err err = store_get_entry(node->store, slot, entry->index, value, &row);
-        if (err != OK) {
-            return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
-                           "cannot read committed entry %" PRIu64 " of slot %u: %s", entry->index,
-                           slot, err_sentence(err));
-        }
-        entry->kind = row.kind;
-        entry->term = row.term;
-        payload = row.payload;
-    }
-    if (entry->kind != RAFT_ENTRY_DATA) {
-        enum err err = msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
-        *ret_is_damaged = err == ERR_CORRUPT;
-        return err;
-    }
-    if (MUTANT(replay_skips_deletes) && entry->payload == NULL &&
-        command_kind_of(payload) == COMMAND_DELETE) {
+    if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
-    }
+    if (MUTANT(replay_skips_deletes) && entry->is_from_log && command_kind_of(payload) == COMMAND_DELETE)
+        return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
     /* Every node counts deletes and looks at jobs, not only where a call waits for the result. */
     uint8_t kind = command_kind_of(payload);
-    bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_USER_DELETION;
-    enum err err = msg_apply(node->msg, slot, entry->index, entry->term, payload,
-                             is_wanted ? &entry->result : NULL, why);
-    *ret_is_damaged = err == ERR_CORRUPT;
-    if (msg_has_passed_damage(node->msg)) {
+    bool is_wanted =
+        entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_FORGET || kind == COMMAND_USER_DELETION;
+    enum err err =
+        msg_apply(node->msg, slot, entry->index, entry->term, payload, is_wanted ? &entry->result : NULL, why);
+    if (msg_has_passed_damage(node->msg))
         damage_found(node, slot);
-    }
     if (err == OK && kind == COMMAND_CHECK) {
         err = msg_apply_flush(node->msg, why);
         entry->snapshot = err == OK ? store_snapshot_new(node->store) : NULL;
@@ -59,37 +58,66 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
 static enum err job_note_state(struct node *node, struct disk_run *run, struct why *why)
 {
     enum err err = msg_apply_flush(node->msg, why);
-    if (err == OK) {
+    if (err == OK)
         store_last_applied(node->store, run->slot, &run->applied);
-    }
     return err;
 }
 
-/* Whether an earlier run of this job met a damaged row of the same slot. */
-static bool is_stopped(const struct disk_apply *apply, uint32_t run)
+/* Returns the earlier run of this job at which the same slot has stopped, or NULL. */
+static const struct disk_run *find_stop(const struct disk_apply *apply, const struct disk_run *run)
 {
-    for (uint32_t i = 0; i < run; i++) {
-        if (apply->runs[i].damage != NULL && apply->runs[i].slot == apply->runs[run].slot) {
-            return true;
-        }
-    }
-    return false;
+    for (const struct disk_run *other = apply->runs; other < run; other++)
+        if (other->slot == run->slot && (other->damage != NULL || other->waiting > 0))
+            return other;
+    return NULL;
+}
+
+/* Waits for a table only if the rows of the entry do not stay in the cache. */
+static enum err job_try_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
+{
+    bool may_wait = entry->parkings >= NODE_PARKINGS_MAX;
+    STAT_ADD(node, apply_stalls_total, may_wait);
+    store_forbid_waiting(!may_wait && !MUTANT(apply_waits));
+    enum err err = job_apply_entry(node, slot, entry, why);
+    bool would_wait = store_would_have_waited();
+    store_forbid_waiting(false);
+    assert(err != OK || !would_wait); /* no command ignores a failed read */
+    return would_wait && err == ERR_CORRUPT && !MUTANT(missing_is_damaged) ? ERR_WOULD_WAIT : err;
+}
+
+/* Ends the run before its entry `at`. The loop needs the commands of the next ones, to have their rows read. */
+static enum err job_pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
+                              struct store_value *value, struct why *why)
+{
+    enum err err = OK;
+    run->waiting = run->count - at;
+    run->count = at;
+    for (uint32_t i = 0; err == OK && i < MIN(run->waiting, (uint32_t)NODE_LOOK_ENTRIES); i++)
+        err = job_load_entry(node, run->slot, &entries[at + i], value, why);
+    return err;
 }
 
 static enum err job_apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run,
                               struct store_value *value, struct why *why)
 {
+    struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
-        bool is_damaged = false;
-        enum err err = job_apply_entry(node, run->slot, &apply->entries[run->first + i], value,
-                                       &is_damaged, why);
-        if (is_damaged) {
+        enum err err = job_load_entry(node, run->slot, &entries[i], value, why);
+        if (err != OK)
+            return err;
+        err = job_try_entry(node, run->slot, &entries[i], why);
+        if (err == ERR_WOULD_WAIT)
+            return job_pause_run(node, entries, run, i, value, why);
+        if (err == ERR_CORRUPT) {
             run->damage = alloc_string(why->text);
             run->count = i;
             return OK;
         }
-        if (err != OK) {
+        if (err != OK)
             return err;
+        if (entries[i].is_from_log) { /* after a start, all slots together can have much more than fits into a job */
+            blob_unref(entries[i].payload);
+            entries[i].payload = NULL;
         }
         FAILPOINT("apply.entry");
     }
@@ -101,17 +129,15 @@ static enum err job_apply_run(struct node *node, struct disk_apply *apply, struc
  * than promised. So the promise is lowered first. */
 static enum err promise_less(const struct node_disk_job *job, struct why *why)
 {
-    if (MUTANT(promise_last)) {
+    if (MUTANT(promise_last))
         return OK;
-    }
     struct promise *promise = store_promise(job->node->store);
     bool is_less = false;
     for (uint32_t i = 0; i < job->write.tickets_count; i++) {
         const struct disk_ticket *ticket = &job->write.tickets[i];
         struct promise_row row;
-        if (!ticket->is_rewritten) {
+        if (!ticket->is_rewritten)
             continue;
-        }
         promise_get(promise, ticket->slot, &row);
         if (ticket->promise.last_term < row.last_term) {
             row.last_term = ticket->promise.last_term;
@@ -152,24 +178,24 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
     struct store_value value;
     store_value_init(&value);
     enum err err = OK;
-    bool has_damage = false;
+    bool has_stop = false;
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
-        if (has_damage && is_stopped(&job->apply, r)) {
+        const struct disk_run *stop = has_stop ? find_stop(&job->apply, run) : NULL;
+        if (stop != NULL) {
+            run->waiting = stop->damage == NULL ? run->count : 0;
             run->count = 0;
-            run->wants_state = false;
+            run->wants_state &= stop->damage == NULL;
             continue;
         }
         err = job_apply_run(node, &job->apply, run, &value, why);
-        if (run->damage != NULL) {
-            has_damage = true;
-            run->wants_state = false;
-        }
+        STAT_ADD(node, applied_entries_total, run->count);
+        bool is_stopped = run->damage != NULL || run->waiting > 0;
+        has_stop |= is_stopped;
+        run->wants_state &= run->damage == NULL;
         bool is_cut = r + 1 < job->apply.runs_count && run[1].slot == run->slot;
-        if (err == OK && is_cut &&
-            run->damage == NULL) { /* the run ends at an index whose state is compared */
+        if (err == OK && is_cut && !is_stopped) /* the run ends at an index whose state is compared */
             err = job_note_state(node, run, why);
-        }
     }
     store_value_done(&value);
     if (err == OK) {
@@ -177,16 +203,12 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
         err = msg_apply_flush(node->msg, why);
         FAILPOINT("apply.written");
     }
-    if (err == OK && FAILPOINT_FAILS("apply.failed")) {
+    if (err == OK && FAILPOINT_FAILS("apply.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
-    }
-    for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
-        if (job->apply.runs[r].wants_state && job->apply.runs[r].applied.index == 0) {
+    for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++)
+        if (job->apply.runs[r].wants_state && job->apply.runs[r].waiting == 0 && job->apply.runs[r].applied.index == 0)
             err = job_note_state(node, &job->apply.runs[r], why);
-        }
-    }
     stat_observe(&node->stats.apply, node_now_us(node) - began_us);
-    STAT_ADD(node, applied_entries_total, job->apply.entries_count);
     return err;
 }
 
@@ -194,33 +216,27 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
 static void write_passes(const struct node_disk_job *job, bool is_synced)
 {
     const struct disk_write *write = &job->write;
-    if (!list_is_empty(&job->write_tasks) && !is_synced) {
+    if (!list_is_empty(&job->write_tasks) && !is_synced)
         FAILPOINT("receiver.marker");
-    } else if (!list_is_empty(&job->write_tasks)) {
+    else if (!list_is_empty(&job->write_tasks))
         FAILPOINT("receiver.marked");
-    }
-    if (write->compactions_count > 0 && !is_synced) {
+    if (write->compactions_count > 0 && !is_synced)
         FAILPOINT("compact.begin");
-    } else if (write->compactions_count > 0) {
+    else if (write->compactions_count > 0)
         FAILPOINT("compact.synced");
-    }
-    if (job->installed_count > 0 && is_synced) {
+    if (job->installed_count > 0 && is_synced)
         FAILPOINT("install.synced");
-    }
 }
 
-static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed,
-                            struct why *why)
+static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
 {
-    if (MUTANT(no_sync)) {
+    if (MUTANT(no_sync))
         return store_write(node->store, write->batch, false, why);
-    }
     bool has_rows = has_installed || store_batch_has_rows(write->batch);
-    enum err err = has_rows ? store_write(node->store, write->batch, true, why)
-                            : store_write_log(node->store, write->batch, why);
-    if (err == OK && write->moved != 0) {
+    enum err err =
+        has_rows ? store_write(node->store, write->batch, true, why) : store_write_log(node->store, write->batch, why);
+    if (err == OK && write->moved != 0)
         err = store_move_log(node->store, write->moved - 1, why);
-    }
     return err == OK && write->renews_log ? store_renew_log(node->store, why) : err;
 }
 
@@ -229,9 +245,8 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     struct node *node = job->node;
     uint64_t began_us = node_now_us(node);
     enum err err = run_tasks(&job->write_tasks, job->write.batch, why);
-    if (err == OK) {
+    if (err == OK)
         err = promise_less(job, why);
-    }
     if (err == OK) {
         write_passes(job, false);
         FAILPOINT("write.begin");
@@ -239,22 +254,18 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
         FAILPOINT("write.synced");
         write_passes(job, true);
     }
-    if (err == OK && FAILPOINT_FAILS("write.failed")) {
+    if (err == OK && FAILPOINT_FAILS("write.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");
-    }
-    if (MUTANT(retry_fsync)) {
+    if (MUTANT(retry_fsync))
         err = OK; /* the result of a second fsync */
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     stat_observe(&node->stats.fsync, node_now_us(node) - began_us);
     STAT_ADD(node, batches_total, 1);
     STAT_ADD(node, loop_batches_total, thread_is(&node->loop));
     struct promise *promise = store_promise(node->store);
-    for (uint32_t i = 0; i < job->write.tickets_count; i++) {
+    for (uint32_t i = 0; i < job->write.tickets_count; i++)
         promise_set(promise, job->write.tickets[i].slot, &job->write.tickets[i].promise);
-    }
     FAILPOINT("promise.begin");
     err = promise_is_dirty(promise) ? promise_write(promise, why) : OK;
     FAILPOINT("promise.written");
@@ -263,11 +274,10 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
 
 static enum err job_care(struct node_disk_job *job, struct why *why)
 {
-    enum err err = promise_sync(store_promise(job->node->store), why);
+    enum err err = store_sync_promises(job->node->store, false, why);
     FAILPOINT("promise.synced");
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     alarm_save(job->node);
     space_look(job->node, &job->space);
     return store_poll(job->node->store, why);
@@ -275,9 +285,8 @@ static enum err job_care(struct node_disk_job *job, struct why *why)
 
 bool node_disk_is_short(const struct node_disk_job *job)
 {
-    return !job->has_install && job->write.moved == 0 && !job->write.renews_log &&
-           !job->apply.reads_log && job->apply.bytes < SHORT_BYTES &&
-           store_batch_bytes(job->write.batch) < SHORT_BYTES;
+    return !job->has_install && job->write.moved == 0 && !job->write.renews_log && !job->apply.reads_log &&
+           job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
 }
 
 bool node_disk_run(struct node_disk_job *job)
@@ -285,7 +294,7 @@ bool node_disk_run(struct node_disk_job *job)
     unsigned part = job->next;
     assert(part < NODE_DISK_PARTS);
     struct why *why = &job->why[part];
-    if (!job->is_spoilt) {
+    if (!job->has_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
             job->err[part] = job_install(job, why);
@@ -302,7 +311,7 @@ bool node_disk_run(struct node_disk_job *job)
         case NODE_DISK_PARTS:
             break;
         }
-        job->is_spoilt = job->err[part] != OK;
+        job->has_failed = job->err[part] != OK;
     }
     job->next = disk_part_from(job, part + 1);
     return job->next < NODE_DISK_PARTS;

@@ -19,8 +19,6 @@ struct store;
 struct msg;
 
 struct node_boot {
-    /* The end of the store's log is missing: the node must not vote until it has the entries again */
-    bool suspect_log;
     bool has_ballast;  /* the ballast file exists and has the size of the options */
     bool owes_ballast; /* it was removed so that the store could be opened */
     /* Options of the Raft cores, from heartbeat_ticks on; NULL: the defaults. Borrowed for node_new. */
@@ -31,9 +29,8 @@ struct node_boot {
  * and options, borrows store and msg until node_free. Sends nothing, and writes only the first
  * configurations (synced). Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT,
  * ERR_WRONG_FORMAT */
-MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world,
-                           struct store *store, struct msg *msg, const struct node_boot *boot,
-                           struct node **ret_node, struct why *why);
+MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
+                           struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why);
 /* Restores the alarms that world.save_alarms saved. Call it before the first turn.
  * Errors: ERR_BAD_FORMAT  some may be restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
@@ -80,25 +77,25 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
  *         ERR_NEW_DIRECTORY   it has another data directory than before
  *         ERR_WRONG_FORMAT    its feature level is too low: its build is too old
  *         ERR_WRONG_IDENTITY  it is not a member */
-MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation,
-                              uint32_t feature_level, bool has_identity, struct why *why);
-/* A handshake failed: the other node refused this one (is_its_word), or this one refused the other.
+MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
+                              bool has_identity, struct why *why);
+/* A handshake failed: the other node refused this one (is_by_peer), or this one refused the other.
  * If this node was refused, it may have been removed (ERR_REMOVED), have another data directory than
  * before (ERR_NEW_DIRECTORY), or an older copy of it (ERR_OLD_DIRECTORY). */
-void node_peer_refused(struct node *node, node_id peer, bool is_its_word, enum err err,
-                       const char *text);
+void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum err err, const char *text);
+/* A node with data has connected because its member table names this node. Call it before anything from that node is
+ * passed on, also if the handshake is refused. Not for probes. */
+void node_called(struct node *node, node_id from, const struct cluster_identity *identity);
+/* Whether the stored member table has more than one node. `otherwise` if the store has no readable table. */
+bool node_has_peers(struct store *store, bool otherwise);
 /* As node_call_start, but from the loop and without the queue: for calls from other nodes. */
 MUST_USE enum err node_submit(struct node *node, struct node_call *call, struct why *why);
 /* The body of an INSTALL, DIGESTS or CLOCK frame from a node whose identity was verified. Borrowed for the
  * call. Errors: ERR_BAD_FORMAT  malformed: close the link */
-MUST_USE enum err node_receive_frame(struct node *node, node_id from, uint8_t kind,
-                                     struct bytes body, struct why *why);
+MUST_USE enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why);
 /* A call from another node. world.send_response gets the answer. Borrows request for the call. */
 void node_receive_request(struct node *node, node_id from, const struct call_request *request);
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
-
-/* Whether the node has run since this machine started. If not, the newest rows of the promise file may be lost. */
-bool node_ran_since_boot(struct store *store, uint64_t boot_id);
 
 enum { NODE_DISK_STUCK_MS = 30000 }; /* a job takes longer: the process ends */
 /* Whether the loop may wait for the job: it has few bytes, and no part that reads or copies a lot. */
@@ -114,26 +111,21 @@ bool node_disk_done(struct node *node, struct node_disk_job *job);
 /* The simulated process dies before the job is done. Only node_free may follow. */
 void node_disk_abandon(struct node *node, struct node_disk_job *job);
 /* Returns the part that the next node_disk_run will run, for tests that make writes fail. */
-enum node_disk_part {
-    NODE_DISK_INSTALL,
-    NODE_DISK_APPLY,
-    NODE_DISK_WRITE,
-    NODE_DISK_CARE,
-    NODE_DISK_PARTS
-};
+enum node_disk_part { NODE_DISK_INSTALL, NODE_DISK_APPLY, NODE_DISK_WRITE, NODE_DISK_CARE, NODE_DISK_PARTS };
 enum node_disk_part node_disk_next(const struct node_disk_job *job);
 
 /* ---- the background threads ------------------------------------------------------------------ */
-/* Each lane runs one job at a time. So a read for another node (QUERY) does not wait for a check,
- * which can take minutes. */
+/* Each lane runs one job at a time. So a flush does not wait for a check, which can take minutes. READ is the first of
+ * many lanes with one queue: for the rows of entries, and for reads of other nodes. The lowest free one is used. */
+enum { NODE_READ_LANES = 64 };
 enum node_background_lane {
     NODE_BACKGROUND_CATCHUP,
     NODE_BACKGROUND_CHECK,
     NODE_BACKGROUND_BACKUP,
     NODE_BACKGROUND_COMPACTION,
-    NODE_BACKGROUND_QUERY,
     NODE_BACKGROUND_FLUSH,
-    NODE_BACKGROUND_LANES
+    NODE_BACKGROUND_READ,
+    NODE_BACKGROUND_LANES = NODE_BACKGROUND_READ + NODE_READ_LANES
 };
 enum node_background_lane node_background_lane(const struct node_background_job *job);
 /* Runs the job. Thread: background, or any single one */
@@ -160,8 +152,7 @@ void *node_world_arg(const struct node *node);
 /* Returns the cluster that the data directory belongs to. None: the directory is empty, and the node
  * does not vote or serve yet. Valid until the next turn. */
 const struct cluster_identity *node_identity(const struct node *node);
-const struct members *
-node_members(const struct node *node); /* the current member table; valid until the next turn */
+const struct members *node_members(const struct node *node); /* the current member table; valid until the next turn */
 /* Returns the address of a node: the one in this node's 'cluster.members', else the one in the member
  * table. The two may differ if the network translates addresses. Valid until the next turn. */
 const char *node_address_of(const struct node *node, const struct members_row *row);

@@ -7,33 +7,30 @@
 #include "node/upkeep/upkeep.h"
 #include "wire/frame.h"
 
-#define ROW(kind, handler, result) [NODE_CALL_##kind] = {handler, CALL_HAS_##result}
-const struct call_row node_call_table[NODE_CALL_KINDS] = {
-    ROW(COMMAND, route_command, RESULT),
-    ROW(READ, read_start, ANSWER),
-    ROW(TRANSFER, route_transfer, NO_RESULT),
-    ROW(COMPACT, raft_log_compact, ADMIN),
-    ROW(FULL_SYNC, full_sync_call, NO_RESULT),
-    ROW(COLLECT, delete_log_collect, ADMIN),
-    ROW(REPLICAS, stats_replicas_call, ADMIN),
-    ROW(SLOT, stats_slot_call, ADMIN),
-    ROW(CHECK, check_slot, ADMIN),
-    ROW(MEMBER, member_change, ANSWER),
-    ROW(PLACEMENT, member_placement, ANSWER),
-    ROW(TELL, member_announcement, ANSWER),
-    ROW(GONE, replica_has_left, ANSWER),
-    ROW(JOB, jobs_request, ANSWER),
+call_handler *const node_call_table[NODE_CALL_KINDS] = {
+    [NODE_CALL_COMMAND] = route_command,
+    [NODE_CALL_READ] = read_start,
+    [NODE_CALL_TRANSFER] = route_transfer,
+    [NODE_CALL_COMPACT] = raft_log_compact,
+    [NODE_CALL_FULL_SYNC] = full_sync_call,
+    [NODE_CALL_COLLECT] = delete_log_collect,
+    [NODE_CALL_REPLICAS] = stats_replicas_call,
+    [NODE_CALL_SLOT] = stats_slot_call,
+    [NODE_CALL_CHECK] = check_slot,
+    [NODE_CALL_MEMBER] = member_change,
+    [NODE_CALL_PLACEMENT] = member_placement,
+    [NODE_CALL_TELL] = member_announcement,
+    [NODE_CALL_GONE] = replica_has_left,
+    [NODE_CALL_JOB] = jobs_request,
 };
-#undef ROW
 
 /* A delta is added to the rows of this replica. A crash would remove the newest rows, but not the delta, so they must
  * be durable before it begins. The leader repeats its offer. */
 static bool may_begin(struct group *group, const struct raft_packet *packet)
 {
     bool is_delta = packet->kind == RAFT_INSTALL && packet->install.kind == RAFT_DELTA;
-    bool is_applying = !group->is_halted && group->applying != group->applied;
-    if (!is_delta || group->is_installing ||
-        atomic_load(&group->is_unfit) || /* it refuses a delta */
+    bool is_applying = !replica_is_halted(group) && group->applying != group->applied;
+    if (!is_delta || group->state == REPLICA_INSTALLING || !raft_is_fit(group->raft) || /* it refuses a delta */
         (!is_applying && group->applied == group->durable_applied) || MUTANT(delta_without_base)) {
         return true;
     }
@@ -44,30 +41,24 @@ static bool may_begin(struct group *group, const struct raft_packet *packet)
 void node_receive(struct node *node, const struct raft_packet *packet)
 {
     ASSERT_THREAD(&node->loop);
-    if (packet->slot >= node->groups_count || node->is_failed) {
+    if (packet->slot >= node->groups_count || node->is_failed)
         return;
-    }
     STAT_ADD(node, packets_received_total, 1);
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
-    if (!members_accept(group, packet) || !may_begin(group, packet)) {
+    if (!members_accept(group, packet) || !may_begin(group, packet))
         return; /* as if the packet were lost */
-    }
     struct raft_packet cut;
     const struct raft_packet *taken = space_admit(group, packet, &cut);
-    if (taken == NULL) {
+    if (taken == NULL)
         return;
-    }
-    for (uint32_t i = 0; i < taken->entries_count; i++) {
-        if (taken->entries[i].payload != NULL) {
+    for (uint32_t i = 0; i < taken->entries_count; i++)
+        if (taken->entries[i].payload != NULL)
             group_keep_payload(group, taken->entries[i].payload);
-        }
-    }
     /* An error means a late or foreign packet, which changes nothing. */
     (void)raft_receive(group->raft, taken);
-    if (!raft_has_update(group->raft)) {
+    if (!raft_has_update(group->raft))
         group_release_payloads(group);
-    }
     group_dirty(group);
     group_touch(group);
 }
@@ -87,43 +78,35 @@ static enum err frame_install(struct node *node, node_id from, struct bytes body
         STAT_ADD(node, refused_chunks_total, 1);
         return OK;
     }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
-    if (chunk.slot >= node->groups_count) {
+    if (chunk.slot >= node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", chunk.slot);
-    }
     catchup_receive(node, from, &chunk, body);
     return OK;
 }
 
-enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body,
-                            struct why *why)
+enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why)
 {
     ASSERT_THREAD(&node->loop);
-    if (node->is_failed) {
+    if (node->is_failed)
         return OK;
-    }
     node->now_ms = node_now_us(node) / 1000;
-    if (kind == FRAME_INSTALL) {
+    if (kind == FRAME_INSTALL)
         return frame_install(node, from, body, why);
-    }
     if (kind == FRAME_CLOCK) {
         struct frame_clock clock;
         enum err err = frame_decode_clock(body, &clock, why);
-        if (err == OK) {
+        if (err == OK)
             time_receive(node, from, &clock);
-        }
         return err;
     }
     const struct wire_digest *digests;
     uint32_t count;
-    enum err err = kind == FRAME_DIGESTS
-                       ? digest_decode(body, &node->scratch, &digests, &count, why)
-                       : why_set(why, ERR_BAD_FORMAT, "unexpected frame of kind %u", kind);
-    if (err == OK) {
+    enum err err = kind == FRAME_DIGESTS ? digest_decode(body, &node->scratch, &digests, &count, why)
+                                         : why_set(why, ERR_BAD_FORMAT, "unexpected frame of kind %u", kind);
+    if (err == OK)
         digest_receive(node, from, digests, count);
-    }
     return err;
 }
 
@@ -136,9 +119,8 @@ void node_peer_down(struct node *node, node_id id, bool is_gone)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         raft_unreachable(group->raft, id);
-        if (is_gone && group->leader == id) {
+        if (is_gone && group->leader == id)
             raft_forget_leader(group->raft);
-        }
         group_dirty(group);
         group_touch(group);
     }
@@ -148,9 +130,8 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
 {
     ASSERT_THREAD(&node->loop);
     struct peer *peer = node_find_peer(node, id);
-    if (peer == NULL) {
+    if (peer == NULL)
         return;
-    }
     peers_heard(node, id);
     peers_greeted(node, peer, hello);
     members_peer_up(node, peer, hello->is_blank);
@@ -160,16 +141,13 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
     }
 }
 
-void node_peer_refused(struct node *node, node_id id, bool is_its_word, enum err err,
-                       const char *text)
+void node_peer_refused(struct node *node, node_id id, bool is_by_peer, enum err err, const char *text)
 {
     ASSERT_THREAD(&node->loop);
     struct peer *peer = node_find_peer(node, id);
-    if (peer == NULL) {
+    if (peer == NULL)
         return;
-    }
     peers_refused(node, peer, text);
-    if (is_its_word) {
+    if (is_by_peer)
         members_peer_refuses(node, peer, err, text);
-    }
 }

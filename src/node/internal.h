@@ -9,6 +9,7 @@
 #include "node/checks/checks.h"
 #include "node/driver.h"
 #include "node/engine/group.h"
+#include "node/erasure/erasure.h"
 #include "node/jobs/backup.h"
 #include "node/jobs/compaction.h"
 #include "node/jobs/jobs.h"
@@ -41,7 +42,11 @@ MUST_USE enum err boot_groups(struct node *node, const struct node_boot *boot, s
 void node_wake(struct node *node);
 
 /* ---- intake.c -------------------------------------------------------------------------------- */
-extern const struct call_row node_call_table[NODE_CALL_KINDS];
+extern call_handler *const node_call_table[NODE_CALL_KINDS];
+
+/* ---- job_requests.c -------------------------------------------------------------------------- */
+/* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. */
+void jobs_request(struct group *group, struct node_call *call);
 
 /* ---- ready.c: updates of the groups' cores --------------------------------------------------- */
 /* Takes the updates of all dirty groups and carries them out. */
@@ -60,7 +65,7 @@ void outage_second(struct node *node);
 /* ---- stats.c: copies of the state for other threads ------------------------------------------ */
 void stats_new(struct node *node);
 void stats_free(struct node *node);
-void stats_publish(struct node *node); /* of the groups that have changed */
+void stats_publish(struct node *node);                                 /* of the groups that have changed */
 void stats_slot_call(struct group *group, struct node_call *call);     /* NODE_CALL_SLOT */
 void stats_replicas_call(struct group *group, struct node_call *call); /* NODE_CALL_REPLICAS */
 

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes and frees a node. Each folder makes its own state; the order matters where a comment says
  * so. */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
 #include "node/engine/news.h"
@@ -8,6 +11,7 @@
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/reads.h"
 #include "node/engine/space.h"
 #include "node/internal.h"
 #include "wire/limits.h"
@@ -18,31 +22,10 @@
 
 void node_options_init(struct node_options *options)
 {
-    *options = (struct node_options){
-        .slot_count = 64,
-        .dedup_window_ms = 24 * 3600000ull,
-        .log_keep_applied = 100000,
-        .log_keep_hours = 48,
-        .log_min_keep = 10000,
-        .log_max_bytes = 64ull << 20,
-        .tick_ms = 100,
-        .submit_max_commands = 1024,
-        .submit_max_bytes = 64ull << 20,
-        .disk_soft_free_bytes = 1ull << 30,
-        .disk_hard_free_bytes = 64ull << 20,
-        .replica_lag_threshold = 1000,
-        .delete_log_retention_ms = 30 * 24 * 3600000ull,
-        .delete_log_max_records = 1000000,
-        .erase_deadline_ms = 24 * 3600000ull,
-        .catchup_bytes_per_s = 32ull << 20,
-        .balance = true,
-        .check_bytes_per_s = 8ull << 20,
-        .check_interval_ms = 24 * 3600000ull,
-        .replica_count = RAFT_MEMBERS_MAX,
-        .leave_delay_ms = 10000,
-        .feature_level = LETHE_FEATURE_LEVEL,
-        .backup_keep = 7,
-        .backup_expire_ms = 30 * 24 * 3600000ull,
+    *options = (struct node_options)
+    {
+        .leave_delay_ms = 10000, .feature_level = LETHE_FEATURE_LEVEL,
+        CONFIG_TABLE(CONFIG_INIT, CONFIG_SKIP, CONFIG_SKIP)
     };
 }
 
@@ -51,40 +34,31 @@ void node_options_init(struct node_options *options)
 static enum err check_members(const struct node_options *options, struct why *why)
 {
     if (options->members_count > NODE_MEMBERS_MAX) {
-        return why_set(why, ERR_BAD_CONFIG, "there are %u members, the limit is %d",
-                       options->members_count, NODE_MEMBERS_MAX);
+        return why_set(why, ERR_BAD_CONFIG, "there are %u members, the limit is %d", options->members_count,
+                       NODE_MEMBERS_MAX);
     }
     bool has_self = options->members_count == 0;
     for (uint32_t i = 0; i < options->members_count; i++) {
         node_id id = options->members[i].id;
         has_self |= id == options->id;
-        if (id == 0 || id > WIRE_NODE_ID_MAX) {
-            return why_set(why, ERR_BAD_CONFIG, "member %" PRIu64 ": node ids are 1 to %d", id,
-                           WIRE_NODE_ID_MAX);
-        }
-        for (uint32_t k = 0; k < i; k++) {
-            if (options->members[k].id == id) {
+        if (id == 0 || id > WIRE_NODE_ID_MAX)
+            return why_set(why, ERR_BAD_CONFIG, "member %" PRIu64 ": node ids are 1 to %d", id, WIRE_NODE_ID_MAX);
+        for (uint32_t k = 0; k < i; k++)
+            if (options->members[k].id == id)
                 return why_set(why, ERR_BAD_CONFIG, "member %" PRIu64 " is listed twice", id);
-            }
-        }
     }
-    return has_self ? OK
-                    : why_set(why, ERR_BAD_CONFIG, "node %" PRIu64 " is missing in the members",
-                              options->id);
+    return has_self ? OK : why_set(why, ERR_BAD_CONFIG, "node %" PRIu64 " is missing in the members", options->id);
 }
 
 static enum err check_options(const struct node_options *options, struct why *why)
 {
-    if (options->slot_count == 0 || options->slot_count > 4096) {
-        return why_set(why, ERR_BAD_CONFIG, "%u slots: must be 1 to 4096", options->slot_count);
-    }
-    if (options->tick_ms == 0 || options->submit_max_commands == 0 ||
-        options->submit_max_bytes == 0) {
+    if (options->slot_count == 0 || options->slot_count > 4096)
+        return why_set(why, ERR_BAD_CONFIG, "%" PRIu64 " slots: must be 1 to 4096", options->slot_count);
+    if (options->tick_ms == 0 || options->submit_max_commands == 0 || options->submit_max_bytes == 0)
         return why_set(why, ERR_BAD_CONFIG, "the tick and the limits of the queue must not be 0");
-    }
     if (options->replica_count == 0 || options->replica_count > RAFT_MEMBERS_MAX) {
-        return why_set(why, ERR_BAD_CONFIG, "%u replicas of a slot: must be 1 to %d",
-                       options->replica_count, RAFT_MEMBERS_MAX);
+        return why_set(why, ERR_BAD_CONFIG, "%" PRIu64 " replicas of a slot: must be 1 to %d", options->replica_count,
+                       RAFT_MEMBERS_MAX);
     }
     return check_members(options, why);
 }
@@ -94,15 +68,13 @@ static void copy_options(struct node *node, const struct node_options *options)
     struct node_member *members = alloc_array(options->members_count + 1, sizeof(*members));
     node->options = *options;
     node->options.members = members;
-    for (uint32_t i = 0; i < options->members_count; i++) {
+    for (uint32_t i = 0; i < options->members_count; i++)
         members[i] = options->members[i];
-    }
     node->is_unlisted = options->members_count == 0;
     if (node->is_unlisted) { /* a cluster of one: the node itself */
         members[0].id = options->id;
         (void)snprintf(members[0].address, NODE_ADDRESS_MAX_BYTES, "%s", options->listen);
-        (void)snprintf(members[0].http_address, NODE_ADDRESS_MAX_BYTES, "%s",
-                       options->http_address);
+        (void)snprintf(members[0].http_address, NODE_ADDRESS_MAX_BYTES, "%s", options->http_address);
         node->options.members_count = 1;
     }
 }
@@ -114,7 +86,6 @@ static void driver_new(struct node *node, const struct node_boot *boot)
     struct driver *driver = alloc_zero(sizeof(*driver));
     node->driver = driver;
     driver->boot = *boot;
-    driver->boot.suspect_log = false; /* that was about the log found at this start */
     if (boot->limits != NULL) {
         driver->limits = *boot->limits;
         driver->boot.limits = &driver->limits;
@@ -135,9 +106,8 @@ static void groups_new(struct node *node)
 {
     node->groups_count = node->options.slot_count;
     node->groups = alloc_array(node->groups_count, sizeof(struct group));
-    for (slot_id i = 0; i < node->groups_count; i++) {
+    for (slot_id i = 0; i < node->groups_count; i++)
         group_init(&node->groups[i], node, i);
-    }
     list_init(&node->dirty);
     list_init(&node->touched);
     list_init(&node->undurable);
@@ -145,8 +115,8 @@ static void groups_new(struct node *node)
 }
 
 /* Everything but what is read from the store. */
-static struct node *make(const struct node_options *options, const struct node_world *world,
-                         struct store *store, struct msg *msg, const struct node_boot *boot)
+static struct node *make(const struct node_options *options, const struct node_world *world, struct store *store,
+                         struct msg *msg, const struct node_boot *boot)
 {
     struct node *node = alloc_zero(sizeof(*node));
     node->world = *world;
@@ -162,34 +132,35 @@ static struct node *make(const struct node_options *options, const struct node_w
     alarm_new(node);
     news_new(node);
     background_new(node);
+    reads_new(node);
     disk_new(node);
     space_new(node, boot);
     calls_new(node, node_call_table);
     node->catchup = catchup_new(node->groups_count, digest_note_install);
     node->checks = checks_new(node->groups_count);
     node->upkeep = upkeep_new(node->groups_count);
+    node->purge = purge_new(node->groups_count);
+    node->user_deletions = user_deletions_new(node->groups_count);
     node->job_table = jobs_new(options->id, store_identity(store)->boot);
-    node->backups = backups_new(options);
+    node->backups = backups_new(options, store);
     node->compaction = compaction_new();
     return node;
 }
 
-enum err node_new(const struct node_options *options, const struct node_world *world,
-                  struct store *store, struct msg *msg, const struct node_boot *boot,
-                  struct node **ret_node, struct why *why)
+enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
+                  struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why)
 {
     enum err err = check_options(options, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     struct node *node = make(options, world, store, msg, boot);
     err = time_boot(node, why);
-    if (err == OK) {
+    if (err == OK)
+        err = backups_boot(node, why);
+    if (err == OK)
         err = members_boot(node, why);
-    }
-    if (err == OK) {
+    if (err == OK)
         err = boot_groups(node, boot, why);
-    }
     if (err != OK) {
         node_free(node);
         return err;
@@ -202,21 +173,22 @@ enum err node_new(const struct node_options *options, const struct node_world *w
 
 void node_free(struct node *node)
 {
-    if (node == NULL) {
+    if (node == NULL)
         return;
-    }
     node_end_calls(node);
     background_free(node); /* forgets jobs of the folders below */
+    reads_free(node);
     disk_forget_tasks(node);
     catchup_free(node);
     checks_free(node);
     upkeep_free(node->upkeep);
+    purge_free(node->purge);
+    user_deletions_free(node->user_deletions, node->groups_count);
     compaction_free(node->compaction);
     backups_free(node->backups);
     jobs_free(node->job_table);
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         group_done(&node->groups[i]);
-    }
     disk_free(node);
     space_free(node);
     time_free(node);
@@ -236,9 +208,8 @@ void node_free(struct node *node)
 
 bool node_group_status(const struct node *node, slot_id slot, struct raft_status *ret)
 {
-    if (slot >= node->groups_count) {
+    if (slot >= node->groups_count)
         return false;
-    }
     raft_status(node->groups[slot].raft, ret);
     return true;
 }
@@ -266,7 +237,7 @@ struct msg *node_msg(struct node *node)
 
 bool node_is_idle(const struct node *node)
 {
-    return background_is_idle(node) && disk_is_idle(node);
+    return background_is_idle(node) && reads_are_idle(node) && disk_is_idle(node);
 }
 
 bool node_is_failed(const struct node *node)

@@ -74,12 +74,10 @@ struct node_operation {
 struct node_placement {
     uint64_t revision; /* of the member table; 0: it never changed */
     uint8_t replica_count;
-    uint32_t slots,
-        settled; /* all slots; slots whose replicas are on the nodes that the table names */
-    uint32_t feature_level; /* of the cluster */
+    uint32_t slots, settled; /* all slots; slots whose replicas are on the nodes that the table names */
+    uint32_t feature_level;  /* of the cluster */
     struct node_operation operation;
-    struct node_operation
-        earlier[NODE_OPERATIONS_EARLIER_MAX]; /* the operations before it, oldest first */
+    struct node_operation earlier[NODE_OPERATIONS_EARLIER_MAX]; /* the operations before it, oldest first */
     uint32_t earlier_count;
     uint32_t nodes_count, moves_count;
     struct node_placed nodes[NODE_MEMBERS_MAX];

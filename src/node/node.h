@@ -7,8 +7,11 @@
 #include "base/blob.h"
 #include "base/heap.h"
 #include "base/list.h"
+#include "config/options.h"
 #include "msg/types.h"
 #include "node/membership.h"
+#include "node/replica_state.h"
+#include "node/work.h"
 #include "raft/types.h"
 
 struct node;
@@ -30,47 +33,14 @@ struct node_member {
 };
 
 struct node_options {
-    node_id id;
-    const char *data_dir;
-    const char *cluster_id;
-    uint32_t slot_count;
+    /* The NODE rows of config/options.h. Their strings are borrowed until node_stop. */
+    CONFIG_TABLE(CONFIG_FIELD, CONFIG_SKIP, CONFIG_SKIP)
     /* 'cluster.members': this node and the others; borrowed for the call. 0: a cluster of one */
     const struct node_member *members;
     uint32_t members_count;
-    char listen[NODE_ADDRESS_MAX_BYTES]; /* host:port for other nodes; "": none */
-    char http_address
-        [NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes, for redirects */
-    /* PEM files for TLS between nodes: CA certificates, certificate and key of this node. "": no
-     * TLS */
-    const char *tls_authority, *tls_certificate, *tls_key;
-    const char *tls_revoked; /* PEM file with revocation lists; NULL or "": none */
-    uint64_t dedup_window_ms;
-    uint64_t block_cache_bytes, memtable_bytes;
-    uint64_t log_keep_applied, log_keep_hours, log_min_keep, log_max_bytes;
-    uint32_t tick_ms;              /* 100 */
-    uint64_t submit_max_commands;  /* commands of this node's clients in progress; 1024 */
-    uint64_t submit_max_bytes;     /* calls in the loop's queue; 64 MiB */
-    uint64_t disk_soft_free_bytes; /* below it, appends are refused */
-    /* Below it, the ballast (a file that reserves disk space) is removed, and a follower accepts no appends */
-    uint64_t disk_hard_free_bytes;
-    uint64_t disk_ballast_bytes;    /* 0: none */
-    uint32_t replica_lag_threshold; /* entries */
-    /* Delete records are removed after retention_ms if every member has applied them. Above
-     * max_records (0: no limit), the oldest are removed in any case. */
-    uint64_t delete_log_retention_ms; /* 30 days */
-    uint64_t delete_log_max_records;  /* 1,000,000 per slot */
-    uint64_t erase_deadline_ms;       /* deleted messages leave the files within this time; 24 h */
-    uint64_t catchup_bytes_per_s;     /* sent by this node; 0: no limit; 32 MiB */
-    uint32_t catchup_chunk_rows;      /* 0: as many as fit (tests set it) */
-    bool balance;                     /* distribute leaders evenly */
-    uint64_t check_bytes_per_s;       /* read by checks and backups; 0: no limit; 8 MiB */
-    const char *backup_dir;           /* NULL or "": data_dir/backups; borrowed for the call */
-    uint64_t backup_keep;             /* intact backups to keep when a new one is made; 0: all; 7 */
-    uint64_t backup_expire_ms;        /* 0: never; 30 days */
-    uint64_t
-        check_interval_ms;  /* between checks of the slots that this node leads; 0: none; 24 h */
-    uint32_t replica_count; /* replicas per slot of a new cluster, 1 to 7; 7 */
-    char zone[NODE_ZONE_MAX_BYTES + 1]; /* "": none */
+    char listen[NODE_ADDRESS_MAX_BYTES];       /* host:port for other nodes; "": none */
+    char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes, for redirects */
+    uint32_t catchup_chunk_rows;               /* 0: as many as fit (tests set it) */
     /* How long this node keeps a replica after its slot has moved to other nodes; 10 s */
     uint64_t leave_delay_ms;
     uint32_t feature_level; /* NODE_FEATURE_LEVEL; tests use others */
@@ -78,40 +48,19 @@ struct node_options {
     bool trusts_founders;
 };
 
+/* Sets the defaults, which are those of lethed. */
 void node_options_init(struct node_options *options);
 
 /* Opens the store and starts the threads of the node. Thread: main. Errors: those of store_open;
  * why says what to do. */
-MUST_USE enum err node_start(const struct node_options *options, struct node **ret_node,
-                             struct why *why);
+MUST_USE enum err node_start(const struct node_options *options, struct node **ret_node, struct why *why);
 /* Refuses new calls (ERR_DRAINING), hands over all leaderships, waits at most timeout_ms until open
  * calls have ended, and frees the node. Thread: main */
 void node_stop(struct node *node, uint32_t timeout_ms);
 /* Reads the TLS files again, for new connections. After an error, the old ones stay in use. Thread: main
  * Errors: ERR_BAD_CONFIG, ERR_NOT_FOUND, ERR_IO  why names the file */
 MUST_USE enum err node_reload(struct node *node, struct why *why);
-/* The options that may change while a node runs. */
-#define NODE_TUNED_TABLE(X)                                                                        \
-    X(dedup_window_ms)                                                                             \
-    X(log_keep_applied)                                                                            \
-    X(log_keep_hours)                                                                              \
-    X(log_min_keep)                                                                                \
-    X(log_max_bytes)                                                                               \
-    X(submit_max_commands)                                                                         \
-    X(submit_max_bytes)                                                                            \
-    X(disk_soft_free_bytes)                                                                        \
-    X(disk_hard_free_bytes)                                                                        \
-    X(replica_lag_threshold)                                                                       \
-    X(delete_log_retention_ms)                                                                     \
-    X(delete_log_max_records)                                                                      \
-    X(erase_deadline_ms)                                                                           \
-    X(catchup_bytes_per_s)                                                                         \
-    X(balance)                                                                                     \
-    X(check_bytes_per_s)                                                                           \
-    X(check_interval_ms)                                                                           \
-    X(backup_keep)                                                                                 \
-    X(backup_expire_ms)
-/* Changes these options to the values in `options`, from the next turn of the loop on.
+/* Changes the RELOAD options to the values in `options`, from the next turn of the loop on.
  * Errors: ERR_BAD_CONFIG  a limit of the queue is 0; nothing was changed */
 MUST_USE enum err node_tune(struct node *node, const struct node_options *options, struct why *why);
 /* Sets a function that is called, on any thread, when a node cannot continue, for example after a
@@ -119,7 +68,7 @@ MUST_USE enum err node_tune(struct node *node, const struct node_options *option
 void node_on_fatal(void (*on_fatal)(enum err err, const char *text, void *arg), void *arg);
 
 /* ---- one slot and its replicas, as this node knows them -------------------------------------- */
-enum node_replica_state { NODE_PROBE, NODE_REPLICATE, NODE_DELTA, NODE_FULL, NODE_DOWN };
+enum node_progress { NODE_PROBE, NODE_REPLICATE, NODE_DELTA, NODE_FULL, NODE_DOWN };
 /* Result of the last comparison of digests. A member that has not answered lately is unchecked. */
 enum node_checked { NODE_UNCHECKED, NODE_CHECKED_OK, NODE_DIVERGED };
 
@@ -128,11 +77,12 @@ struct node_replica {
     bool leader, learner;
     /* It has not replied since this leader was elected: match_index, applied_index and lag are unknown, and 0 */
     bool unheard;
-    uint8_t state;   /* enum node_replica_state */
+    bool is_needed;  /* leader: without it, no majority of the voters is known to be up and current */
+    uint8_t state;   /* enum node_progress */
     uint8_t checked; /* enum node_checked; the leader is OK if another member has the same digest */
     raft_index checked_index;
     raft_index match_index, applied_index; /* as last reported */
-    uint64_t lag; /* entries that the leader has and this replica has not */
+    uint64_t lag;                          /* entries that the leader has and this replica has not */
     /* DELTA, FULL: progress of the transfer */
     uint64_t transfer_bytes, transfer_rows, transfer_total_bytes; /* total: estimated */
     uint64_t transfer_eta_ms;                                     /* 0: unknown */
@@ -141,13 +91,13 @@ struct node_replica {
 enum node_catchup_mode { NODE_BY_LOG, NODE_BY_DELTA, NODE_BY_FULL, NODE_CATCHUP_MODES };
 
 /* Why a replica needed to catch up. */
-#define NODE_CATCHUP_REASON_TABLE(X) /* symbol, slug */                                            \
-    X(BEHIND, "behind")              /* it was down, or its next log entry was removed */          \
-    X(FLOOR, "floor")                /* the delete log no longer has all deletes that it missed */ \
-    X(SIZE, "size")                  /* a delta would be too large */                              \
-    X(OPERATOR, "operator")          /* requested by an operator */                                \
-    X(DIVERGED, "diverged")          /* a majority had another digest */                           \
-    X(REFUSED, "refused") /* it could not apply a delta, or had another digest after it */
+#define NODE_CATCHUP_REASON_TABLE(X) /* symbol, slug */                                                                \
+    X(BEHIND, "behind")              /* it was down, or its next log entry was removed */                              \
+    X(FLOOR, "floor")                /* the delete log no longer has all deletes that it missed */                     \
+    X(SIZE, "size")                  /* a delta would be too large */                                                  \
+    X(OPERATOR, "operator")          /* requested by an operator */                                                    \
+    X(DIVERGED, "diverged")          /* a majority had another digest */                                               \
+    X(REFUSED, "refused")            /* it could not apply a delta, or had another digest after it */
 
 enum node_catchup_reason {
 #define X(symbol, slug) NODE_WHY_##symbol,
@@ -165,44 +115,56 @@ struct node_slot {
     raft_term term;
     raft_index commit_index, applied_index, durable_applied_index, first_index, last_index;
     uint64_t log_count, log_bytes;
-    bool has_counts; /* the fields up to digest_index are known: the store could be read */
+    bool has_counts;           /* the fields up to digest_index are known: the store could be read */
     uint64_t delete_log_floor; /* records of deletes up to this log index were removed */
     uint64_t delete_log_count, channels;
     struct hash128 digest; /* at digest_index */
     raft_index digest_index;
-    bool holds; /* this node has a replica */
+    uint8_t state; /* enum replica_state */
+    bool holds;    /* this node has a replica */
     /* amnesia: this replica lost acknowledged log entries, and does not vote until it has them again.
      * quarantined: its rows are damaged or wrong, and it does not serve until a full copy replaces them */
     bool amnesia, installing, quarantined;
     bool leaving;  /* this replica will be removed, because the slot no longer has it */
-    bool left;     /* it was removed */
     bool diverged; /* a majority has another digest than this replica */
     /* Leader: the replicas differ and no state has a majority; appends are refused */
     bool undecided;
     bool replaying;  /* it is applying the entries that its log had at this start */
-    bool shut;       /* writes are refused because of damaged data */
+    bool read_only;  /* writes are refused because of damaged data */
     bool uncopyable; /* this is the only copy, and damaged rows prevent further ones */
     bool degraded;   /* as in struct node_cluster */
-    /* Nodes that should have a replica, by the table of nodes. Until they have one, voters_count is lower. */
+    /* The leader is 0 only because leadership is being handed over. The slot counts as having a leader */
+    bool in_handover;
+    /* Nodes that should have a replica, by the member table. Until they have one, voters_count is lower. */
     uint32_t wanted_count;
     uint8_t install_kind;                 /* installing: enum raft_install_kind */
     uint64_t install_bytes, install_rows; /* installing: received so far */
-    /* The nodes with a replica, by its configuration; without a replica here, by the table of nodes */
+    /* The nodes with a replica, by its configuration; without a replica here, by the member table */
     uint32_t voters_count, learners_count;
     node_id voters[RAFT_MEMBERS_MAX], learners[RAFT_MEMBERS_MAX];
     uint32_t replicas_count; /* if this node does not lead the slot: only its own */
     struct node_replica replicas[RAFT_MEMBERS_MAX * 2];
 };
 
+/* `replica_state` in the API: the slug of the state, unless a fact beside it says more. Returns a static string. */
+static inline const char *node_slot_state_slug(const struct node_slot *slot)
+{
+    if (slot->leaving)
+        return replica_state_slug(REPLICA_REMOVING);
+    if (!slot->holds && slot->state != REPLICA_REMOVED)
+        return "none";
+    return slot->amnesia ? "amnesia" : replica_state_slug(slot->state);
+}
+
 /* ---- calls: commands and reads --------------------------------------------------------------- */
 enum node_call_kind {
     /* A command for the state machine of the slot; ends when it is applied here */
     NODE_CALL_COMMAND,
     NODE_CALL_READ,     /* ends when this node's store may be read at the requested consistency */
-    NODE_CALL_TRANSFER, /* hands the leadership of the slot to node call->to */
-    /* For operators. Any node accepts them. Except for FULL_SYNC, the result is in call->admin. */
+    NODE_CALL_TRANSFER, /* hands the leadership of the slot to another node */
+    /* For operators. Any node accepts them. */
     NODE_CALL_COMPACT, /* removes applied entries from the Raft log on every member */
-    /* Requests a full copy for the replica on node call->to; does not wait for the copy */
+    /* Requests a full copy for a replica; does not wait for the copy */
     NODE_CALL_FULL_SYNC,
     NODE_CALL_COLLECT,  /* removes old records from the delete log, as far as that is allowed */
     NODE_CALL_REPLICAS, /* returns the applied index of each member */
@@ -214,9 +176,9 @@ enum node_call_kind {
     NODE_CALL_MEMBER,    /* changes the nodes of the cluster; command is from node_member_encode */
     NODE_CALL_PLACEMENT, /* returns which nodes hold each slot now, and which ones should */
     NODE_CALL_TELL,      /* used between nodes */
-    /* For node call->to, about one of its jobs (operations.h). slot is 0 */
+    /* For a node, about one of its jobs (operations.h). slot is 0 */
     NODE_CALL_JOB,
-    NODE_CALL_GONE, /* used between nodes: may node call->to remove its replica? */
+    NODE_CALL_GONE, /* used between nodes: may a node remove its replica? */
     NODE_CALL_KINDS
 };
 
@@ -231,13 +193,13 @@ struct node_attested {
 /* Result for one member. */
 struct node_admin_item {
     node_id node;
-    raft_index first_before,
-        first_after;    /* COMPACT: first log index before and after; 0: no answer */
-    raft_index applied; /* REPLICAS: as last reported; CHECK: index of the digest */
-    /* REPLICAS: the member has purged all deletes up to this log index, at purged_ms; 0: unknown */
+    raft_index first_before, first_after; /* COMPACT: first log index before and after; 0: no answer */
+    raft_index applied;                   /* REPLICAS: as last reported; CHECK: index of the digest */
+    /* REPLICAS: the member has purged all deletes up to this log index; 0: unknown */
     raft_index purged;
-    uint64_t purged_ms;
-    struct node_attested attested; /* REPLICAS with through_index */
+    uint64_t purged_ms;            /* when it purged that of delete_index, if it has */
+    bool is_bound;                 /* or earlier */
+    struct node_attested attested; /* REPLICAS with attests */
     bool unheard;                  /* it never replied to this leader: applied is unknown, and 0 */
     uint8_t checked;               /* CHECK: enum node_checked */
     struct hash128 digest;         /* CHECK: of the rows; if they are damaged, the stored digest */
@@ -261,92 +223,136 @@ struct node_admin {
 
 enum node_consistency { NODE_LINEARIZABLE, NODE_LEADER, NODE_LOCAL };
 
+/* What the node notes about an open call. Callers leave it 0. */
+struct node_call_private {
+    struct list link; /* in the list of its stage */
+    struct heap_node deadline;
+    uint8_t stage; /* enum waiter_stage */
+    uint8_t hops;  /* how often it was forwarded */
+    node_id forwarded_to;
+    uint64_t id;          /* by which the reply that it waits for names it */
+    uint64_t index, term; /* of the log entry that it waits for */
+    uint64_t started_us;
+    uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
+    struct look *look;      /* owned; COMMAND: its rows are being read */
+    bool is_checked;        /* COMMAND: they can be read */
+    bool is_admitted;       /* counts for submit_max_commands */
+    bool is_remote;         /* from another node */
+    bool is_part;           /* of a call for all members: it concerns only the replica here */
+    bool is_probed;         /* MEMBER: the new node was checked */
+    node_id avoided;        /* READ: the node that could not read last; 0: none */
+    uint64_t asked_ms;      /* READ: when it was sent to another node; CHECK: to this replica */
+
+    struct msg_screened *screened; /* owned; COMMAND: only a part of it was proposed */
+};
+
+/* The caller sets the fields before `err`. All others must be 0. Of each union, use only the member of the kind. */
 struct node_call {
-    /* set by the caller before node_call_start; all other fields must be 0 */
     enum node_call_kind kind;
     uint32_t slot;
-    /* COMMAND, MEMBER, JOB: node_call_start takes the caller's reference, also on failure */
+    /* COMMAND, MEMBER, TELL, JOB: node_call_start takes the caller's reference, also on failure */
     struct blob *command;
-    enum node_consistency consistency; /* READ */
-    uint64_t min_index;                /* READ: wait until this index is applied */
-    uint64_t max_staleness_ms;         /* READ local: if older, ERR_TOO_STALE; 0: no limit */
-    /* READ: the queries to answer, at most MSG_QUERIES_MAX; borrowed until on_done. If this node's
-     * replica may not be read, another member answers them. Without queries, the call then ends with
-     * ERR_UNREADY. */
-    const struct msg_query *queries;
-    uint32_t queries_count;
-    node_id to;                   /* TRANSFER (0: any suitable node), FULL_SYNC, JOB */
-    uint64_t through_index, keep; /* COMPACT: remove entries up to through_index (0: all), but keep
-                                   * the newest `keep`. CHECK only_here: index and term. REPLICAS: a delete to
-                                   * attest; 0: none */
-    bool force_floor;             /* COLLECT: also records that some members have not applied */
-    bool only_here;               /* COMPACT, CHECK, REPLICAS: only the replica here */
-    uint64_t deadline_ms;         /* clock_mono_ms: the call ends at this time or earlier */
-    bool no_forward; /* end with ERR_NOT_LEADER, and set leader, instead of forwarding */
-    const char *request_id,
-        *trace_id; /* for logs (base/origin.h); borrowed until on_done; NULL: none */
-    void (*on_done)(struct node_call *call,
-                    void *arg); /* called once, on the loop: must not block */
+    uint64_t deadline_ms; /* clock_mono_ms: the call ends at this time or earlier */
+    bool no_forward;      /* end with ERR_NOT_LEADER, and set leader, instead of forwarding */
+    /* for logs (base/origin.h); borrowed until on_done; NULL: none */
+    const char *request_id, *trace_id;
+    void (*on_done)(struct node_call *call, void *arg); /* once, on the loop: must not block */
     void *arg;
+    union {
+        struct {
+            enum node_consistency consistency;
+            uint64_t min_index;        /* wait until this index is applied */
+            uint64_t max_staleness_ms; /* local: if older, ERR_TOO_STALE; 0: no limit */
+            /* At most MSG_QUERIES_MAX; borrowed until on_done. If this node's replica may not be read, another
+             * member answers them. Without queries, the call then ends with ERR_UNREADY. */
+            const struct msg_query *queries;
+            uint32_t queries_count;
+            /* Set before on_done: the data includes everything that was acknowledged more than staleness_ms
+             * ago. 0: linearizable. May be NODE_UNKNOWN */
+            uint64_t staleness_ms;
+        } read;
+        struct {
+            node_id to; /* the new leader; 0: the node chooses one, and sets this */
+        } transfer;
+        struct {
+            raft_index through_index; /* the last entry to remove; 0: no limit */
+            uint64_t keep;            /* this many of the newest entries stay in any case */
+        } compact;
+        struct {
+            bool force_floor; /* also remove records that some members have not applied */
+        } collect;
+        struct {
+            raft_index delete_index; /* the members say when they purged this delete, */
+            bool attests;            /* and sign it */
+        } replicas;
+        struct {
+            uint64_t index, term; /* of the entry at which digests are computed; set by the leader */
+        } check;
+        struct {
+            node_id node; /* that has the replica or the job; JOB: 0 is this one */
+        } full_sync, job, gone;
+    };
 
     /* set before on_done */
     enum err err; /* of kind REFUSED: certainly not applied. ERR_OUTCOME_UNKNOWN: it may be */
     struct why why;
-    struct msg_result *result; /* COMMAND, if OK: the caller's, msg_result_free */
-    struct node_admin *admin;  /* operators' calls, if OK: the caller's, free() */
-    /* MEMBER, PLACEMENT, JOB, and a READ that another node carried out, if OK: the caller's,
-     * blob_unref */
-    struct blob *answer;
     /* The node that carried the call out (READ: whose store is read), and the applied index of the
      * slot there, which includes the effect of the call. After an error: this node */
     node_id served_by;
     uint64_t applied_index;
-    node_id leader; /* as last known; 0: none */
-    /* READ: the data includes everything that was acknowledged more than staleness_ms ago. 0:
-     * linearizable. May be NODE_UNKNOWN */
-    uint64_t staleness_ms;
-    uint32_t retry_after_ms; /* if refused: when to try again; 0: default */
+    node_id leader;                /* as last known; 0: none */
+    uint32_t retry_after_ms;       /* if refused: when to try again; 0: default */
+    union {                        /* the caller's; NULL after an error */
+        struct msg_result *result; /* COMMAND; msg_result_free */
+        struct node_admin *admin;  /* COMPACT, COLLECT, REPLICAS, SLOT, CHECK; free */
+        /* MEMBER, PLACEMENT, TELL, JOB, GONE, and a READ that another node carried out; blob_unref */
+        struct blob *answer;
+    };
 
-    /* private to the node */
-    struct list link;
-    struct heap_node deadline;
-    uint64_t id, index, term, started_us;
-    uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
-    uint8_t stage, hops;
-    bool is_admitted;  /* counts for submit_max_commands */
-    bool is_remote;    /* from another node */
-    bool is_probed;    /* MEMBER: the new node was checked */
-    node_id avoided;   /* READ: the node that could not read last; 0: none */
-    uint64_t asked_ms; /* READ: when it was sent to another node */
-    node_id forwarded_to;
-    void *owner;
+    struct node_call_private priv;
 };
 
+/* Frees the result, admin or answer of a call of any kind, and sets it to NULL. */
+void node_call_free_result(struct node_call *call);
 /* Starts call, which must live until on_done. After an error, on_done is not called, and nothing
  * was applied. Errors: ERR_BAD_PARAMETER, ERR_QUEUE_FULL, ERR_DRAINING
  *         ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY  the cluster does not accept this node */
 MUST_USE enum err node_call_start(struct node *node, struct node_call *call, struct why *why);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
+/* The present history of the cluster (msg/changes.h). 0: the node is in no cluster yet, and no read has succeeded. */
+uint64_t node_history(const struct node *node);
 /* Answers a query from this node's own store, which may be out of date. Returns ret->err. Errors: those of the
  * query; ERR_UNREADY  the replica here is being replaced, or there is none */
 MUST_USE enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena,
                            struct msg_answer *ret, struct why *why);
-/* Answers call->queries[at] after a READ call has ended with OK: reads this node's store, or decodes
+/* The same for a thread that others depend on. Errors: also ERR_WOULD_WAIT  the answer is not in memory; node_ask on
+ * another thread reads it */
+MUST_USE enum err node_try_ask(struct node *node, const struct msg_query *query, struct arena *arena,
+                               struct msg_answer *ret, struct why *why);
+/* Answers call->read.queries[at] after a READ call has ended with OK: reads this node's store, or decodes
  * call->answer if another node did the read. The result may borrow from call->answer. Returns
  * ret->err. Errors: those of the query; ERR_UNREADY  the replica here is being replaced: repeat the
  * call */
-MUST_USE enum err node_answer(struct node *node, const struct node_call *call, uint32_t at,
-                              struct arena *arena, struct msg_answer *ret, struct why *why);
+MUST_USE enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
+                              struct msg_answer *ret, struct why *why);
 
 /* ---- waiting for new data -------------------------------------------------------------------- */
 /* The applied index of the slot, as reads of this node's store see it. 0: there is no such slot.
  * Takes no lock. */
 uint64_t node_applied_index(struct node *node, uint32_t slot);
-/* Sets a function that the loop calls before it waits, if calls have ended or entries were applied (has_applied). So
- * the caller can wake its threads once for many calls. The function must not block. NULL removes it. When node_on_news
- * returns, the previous function is no longer running. */
-void node_on_news(struct node *node, void (*on_news)(void *arg, bool has_applied), void *arg);
+/* The slot has applied the entries in (after, through]. */
+struct node_news {
+    uint32_t slot;
+    uint64_t after, through;
+};
+typedef void node_listener(void *arg, const struct node_news *news, uint32_t count);
+/* Sets a function that the loop calls before it waits, if calls have ended or entries were applied. So the caller can
+ * wake its threads once for many calls. The function must not block. NULL removes it. When node_on_news returns, the
+ * previous function is no longer running. */
+void node_on_news(struct node *node, node_listener *on_news, void *arg);
+/* As msg_visit_changed. */
+bool node_visit_changed(struct node *node, struct node_news news, msg_on_changed *on_changed, void *arg);
 
 /* ---- the state of the node and the cluster: a copy, at most one tick old --------------------- */
 struct node_peer {
@@ -356,40 +362,41 @@ struct node_peer {
     char zone[NODE_ZONE_MAX_BYTES + 1];
     char refusal[256]; /* why connections between it and this node are refused; "": they are not */
     bool up, self, draining, leaving, learner;
-    uint64_t incarnation;   /* random number of its data directory; 0: unknown */
-    uint32_t feature_level; /* 0: unknown */
-    uint64_t
-        last_contact_ms; /* time since its last packet; NODE_UNKNOWN: none since this node started */
-    uint32_t slots, leaders; /* slots that it should hold; slots that it leads */
+    uint64_t incarnation;     /* random number of its data directory; 0: unknown */
+    uint32_t feature_level;   /* 0: unknown */
+    uint64_t last_contact_ms; /* time since its last packet; NODE_UNKNOWN: none since this node started */
+    uint32_t slots, leaders;  /* slots that it should hold; slots that it leads */
 };
 
 enum { NODE_IDENTITY_SIZE = 17, NODE_REMOVED_MAX = 1024 };
 
 struct node_cluster {
     char cluster_id[65];
-    char identity
-        [NODE_IDENTITY_SIZE]; /* 16 hex digits, random, new after a restore; "": in no cluster yet */
+    char identity[NODE_IDENTITY_SIZE]; /* 16 hex digits, random, new after a restore; "": in no cluster yet */
     node_id self;
     uint64_t incarnation, boot;
-    uint32_t slots_total, slots_with_leader;
-    uint32_t slots_replaying; /* as in struct node_slot */
-    uint32_t slots_degraded;  /* without a leader, or a replica is missing, down or behind */
-    uint32_t slots_shut;      /* led here, and writes are refused because of damaged data */
-    uint32_t first_shut;      /* one of them */
+    uint32_t slots_total;
+    uint32_t slots_with_leader; /* including those in a handover */
+    uint32_t slots_replaying;   /* as in struct node_slot */
+    uint32_t slots_degraded;    /* without a leader, or a replica is missing, down or behind */
+    uint32_t slots_read_only;   /* led here, and writes are refused because of damaged data */
+    uint32_t first_read_only;   /* one of them */
     /* Led here, and damaged rows of their only copy prevent further ones; and the first of them */
     uint32_t slots_uncopyable, first_uncopyable;
     uint32_t slots_full; /* led here, and appends are refused for lack of disk space */
+    bool is_stalled;     /* the loop, or a write to the disk, has not moved for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
     /* serving: every slot has a leader, and this node has applied its log, takes part and is not draining */
     bool serving, draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,
-     * ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. OK: it accepts the node */
-    enum err shut_out;
+     * ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. ERR_STARTING: not known yet. OK: it accepts the node */
+    enum err rejection;
     /* Why this node is not ready: it belongs to no cluster yet, or other nodes of 'cluster.members' belong to another
      * one. "": neither */
     char notice[NODE_NOTICE_MAX_BYTES];
     uint64_t revision;      /* of the member table; 0: it never changed */
     uint32_t feature_level; /* that the cluster uses */
+    uint32_t replica_count; /* of each slot, if there are enough nodes */
     uint32_t peers_count;
     struct node_peer peers[NODE_MEMBERS_MAX];
     uint32_t removed_count;
@@ -399,6 +406,7 @@ struct node_cluster {
 void node_get_cluster(struct node *node, struct node_cluster *ret);
 uint32_t node_slot_count(const struct node *node);
 node_id node_self(const struct node *node);
+uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_threshold */
 /* The key that signs what this node states. Thread: any */
 const struct certificate_key *node_key(const struct node *node);
 
@@ -411,76 +419,17 @@ uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
 uint32_t node_feature_level(const struct node *node); /* of this build */
 /* False: there is no such slot. digest and digest_index belong together. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
+/* Whether this node holds the slot, and knows neither a leader nor a handover. It does not read the store. */
+bool node_lacks_leader(struct node *node, uint32_t slot);
 /* Whether a COMMAND would be refused with ERR_QUEUE_FULL now. If so, counts it as refused. */
 bool node_refuses_command(struct node *node);
-/* Whether every slot keeps a majority if this node stops. */
-bool node_is_safe_to_stop(struct node *node);
 
 /* Counts the deletes in the slot that a replica with the applied index `applied` has missed, up to
  * max. *ret_oldest_ms: time of the first one; 0: none. */
-MUST_USE enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied,
-                                     uint64_t max, uint64_t *ret_count, uint64_t *ret_oldest_ms,
-                                     struct why *why);
+MUST_USE enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max,
+                                     uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why);
 
-/* ---- metrics --------------------------------------------------------------------------------- */
-enum { NODE_HISTOGRAM_BUCKETS = 24 };
-/* Bucket i counts durations up to 2^i * 16 microseconds, the last one all longer ones. */
-struct node_histogram {
-    uint64_t count, sum_us, buckets[NODE_HISTOGRAM_BUCKETS];
-};
-
-struct node_metrics {
-    uint64_t appended_messages_total, appended_bytes_total, duplicates_total;
-    uint64_t deletes_total, range_deletes_total, deleted_messages_total;
-    uint64_t proposals_total, proposals_refused_total, outcome_unknown_total, reads_total;
-    /* reads sent to other nodes; reads carried out for them */
-    uint64_t reads_forwarded_total, reads_for_others_total;
-    uint64_t entries_written_total, batches_total, loop_batches_total, applied_entries_total;
-    uint64_t packets_sent_total, packets_received_total, packets_dropped_total;
-    uint64_t peer_bytes_sent_total, peer_bytes_received_total, peer_garbage_total;
-    uint64_t peer_refused_total, peer_certificate_refused_total;
-    uint64_t peer_certificate_expiry_s; /* Unix time; 0: no TLS */
-    uint64_t elections_total, leader_changes_total;
-    /* replicas brought up to date by this node, by mode and reason */
-    uint64_t catchups[NODE_CATCHUP_MODES][NODE_CATCHUP_REASONS];
-    uint64_t catchup_failed_total, catchup_ms_total; /* ms: of those that succeeded */
-    uint64_t catchup_sent_bytes_total, catchup_received_bytes_total, refused_chunks_total;
-    uint64_t full_syncs_total, recoveries_total; /* installs received: full ones; all */
-    uint64_t replicas_left_total; /* removed here because the slot no longer has them */
-    uint64_t digests_equal_total, digests_different_total, digests_unknown_total;
-    uint64_t floor_raises_total; /* removals of delete records, proposed by this node */
-    /* slots checked as the leader, by result; bytes read by checks */
-    uint64_t checks_ok_total, checks_diverged_total, checks_unchecked_total, check_bytes_total;
-    uint64_t submit_queue_depth, submit_queue_bytes, open_calls, unapplied_entries;
-    uint64_t open_bytes, tail_bytes;             /* commands of open calls; log entries in memory */
-    uint64_t peer_queued_bytes;                  /* waiting to be sent to other nodes */
-    uint64_t catchups_running, catchups_waiting; /* to other nodes */
-    /* commit: from proposing to committing a command; append: from the start to the end of a call
-     * with messages */
-    struct node_histogram fsync, apply, commit, append, loop_turn;
-    /* of RocksDB */
-    uint64_t memtable_bytes, block_cache_bytes, table_readers_bytes, live_sst_bytes, wal_bytes;
-    uint64_t raft_log_bytes;
-    uint64_t pending_compaction_bytes, background_errors, disk_free_bytes, disk_total_bytes;
-    uint64_t store_snapshots, range_tombstones;
-    uint64_t live_versions, oldest_snapshot_s; /* Unix time; 0: there is no snapshot */
-    uint64_t immutable_memtables, level0_files, running_compactions, running_flushes;
-    uint64_t writes_stopped, delayed_writes_bytes_per_s;
-    uint64_t disk_soft_free_bytes; /* below it, appends are refused */
-    uint64_t slots_full;           /* led here; appends to them are refused for lack of space */
-    uint64_t purges_total;         /* passes that removed deleted messages from the files */
-    uint64_t purges_failed_total;
-    /* deletes whose messages may still be in files of this node; since: Unix time of the oldest one, 0: none */
-    uint64_t unpurged_deletes, unpurged_messages, unpurged_bytes, unpurged_since_s;
-    bool has_unpurged_deletes, has_unpurged_bytes, has_unpurged_since; /* false: unknown */
-    const char
-        *purge_blocked_by;     /* what the running purge waits for (static string); NULL: nothing */
-    uint64_t erase_deadline_s; /* the option */
-    uint64_t backups_failed_total;             /* backups and verifications */
-    uint64_t backup_last_s, backup_last_bytes; /* the newest intact one: Unix time; 0: none */
-};
-void node_get_metrics(struct node *node, struct node_metrics *ret);
-
+#include "node/metrics.h"
 #include "node/operations.h"
 
 #endif

@@ -8,17 +8,17 @@
 /* ---- jobs: work that takes longer than a request --------------------------------------------- */
 /* Each node keeps its own jobs in memory, the last NODE_JOBS_MAX. Only one job of a kind can be
  * queued or running. */
-#define NODE_JOB_KIND_TABLE(X)  /* symbol, slug */                                                 \
-    X(CHECK, "check")           /* compares the rows of all replicas: node_start_check */          \
-    X(BACKUP, "backup")         /* copies this node's store: node_start_backup */                  \
-    X(VERIFY, "verify_backup")  /* reads all rows of a backup: node_start_verify */                \
+#define NODE_JOB_KIND_TABLE(X)  /* symbol, slug */                                                                     \
+    X(CHECK, "check")           /* compares the rows of all replicas: node_start_check */                              \
+    X(BACKUP, "backup")         /* copies this node's store: node_start_backup */                                      \
+    X(VERIFY, "verify_backup")  /* reads all rows of a backup: node_start_verify */                                    \
     X(COMPACTION, "compaction") /* rewrites the files of the store: node_start_compaction */
 
-#define NODE_JOB_STATE_TABLE(X) /* symbol, slug */                                                 \
-    X(QUEUED, "queued")                                                                            \
-    X(RUNNING, "running")                                                                          \
-    X(DONE, "done")     /* the items have the results */                                           \
-    X(FAILED, "failed") /* text says why */                                                        \
+#define NODE_JOB_STATE_TABLE(X) /* symbol, slug */                                                                     \
+    X(QUEUED, "queued")                                                                                                \
+    X(RUNNING, "running")                                                                                              \
+    X(DONE, "done")     /* the items have the results */                                                               \
+    X(FAILED, "failed") /* text says why */                                                                            \
     X(CANCELLED, "cancelled")
 
 #define X(symbol, slug) NODE_JOB_##symbol,
@@ -53,9 +53,9 @@ struct node_job {
     int64_t slot;                              /* -1: all */
     uint32_t progress;                         /* of NODE_JOB_PROGRESS_MAX */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
-    uint64_t eta_ms;  /* running: estimated time until it ends; 0: unknown */
-    char text[192];   /* FAILED: why */
-    char subject[65]; /* id of the backup; else "" */
+    uint64_t eta_ms;                           /* running: estimated time until it ends; 0: unknown */
+    char text[192];                            /* FAILED: why */
+    char subject[65];                          /* id of the backup; else "" */
     struct node_job_item *items;
     uint32_t items_count, items_left_out; /* left_out: above NODE_JOB_ITEMS_MAX */
 };
@@ -73,12 +73,11 @@ MUST_USE enum err node_start_check(struct node *node, int64_t slot, char *ret_id
  * Errors: ERR_BAD_PARAMETER  there is no such family
  *         ERR_CONFLICT       a compaction is queued or running
  *         ERR_BUSY (too many jobs), ERR_DRAINING */
-MUST_USE enum err node_start_compaction(struct node *node, const char *family, char *ret_id,
-                                        struct why *why);
+MUST_USE enum err node_start_compaction(struct node *node, const char *family, char *ret_id, struct why *why);
 /* Copies the job; its items are in arena. ERR_NOT_FOUND: why names the node that has it, or the jobs
  * of this node. */
-MUST_USE enum err node_get_job(struct node *node, struct bytes id, struct arena *arena,
-                               struct node_job *ret, struct why *why);
+MUST_USE enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret,
+                               struct why *why);
 /* Newest first, without items (but with items_count). Returns the number of jobs. */
 uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job **ret);
 /* The state of the job becomes CANCELLED at once. Parts that are running may end later; their results are not reported.
@@ -86,7 +85,7 @@ uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job 
 MUST_USE enum err node_cancel_job(struct node *node, struct bytes id, struct why *why);
 
 /* ---- jobs of other nodes: NODE_CALL_JOB (job_requests.c) ------------------------------------- */
-/* Set call.to to the node, and call.command to the result of node_job_ask_encode. Errors besides
+/* Set call.job.node to the node, and call.command to the result of node_job_ask_encode. Errors besides
  * those above: ERR_NOT_FOUND (there is no such node), ERR_BUSY (it cannot be reached),
  * ERR_BAD_FORMAT, ERR_NOT_SUPPORTED (its build does not know the request) */
 enum node_job_ask {
@@ -98,6 +97,11 @@ enum node_job_ask {
     /* text: id of a job that deletes a user's messages. Decode the answer with node_attested_decode. Also
      * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
     NODE_JOB_ASK_ATTEST,
+    NODE_JOB_ASK_REPLACE_BACKUPS, /* as NODE_JOB_ASK_BACKUP; the new backup replaces all others */
+    /* text: from certificate_append_question. Decode the answer with node_listed_decode: the backups that can have the
+     * messages, also unfinished, removed and downloaded ones. Also ERR_CONFLICT: there are too many */
+    NODE_JOB_ASK_BACKUPS_WITH,
+    NODE_JOB_ASK_CATALOG, /* text: "". Answer: what the node knows about backups, for catalog_records_decode */
     NODE_JOB_ASKS
 };
 struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text); /* one reference */
@@ -107,6 +111,8 @@ bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct nod
  * malformed, or from a newer build. All is in arena. */
 struct certificate_part;
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
+struct certificate_list;
+bool node_listed_decode(struct bytes answer, struct arena *arena, struct certificate_list *ret); /* likewise */
 /* The node that has the job with this id; 0: not an id of a job */
 node_id node_job_owner(struct bytes id);
 
@@ -116,6 +122,7 @@ enum node_backup_state { NODE_BACKUP_UNVERIFIED, NODE_BACKUP_VERIFIED, NODE_BACK
 
 /* A backup contains messages that were deleted after it was made, so it expires. */
 struct node_backup {
+    uint64_t old_node; /* who made it before a restore; 0: it is of this cluster. Not sent to other nodes */
     char id[NODE_BACKUP_ID_BYTES];
     uint8_t state; /* enum node_backup_state */
     char cluster_id[65];
@@ -128,29 +135,33 @@ struct node_backup {
 };
 
 /* Starts a job that copies this node's store while the node serves, and reads all rows of the copy.
- * Then it removes the oldest backups if there are more than options.backup_keep. name "": the node
- * chooses one. The job's items have, for each slot, "ok", or the reason for "damaged" or "incomplete"
+ * Then it removes the oldest backups if there are more than options.backup_keep, or with `replaces` all
+ * others. name "": the node chooses one.
+ * The job's items have, for each slot, "ok", or the reason for "damaged" or "incomplete"
  * (an install was running).
  * Errors: ERR_BAD_PARAMETER  invalid name
  *         ERR_CONFLICT       the name exists, or a backup is queued or running
  *         ERR_BUSY (too many jobs), ERR_DRAINING, ERR_DISK_FULL, ERR_NOT_SUPPORTED (the store is in memory) */
-MUST_USE enum err node_start_backup(struct node *node, struct bytes name, char *ret_job,
+MUST_USE enum err node_start_backup(struct node *node, struct bytes name, bool replaces, char *ret_job,
                                     struct why *why);
 /* Starts a job that reads all rows of a backup. Errors: ERR_NOT_FOUND, and as above */
-MUST_USE enum err node_start_verify(struct node *node, struct bytes id, char *ret_job,
-                                    struct why *why);
+MUST_USE enum err node_start_verify(struct node *node, struct bytes id, char *ret_job, struct why *why);
 struct node_backups {
     struct node_backup *items; /* newest first, in arena */
     uint32_t count;
     bool has_more; /* there are more than NODE_BACKUPS_MAX */
 };
-/* Lists the backups of this node. For those of another node, use NODE_JOB_ASK_BACKUPS. */
-MUST_USE enum err node_list_backups(struct node *node, struct arena *arena,
-                                    struct node_backups *ret, struct why *why);
+/* Lists the backups of this node, without waiting for their volume. For those of another node, use NODE_JOB_ASK_BACKUPS. */
+MUST_USE enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret, struct why *why);
 /* False: malformed, or from a newer build. */
 bool node_backups_answer_decode(struct bytes answer, struct arena *arena, struct node_backups *ret);
-/* Deletes a backup. Its files are removed soon after. Errors: ERR_NOT_FOUND, ERR_CONFLICT (a job uses it) */
+/* Deletes a backup. Its files are removed soon after. Errors: ERR_NOT_FOUND, ERR_CONFLICT (a job uses it,
+ * or its manifest cannot be read) */
 MUST_USE enum err node_remove_backup(struct node *node, struct bytes id, struct why *why);
+/* Records durably that a copy of the backup leaves this node. Call it before the first byte is sent. Certificates then
+ * list the backup until its date of expiry, even if it is removed here. Thread: not the loop; it waits for a sync.
+ * Errors: ERR_NOT_FOUND, ERR_DISK_FAILED */
+MUST_USE enum err node_note_download(struct node *node, struct bytes id, struct why *why);
 
 /* ---- leaders --------------------------------------------------------------------------------- */
 struct node_leader_move {
@@ -173,12 +184,13 @@ struct node_leader_plan {
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret);
 
 /* ---- alarms (alarm.c) ------------------------------------------------------------------------ */
-#define NODE_ALARM_TABLE(X) /* symbol, slug, stays until it is cleared */                          \
-    X(NOSPACE, "nospace", false)                                                                   \
-    X(CORRUPT, "corrupt", true)                                                                    \
-    X(DIVERGED, "diverged", true)                                                                  \
-    X(SLOW_DISK, "slow_disk", false)                                                               \
-    X(CLOCK_WRONG, "clock_wrong", false)
+#define NODE_ALARM_TABLE(X) /* symbol, slug, stays until it is cleared */                                              \
+    X(NOSPACE, "nospace", false)                                                                                       \
+    X(CORRUPT, "corrupt", true)                                                                                        \
+    X(DIVERGED, "diverged", true)                                                                                      \
+    X(SLOW_DISK, "slow_disk", false)                                                                                   \
+    X(CLOCK_WRONG, "clock_wrong", false)                                                                               \
+    X(OTHER_CLUSTER, "other_cluster", true)
 
 enum node_alarm_kind {
 #define X(symbol, slug, is_kept) NODE_ALARM_##symbol,

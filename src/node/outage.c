@@ -12,13 +12,11 @@ static bool has_lost(const struct group *group)
     const struct node *node = group->node;
     struct raft_status status;
     uint32_t up = 0;
-    if (group->leader != 0 || !atomic_load(&group->holds)) {
+    if (group->leader != 0 || !atomic_load(&group->holds))
         return false;
-    }
     raft_status(group->raft, &status);
-    for (uint8_t i = 0; i < status.config.voters_count; i++) {
+    for (uint8_t i = 0; i < status.config.voters_count; i++)
         up += node_peer_is_up(node, status.config.voters[i]);
-    }
     return up <= status.config.voters_count / 2u;
 }
 
@@ -26,9 +24,8 @@ void outage_second(struct node *node)
 {
     struct outage *outage = &node->driver->outage;
     uint32_t lost = 0;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         lost += has_lost(&node->groups[i]);
-    }
     if (lost == 0) {
         if (outage->is_logged) {
             log_info("node", "all slots on this node have a majority again", "outage_s=%" PRIu64,
@@ -37,16 +34,13 @@ void outage_second(struct node *node)
         *outage = (struct outage){0};
         return;
     }
-    if (outage->since_ms == 0) {
+    if (outage->since_ms == 0)
         outage->since_ms = node->now_ms;
-    }
-    if (outage->is_logged || node->now_ms - outage->since_ms < NODE_OUTAGE_MS) {
+    if (outage->is_logged || node->now_ms - outage->since_ms < NODE_OUTAGE_MS)
         return;
-    }
     char down[128];
     peers_list_down(node, node->now_ms, down, sizeof(down));
     outage->is_logged = true;
-    log_error("node",
-              "slots have lost their majority: they refuse requests until more nodes are up",
+    log_error("node", "slots have lost their majority: they refuse requests until more nodes are up",
               "slots=%u down=%s", lost, LOG_QUOTED(down));
 }

@@ -13,6 +13,7 @@
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
+#include "node/engine/reads.h"
 #include "node/internal.h"
 #include "node/upkeep/upkeep.h"
 #include "sys/failpoint.h"
@@ -24,28 +25,26 @@
 /* The log has lost its entries after `last`, so nothing must wait for them to be applied. */
 static void ready_limit_replay(struct group *group, raft_index last)
 {
-    if (group->readable_from > last && !MUTANT(waits_for_lost_delete)) {
+    if (group->readable_from > last && !MUTANT(waits_for_lost_delete))
         group->readable_from = last;
-    }
-    if (group->last_at_start > last) {
+    if (group->last_at_start > last)
         group->last_at_start = last;
-    }
 }
 
 static void ready_truncate(struct group *group, raft_index from)
 {
+    assert(from > 0);
     struct store_batch *batch = disk_batch(group->node);
     FAILPOINT("log.truncate");
     store_truncate_suffix(batch, group->slot, from);
-    if (from <= group->last.index) {
+    if (from <= group->last.index)
+        purge_discarded(group, from);
+    if (from <= group->last.index)
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
-    }
     tail_truncate(&group->tail, from);
     ready_limit_replay(group, from - 1);
-    while (group->config_rows_count > 0 &&
-           group->config_rows[group->config_rows_count - 1] >= from) {
+    while (group->config_rows_count > 0 && group->config_rows[group->config_rows_count - 1] >= from)
         store_remove_config(batch, group->slot, group->config_rows[--group->config_rows_count]);
-    }
 }
 
 static void ready_entry(struct group *group, const struct raft_entry *entry)
@@ -54,11 +53,9 @@ static void ready_entry(struct group *group, const struct raft_entry *entry)
     struct blob *config = NULL;
     struct blob *payload = entry->payload;
     if (entry->kind == RAFT_ENTRY_CONFIG) {
-        if (payload == NULL) {
+        if (payload == NULL)
             payload = config = wire_config_blob(entry->config);
-        }
-        store_put_config(batch, group->slot, entry->pos.index, entry->pos.term,
-                         blob_bytes(payload));
+        store_put_config(batch, group->slot, entry->pos.index, entry->pos.term, blob_bytes(payload));
         group_add_config_row(group, entry->pos.index);
     }
     struct raftlog_entry row = {.index = entry->pos.index,
@@ -68,6 +65,8 @@ static void ready_entry(struct group *group, const struct raft_entry *entry)
     store_put_entry(batch, group->slot, &row);
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     raft_log_appended(group, row.payload.len);
+    if (entry->kind == RAFT_ENTRY_DATA)
+        reads_expect(group, entry->pos.index, payload);
     group->last = entry->pos;
     blob_unref(config);
 }
@@ -83,17 +82,15 @@ static void ready_persist(struct group *group, const struct raft_update *update)
         checks_forget(group);
     }
     if (update->flags & RAFT_UPDATE_INSTALL_IN) {
-        purge_replaced(group, update->install_in.target.index);
+        purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
         receiver_begin(group, &update->install_in, update->leader, update->term);
         replica_returns(group);
         raft_log_continue(group);
     }
-    if (update->truncate_from != 0) {
+    if (update->truncate_from != 0)
         ready_truncate(group, update->truncate_from);
-    }
-    for (uint32_t i = 0; i < update->entries_count; i++) {
+    for (uint32_t i = 0; i < update->entries_count; i++)
         ready_entry(group, &update->entries[i]);
-    }
     STAT_ADD(node, entries_written_total, update->entries_count);
     group->term = update->term;
     group->vote = update->vote;
@@ -106,24 +103,22 @@ static void ready_persist(struct group *group, const struct raft_update *update)
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
         ticket->seq = update->seq;
-        ticket->is_rewritten =
-            update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
+        ticket->is_rewritten = update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
         ticket->promise = (struct promise_row){.term = group->term,
                                                .vote = group->vote,
                                                .last_index = update->promised.index,
                                                .last_term = update->promised.term};
     }
-    if (update->flags & RAFT_UPDATE_SYNC) {
+    if (update->flags & RAFT_UPDATE_SYNC)
         disk_want_sync(node);
-    }
 }
 
 /* ---- 2: packets ------------------------------------------------------------------------------ */
 
 /* Reads entries for an APPEND from the store, as far as they are there and have the terms of the
  * current log. Returns how many. The caller releases their payloads. */
-static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index to,
-                                uint32_t bytes_max, struct raft_entry *entries, uint64_t *bytes)
+static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
+                                struct raft_entry *entries, uint64_t *bytes)
 {
     struct node *node = group->node;
     uint32_t count = 0;
@@ -135,44 +130,39 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
             break;
         }
         struct raft_entry *entry = &entries[count++];
-        *entry = (struct raft_entry){.pos = {row->term, row->index},
-                                     .kind = row->kind,
-                                     .size_bytes = (uint32_t)row->payload.len};
+        *entry = (struct raft_entry){
+            .pos = {row->term, row->index}, .kind = row->kind, .size_bytes = (uint32_t)row->payload.len};
         entry->payload = row->payload.len == 0 ? NULL : blob_copy(row->payload);
         *bytes += row->payload.len;
     }
     enum err err = store_iter_done(iter);
-    if (err != OK) {
+    if (err == ERR_CORRUPT && from + count <= group->applied && !MUTANT(damaged_entry_ends_leader))
+        raft_log_damaged(group, from + count);
+    else if (err != OK)
         node_fail(node, err, "cannot read log entries for a peer");
-    }
     return count;
 }
 
 /* As ready_fill_cold, from the log tail. The payloads are borrowed. */
-static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index to,
-                                uint32_t bytes_max, struct raft_entry *entries, uint64_t *bytes)
+static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
+                                struct raft_entry *entries, uint64_t *bytes)
 {
     uint32_t count = 0;
     for (raft_index i = from; i <= to; i++) {
         const struct tail_entry *warm = tail_find(&group->tail, i);
-        if (warm == NULL) {
+        if (warm == NULL)
             break;
-        }
         uint32_t size = warm->payload == NULL ? 0 : warm->payload->len;
-        if (count > 0 && *bytes + size > bytes_max) {
+        if (count > 0 && *bytes + size > bytes_max)
             break;
-        }
-        entries[count++] = (struct raft_entry){.pos = {warm->term, i},
-                                               .kind = warm->kind,
-                                               .size_bytes = size,
-                                               .payload = warm->payload};
+        entries[count++] = (struct raft_entry){
+            .pos = {warm->term, i}, .kind = warm->kind, .size_bytes = size, .payload = warm->payload};
         *bytes += size;
     }
     return count;
 }
 
-static void ready_transmit(struct group *group, const struct raft_packet *packet,
-                           enum node_lane lane)
+static void ready_transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
 {
     struct node *node = group->node;
     if (node->world.send(node->world.arg, packet->to, lane, packet)) {
@@ -187,18 +177,17 @@ static void ready_transmit(struct group *group, const struct raft_packet *packet
  * they were. */
 static void ready_send_range(struct group *group, const struct raft_packet *packet)
 {
+    assert(packet->first > 0 && packet->first <= packet->last);
     struct node *node = group->node;
     raft_index wanted = packet->last - packet->first + 1;
-    if (wanted > NODE_FILL_ENTRIES_MAX) {
+    if (wanted > NODE_FILL_ENTRIES_MAX)
         wanted = NODE_FILL_ENTRIES_MAX;
-    }
     struct raft_entry *entries = arena_alloc(&node->scratch, wanted * sizeof(*entries));
     uint64_t bytes = 0;
     bool is_cold = tail_find(&group->tail, packet->first) == NULL;
     raft_index last = packet->first + wanted - 1;
-    uint32_t count =
-        is_cold ? ready_fill_cold(group, packet->first, last, packet->bytes_max, entries, &bytes)
-                : ready_fill_warm(group, packet->first, last, packet->bytes_max, entries, &bytes);
+    uint32_t count = is_cold ? ready_fill_cold(group, packet->first, last, packet->bytes_max, entries, &bytes)
+                             : ready_fill_warm(group, packet->first, last, packet->bytes_max, entries, &bytes);
     struct raft_packet filled = *packet;
     filled.entries = entries;
     filled.entries_count = count;
@@ -208,10 +197,11 @@ static void ready_send_range(struct group *group, const struct raft_packet *pack
         ready_transmit(group, &filled, NODE_LANE_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
+        if (raft_log_has_damaged(group)) /* not again before the next heartbeat */
+            raft_unreachable(group->raft, packet->to);
     }
-    for (uint32_t i = 0; is_cold && i < count; i++) {
+    for (uint32_t i = 0; is_cold && i < count; i++)
         blob_unref(entries[i].payload);
-    }
 }
 
 void ready_send(struct group *group, const struct raft_packet *packet)
@@ -232,11 +222,10 @@ static void ready_packets(struct group *group, const struct raft_update *update)
             ready_send(group, packet);
             continue;
         }
-        if (packet->wait_seq <= group->durable_seq) {
+        if (packet->wait_seq <= group->durable_seq)
             ready_send(group, packet);
-        } else {
+        else
             group_hold(group, packet);
-        }
     }
 }
 
@@ -248,7 +237,9 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
 {
     struct node *node = group->node;
     assert(from == group->applying + 1);
-    if (group->is_halted) {
+    assert(from <= to && to <= group->commit && to <= group->last.index);
+    assert(replica_is_complete(group) || group->state == REPLICA_FINISHING);
+    if (replica_is_halted(group)) {
         group->applying = to;
         return;
     }
@@ -258,28 +249,24 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
         from = stop + 1;
     }
     struct disk_run *run = disk_add_run(node, group->slot);
-    run->wants_state = !group->is_alone;
+    run->wants_state = !group_is_alone(group);
     const struct node_call *call = waiter_first_command(group);
     uint64_t now_us = node_now_us(node);
     for (raft_index i = from; i <= to; i++) {
-        struct disk_entry *entry = disk_add_entry(node, run);
-        entry->index = i;
+        struct disk_entry entry = {.index = i};
         const struct tail_entry *warm = tail_find(&group->tail, i);
         if (warm != NULL) {
-            entry->term = warm->term;
-            entry->kind = warm->kind;
-            entry->payload = warm->payload == NULL ? NULL : blob_ref(warm->payload);
-            node->disk->filling->apply.bytes += tail_entry_bytes(warm);
-        } else {
-            node->disk->filling->apply.reads_log = true;
+            entry.term = warm->term;
+            entry.kind = warm->kind;
+            entry.payload = warm->payload == NULL ? NULL : blob_ref(warm->payload);
         }
-        while (call != NULL && call->index < i) {
+        while (call != NULL && call->priv.index < i)
             call = waiter_next_command(group, call);
+        if (call != NULL && call->priv.index == i) {
+            entry.is_wanted = true;
+            stat_observe(&node->stats.commit, now_us - call->priv.started_us);
         }
-        if (call != NULL && call->index == i) {
-            entry->is_wanted = true;
-            stat_observe(&node->stats.commit, now_us - call->started_us);
-        }
+        disk_add_entry(node, run, entry);
     }
     group->applying = to;
 }
@@ -291,19 +278,16 @@ static void ready_roles(struct group *group, const struct raft_update *update)
         group->leader = update->leader;
         node->view_due = true;
         group->leader_since_ms = node->now_ms;
-        if (update->leader != 0) {
+        if (update->leader != 0)
             STAT_ADD(node, leader_changes_total, 1);
-        }
     }
     if (update->role != group->role) {
-        if (update->role == RAFT_CANDIDATE) {
+        if (update->role == RAFT_CANDIDATE)
             STAT_ADD(node, elections_total, 1);
-        }
         group->role = update->role;
-        atomic_store(&group->leads, update->role == RAFT_LEADER);
         node->view_due = true;
-        log_debug("node", "role changed", "slot=%u role=%u term=%" PRIu64 " leader=%" PRIu64,
-                  group->slot, update->role, update->term, update->leader);
+        log_debug("node", "role changed", "slot=%u role=%u term=%" PRIu64 " leader=%" PRIu64, group->slot, update->role,
+                  update->term, update->leader);
     }
 }
 
@@ -317,9 +301,8 @@ static void ready_config(struct group *group)
 
 static void ready_installs(struct group *group, const struct raft_update *update)
 {
-    for (uint32_t i = 0; i < update->installs_count; i++) {
+    for (uint32_t i = 0; i < update->installs_count; i++)
         sender_need(group, &update->installs[i]);
-    }
     sender_check(group);
 }
 
@@ -340,15 +323,13 @@ static void ready_note_commit(struct group *group)
 uint64_t ready_commits_ms(const struct node *node)
 {
     const struct list *first = list_first(&node->commits_due);
-    return first == NULL ? UINT64_MAX
-                         : CONTAINER_OF(first, struct group, commit_due)->commit_due_ms;
+    return first == NULL ? UINT64_MAX : CONTAINER_OF(first, struct group, commit_due)->commit_due_ms;
 }
 
 void ready_report_commits(struct node *node)
 {
     while (ready_commits_ms(node) <= node->now_ms) {
-        struct group *group =
-            CONTAINER_OF(list_first(&node->commits_due), struct group, commit_due);
+        struct group *group = CONTAINER_OF(list_first(&node->commits_due), struct group, commit_due);
         list_remove(&group->commit_due);
         raft_tell_commit(group->raft);
         group_dirty(group);
@@ -360,7 +341,7 @@ void ready_report_commits(struct node *node)
 static void ready_evict_shared(struct group *group)
 {
     raft_index shared = raft_shared(group->raft);
-    tail_evict(&group->tail, shared < group->applying ? shared : group->applying);
+    tail_evict(&group->tail, MIN(shared, group->applying));
 }
 
 static void ready_take(struct group *group)
@@ -369,27 +350,28 @@ static void ready_take(struct group *group)
     struct raft_update update;
     raft_take_update(group->raft, &update);
     uint64_t tail_bytes = group->tail.bytes;
+    assert(node->tail_bytes >= tail_bytes);
     bool is_other = update.leader != group->leader || update.role != group->role;
+    group_note_leader(group, update.leader, update.term);
     ready_persist(group, &update);
     group_release_payloads(group); /* the tail has the payloads now */
-    if (update.flags & RAFT_UPDATE_CONFIG) {
+    if (update.flags & RAFT_UPDATE_CONFIG)
         ready_config(group);
-    }
     ready_packets(group, &update);
-    if (update.apply_from != 0 && update.apply_from <= update.apply_to) {
+    if (update.apply_from != 0 && update.apply_from <= update.apply_to)
         ready_apply(group, update.apply_from, update.apply_to);
-    }
-    for (uint32_t i = 0; i < update.reads_count; i++) {
+    for (uint32_t i = 0; i < update.reads_count; i++)
         read_done(group, &update.reads[i]);
-    }
     ready_roles(group, &update);
     ready_installs(group, &update);
-    if (is_other && group->leader != 0) {
+    if (is_other && group->leader != 0)
         route_leader_changed(group);
-    }
     ready_evict_shared(group);
     node->tail_bytes += group->tail.bytes - tail_bytes;
     ready_note_commit(group);
+    assert(group->base.index <= group->last.index);
+    assert(group->durable_applied <= group->applied && group->applied <= group->applying);
+    assert((group->role == RAFT_LEADER) == (group->leader == node->options.id));
     group_touch(group);
 }
 
@@ -403,9 +385,8 @@ static void ready_evict(struct node *node)
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
         struct tail *tail = &group->tail;
         uint64_t before = tail->bytes;
-        if (tail->first < tail->next && tail->first <= group->applied) {
+        if (tail->first < tail->next && tail->first <= group->applied)
             tail_evict(tail, tail->first + (group->applied - tail->first) / 4);
-        }
         node->tail_bytes -= before - tail->bytes;
     }
 }
@@ -416,17 +397,14 @@ void ready_run(struct node *node)
     list_init(&later);
     for (struct list *item = list_first(&node->dirty); item != NULL && !node->is_failed;
          item = list_first(&node->dirty)) {
-        if (disk_is_full(node)) {
+        if (disk_is_full(node))
             break;
-        }
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
-        for (int i = 0; i < NODE_TAKES_MAX && raft_has_update(group->raft); i++) {
+        for (int i = 0; i < NODE_TAKES_MAX && raft_has_update(group->raft); i++)
             ready_take(group);
-        }
-        if (raft_has_update(group->raft)) {
+        if (raft_has_update(group->raft))
             list_append(&later, &group->dirty);
-        }
     }
     for (struct list *item = list_first(&later); item != NULL; item = list_first(&later)) {
         list_remove(item);

@@ -1,16 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Copies of the node's state for other threads. At each tick, the loop updates the copy of each group
  * that has changed, under one short lock. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
+#include "node/engine/cluster_time.h"
+#include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
 #include "node/engine/limits.h"
 #include "node/internal.h"
+#include "node/members/balance.h"
 #include "store/store.h"
+
+/* A handover that takes longer has failed. It needs two syncs, which are slow on a busy machine. */
+enum { HANDOVER_MAX_MS = 5000 };
+/* A node whose loop or disk has not moved for this long cannot serve. */
+enum { STALLED_MS = 4000 };
 
 /* Under view_lock. */
 struct views {
     struct node_slot *slots;    /* owned, by slot */
+    uint64_t *handovers_ms;     /* owned, by slot: handover_ms of the group */
+    uint64_t moved_ms;          /* when the running disk job began; without one, the last turn */
     struct node_metrics gauges; /* only the fields that publish_gauges sets */
 };
 
@@ -22,24 +36,24 @@ void stats_new(struct node *node)
     node->driver->views = views;
     node->publish = publish_groups;
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
-    for (slot_id i = 0; i < node->groups_count; i++) {
+    views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
+    for (slot_id i = 0; i < node->groups_count; i++)
         views->slots[i].slot = i;
-    }
 }
 
 void stats_free(struct node *node)
 {
     free(node->driver->views->slots);
+    free(node->driver->views->handovers_ms);
     free(node->driver->views);
 }
 
 /* ---- publishing: loop ------------------------------------------------------------------------ */
 
-static uint8_t stats_replica_state(const struct raft_progress_status *peer)
+static uint8_t progress_of(const struct raft_progress_status *peer)
 {
-    if (!peer->active) {
+    if (!peer->active)
         return NODE_DOWN;
-    }
     switch ((enum raft_progress_state)peer->state) {
     case RAFT_PROBE:
         return NODE_PROBE;
@@ -53,31 +67,60 @@ static uint8_t stats_replica_state(const struct raft_progress_status *peer)
     return NODE_PROBE;
 }
 
-static void stats_replicas(const struct group *group, const struct raft_status *status,
-                           struct node_slot *view)
+/* Whether a voter can acknowledge the next entry soon. status: of the leader */
+static bool is_current(const struct node *node, const struct raft_status *status, node_id id)
+{
+    const struct raft_progress_status *peer = group_find_progress(status, id);
+    if (id == status->self || peer == NULL)
+        return id == status->self;
+    return progress_of(peer) == NODE_REPLICATE && node_peer_is_up(node, id) && !peer->amnesia && !peer->damaged &&
+           status->last.index - peer->match <= node->options.replica_lag_threshold;
+}
+
+static bool is_needed_among(const struct node *node, const struct raft_status *status, const node_id *voters,
+                            uint32_t count, node_id id)
+{
+    uint32_t others = 0;
+    bool votes = false;
+    for (uint32_t i = 0; i < count; i++) {
+        votes |= voters[i] == id;
+        others += voters[i] != id && is_current(node, status, voters[i]);
+    }
+    return votes && others <= count / 2;
+}
+
+static void stats_needed(const struct node *node, const struct raft_status *status, struct node_slot *view)
+{
+    const struct raft_config *config = &status->config;
+    for (uint32_t i = 0; i < view->replicas_count && status->role == RAFT_LEADER; i++) {
+        node_id id = view->replicas[i].node;
+        view->replicas[i].is_needed = is_needed_among(node, status, config->voters, config->voters_count, id) ||
+                                      is_needed_among(node, status, config->voters_old, config->voters_old_count, id);
+    }
+}
+
+static void stats_replicas(const struct group *group, const struct raft_status *status, struct node_slot *view)
 {
     view->replicas_count = 1;
     view->replicas[0] = (struct node_replica){.node = status->self,
                                               .leader = status->role == RAFT_LEADER,
                                               .state = NODE_REPLICATE,
                                               .match_index = status->durable,
-                                              .applied_index = status->applied,
-                                              .lag = status->last.index - status->durable};
-    view->replicas[0].checked =
-        (uint8_t)digest_checked(group, status->self, &view->replicas[0].checked_index);
-    for (uint32_t i = 0;
-         i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
+                                              .applied_index = status->applied};
+    if (status->role != RAFT_LEADER) /* a leader is not behind itself while it writes */
+        view->replicas[0].lag = status->last.index - status->durable;
+    view->replicas[0].checked = (uint8_t)digest_checked(group, status->self, &view->replicas[0].checked_index);
+    for (uint32_t i = 0; i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
         const struct raft_progress_status *peer = &status->peers[i];
-        if (peer->peer == status->self) {
+        if (peer->peer == status->self)
             continue;
-        }
         /* A replica that needs a copy of the slot has applied entries without matching the log. */
-        raft_index has = peer->match > peer->applied ? peer->match : peer->applied;
+        raft_index has = MAX(peer->match, peer->applied);
         struct node_replica *replica = &view->replicas[view->replicas_count++];
         *replica = (struct node_replica){.node = peer->peer,
                                          .learner = peer->learner,
                                          .unheard = peer->unheard,
-                                         .state = stats_replica_state(peer),
+                                         .state = progress_of(peer),
                                          .match_index = peer->match,
                                          .applied_index = peer->applied,
                                          .lag = peer->unheard ? 0 : status->last.index - has};
@@ -86,8 +129,7 @@ static void stats_replicas(const struct group *group, const struct raft_status *
     }
 }
 
-static void stats_members(const struct group *group, const struct raft_status *status,
-                          struct node_slot *view)
+static void stats_members(const struct group *group, const struct raft_status *status, struct node_slot *view)
 {
     const struct raft_config *config = &status->config;
     if (view->holds) {
@@ -106,9 +148,8 @@ static void stats_members(const struct group *group, const struct raft_status *s
  * replica waits for an install, which can take long. */
 static bool is_replaying(const struct group *group)
 {
-    bool has_new_leader =
-        group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
-    return group->applied < group->last_at_start && !group->is_halted &&
+    bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
+    return group->applied < group->last_at_start && !replica_is_halted(group) &&
            (group->applied < group->applying || has_new_leader);
 }
 
@@ -116,6 +157,7 @@ static void stats_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+    group_note_leader(group, status.leader, status.term); /* its update may not be taken yet */
     view->slot = group->slot;
     view->holds = atomic_load(&group->holds);
     view->leader = view->holds ? status.leader : group->reported_leader;
@@ -129,25 +171,25 @@ static void stats_view(struct group *group, struct node_slot *view)
     view->log_count = status.last.index - group->base.index;
     view->log_bytes = raft_log_bytes(group);
     view->amnesia = status.amnesia && view->holds; /* without a part in the slot, it does not end */
-    replica_get_removal(group, &view->leaving, &view->left);
-    view->installing = status.installing && !view->left;
+    view->state = group->state;
+    view->leaving = replica_is_leaving(group);
+    view->installing = status.installing && group->state != REPLICA_REMOVED;
     view->quarantined = status.quarantined;
     view->diverged = atomic_load(&group->is_diverged);
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
-    view->shut = view->undecided || (group->is_halted && group->is_only_voter);
+    view->read_only = view->undecided || (replica_is_halted(group) && group_is_only_voter(group));
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
     view->wanted_count = group->place.count;
     view->install_kind = view->installing ? status.install.kind : 0;
     view->install_bytes = view->install_rows = 0;
-    if (status.installing) {
+    if (status.installing)
         receiver_get_progress(group, &view->install_bytes, &view->install_rows);
-    }
     stats_members(group, &status, view);
     stats_replicas(group, &status, view);
-    if (!view->holds && status.role != RAFT_LEADER) {
+    stats_needed(group->node, &status, view);
+    if (!view->holds && status.role != RAFT_LEADER)
         view->replicas_count = 0;
-    }
 }
 
 static void publish_gauges(struct node *node, struct node_metrics *ret)
@@ -161,18 +203,25 @@ static void publish_gauges(struct node *node, struct node_metrics *ret)
     calls_get_open(node, ret);
     ret->tail_bytes = node->tail_bytes;
     catchup_get_metrics(node, ret);
+    memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
+    upkeep_get_overdue(node, ret);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (node->groups[i].role == RAFT_LEADER)
+            user_deletions_get_overdue(&node->groups[i], ret);
+    checks_get_overdue(node, ret);
+    jobs_get_overdue(node->job_table, node->now_ms, ret);
 }
 
 static void publish_groups(struct node *node)
 {
     struct views *views = node->driver->views;
     mutex_lock(&node->view_lock);
-    for (struct list *item = list_first(&node->touched); item != NULL;
-         item = list_first(&node->touched)) {
+    for (struct list *item = list_first(&node->touched); item != NULL; item = list_first(&node->touched)) {
         list_remove(item);
         struct group *group = CONTAINER_OF(item, struct group, touched);
         stats_view(group, &views->slots[group->slot]);
+        views->handovers_ms[group->slot] = group->handover_ms;
     }
     mutex_unlock(&node->view_lock);
 }
@@ -182,14 +231,15 @@ void stats_publish(struct node *node)
     publish_groups(node);
     mutex_lock(&node->view_lock);
     publish_gauges(node, &node->driver->views->gauges);
+    node->driver->views->moved_ms = node->disk->flying != NULL ? node->disk->flying_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
 }
 
 void stats_slot_call(struct group *group, struct node_call *call)
 {
-    if (route_to_leader(group, call)) {
+    if (route_to_leader(group, call))
         return;
-    }
+    group_touch(group);
     publish_groups(group->node);
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->has_slot = node_get_slot(group->node, group->slot, &call->admin->slot);
@@ -206,11 +256,18 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
     const char *reason;
-    item->purged = purge_get(group, &item->purged_ms, &reason);
+    item->purged = purge_get(group, &reason);
+    struct purge_time time = purge_get_time(group, call->replicas.delete_index);
+    item->purged_ms = time.time_ms;
+    item->is_bound = time.is_bound;
+    if (purge_awaits_retry(group)) { /* it is not known of which delete */
+        item->purged = 0;
+        reason = "retry";
+    }
     reason = status.installing ? "installing" : reason;
-    (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s",
-                   reason == NULL ? "" : reason);
-    purge_attest(group, call->through_index, item);
+    (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
+    if (call->replicas.attests)
+        purge_attest(group, call->replicas.delete_index, item);
     waiter_finish(group->node, call, OK, NULL);
 }
 
@@ -221,11 +278,10 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     raft_status(group->raft, &status);
     for (uint32_t i = 0; i < admin->items_count; i++) {
         struct node_admin_item *item = &admin->items[i];
-        for (uint32_t p = 0; p < status.peers_count && item->unheard; p++) {
-            if (status.peers[p].peer == item->node && !status.peers[p].unheard) {
-                item->unheard = false;
-                item->applied = status.peers[p].applied;
-            }
+        const struct raft_progress_status *peer = group_find_progress(&status, item->node);
+        if (item->unheard && peer != NULL && !peer->unheard) {
+            item->unheard = false;
+            item->applied = peer->applied;
         }
     }
     call->admin = admin;
@@ -234,11 +290,10 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
 
 void stats_replicas_call(struct group *group, struct node_call *call)
 {
-    if (call->only_here) {
+    if (call->priv.is_part)
         answer_for_replica(group, call);
-    } else if (!route_to_leader(group, call)) {
+    else if (!route_to_leader(group, call))
         fan_out(group, call, replicas_answered);
-    }
 }
 
 /* ---- reading: any thread --------------------------------------------------------------------- */
@@ -251,25 +306,45 @@ static node_id leader_of(const struct node *node, const struct node_slot *view, 
     return view->holds || (peer != NULL && peer_is_up(node, peer, now_ms)) ? view->leader : 0;
 }
 
+/* Whether a handover began a moment ago, and enough voters are up to complete it. A node without a replica is not told
+ * of a handover: if the leader has stopped, it counts from the last contact. Under view_lock. */
+static bool is_in_handover(const struct node *node, const struct node_slot *view, uint64_t now_ms)
+{
+    const struct peer *leader = view->holds ? NULL : node_find_peer(node, view->leader);
+    uint64_t since_ms = leader != NULL ? leader->contact_ms : node->driver->views->handovers_ms[view->slot];
+    uint32_t up = 0;
+    for (uint32_t i = 0; i < view->voters_count; i++) {
+        const struct peer *peer = node_find_peer(node, view->voters[i]);
+        up += peer != NULL && peer_is_up(node, peer, now_ms);
+    }
+    return !MUTANT(handover_is_outage) && since_ms != 0 && now_ms < since_ms + HANDOVER_MAX_MS &&
+           up > view->voters_count / 2u;
+}
+
+/* A handover is no outage: calls wait for the next leader. Under view_lock. */
+static bool is_led(const struct node *node, const struct node_slot *view, uint64_t now_ms)
+{
+    return leader_of(node, view, now_ms) != 0 || is_in_handover(node, view, now_ms);
+}
+
 /* Only the leader knows how far each replica is. On other nodes, a slot is degraded if a voter is
  * down. Under view_lock. */
 static bool slot_is_degraded(const struct node_slot *view, const struct node *node, uint64_t now_ms)
 {
-    if (leader_of(node, view, now_ms) == 0 || view->amnesia || view->installing ||
-        view->quarantined || view->voters_count < view->wanted_count) {
+    if (!is_led(node, view, now_ms) || view->amnesia || view->installing || view->quarantined ||
+        view->voters_count < view->wanted_count) {
         return true;
     }
     for (uint32_t i = 0; i < view->voters_count; i++) {
         const struct peer *peer = node_find_peer(node, view->voters[i]);
         bool is_coming = !view->holds && view->voters[i] == node->options.id;
-        if (peer == NULL || is_coming || !peer_is_up(node, peer, now_ms)) {
+        if (peer == NULL || is_coming || !peer_is_up(node, peer, now_ms))
             return true;
-        }
     }
     for (uint32_t i = 0; i < view->replicas_count; i++) {
-        if (view->role == RAFT_LEADER &&
-            (view->replicas[i].state == NODE_DOWN || view->replicas[i].unheard ||
-             view->replicas[i].lag > TUNED(node, replica_lag_threshold))) {
+        bool is_unknown = view->replicas[i].unheard && !is_in_handover(node, view, now_ms);
+        if (view->role == RAFT_LEADER && (view->replicas[i].state == NODE_DOWN || is_unknown ||
+                                          view->replicas[i].lag > TUNED(node, replica_lag_threshold))) {
             return true;
         }
     }
@@ -278,13 +353,14 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
 
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 {
-    if (slot >= node->groups_count) {
+    if (slot >= node->groups_count)
         return false;
-    }
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->slots[slot];
-    ret->degraded = slot_is_degraded(ret, node, node_now_us(node) / 1000);
-    ret->leader = leader_of(node, ret, node_now_us(node) / 1000);
+    uint64_t now_ms = node_now_us(node) / 1000;
+    ret->degraded = slot_is_degraded(ret, node, now_ms);
+    ret->in_handover = leader_of(node, ret, now_ms) == 0 && is_in_handover(node, ret, now_ms);
+    ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
     struct msg_slot_state state;
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK;
@@ -298,8 +374,19 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     return true;
 }
 
-enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max,
-                            uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why)
+bool node_lacks_leader(struct node *node, uint32_t slot)
+{
+    assert(slot < node->groups_count);
+    mutex_lock(&node->view_lock);
+    const struct node_slot *view = &node->driver->views->slots[slot];
+    uint64_t now_ms = node_now_us(node) / 1000;
+    bool ret = view->holds && !is_led(node, view, now_ms);
+    mutex_unlock(&node->view_lock);
+    return ret;
+}
+
+enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, uint64_t *ret_count,
+                            uint64_t *ret_oldest_ms, struct why *why)
 {
     struct msg_deletes_sum sum = {0};
     enum err err = msg_sum_deletes(node->msg, slot, applied, UINT64_MAX, max, &sum, why);
@@ -318,6 +405,11 @@ node_id node_self(const struct node *node)
     return node->options.id;
 }
 
+uint64_t node_lag_threshold(const struct node *node)
+{
+    return TUNED(node, replica_lag_threshold);
+}
+
 const struct certificate_key *node_key(const struct node *node)
 {
     return node->world.key;
@@ -330,11 +422,9 @@ static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluste
         struct node_peer *out = &ret->peers[ret->peers_count++];
         out->id = peer->member.id;
         (void)snprintf(out->address, sizeof(out->address), "%s", peer->member.address);
-        (void)snprintf(out->http_address, sizeof(out->http_address), "%s",
-                       peer->member.http_address);
+        (void)snprintf(out->http_address, sizeof(out->http_address), "%s", peer->member.http_address);
         out->self = peer->member.id == node->options.id;
-        (void)snprintf(out->version, sizeof(out->version), "%s",
-                       out->self ? LETHE_VERSION : peer->version);
+        (void)snprintf(out->version, sizeof(out->version), "%s", out->self ? LETHE_VERSION : peer->version);
         (void)snprintf(out->zone, sizeof(out->zone), "%s", peer->zone);
         (void)snprintf(out->refusal, sizeof(out->refusal), "%s", peer->refusal);
         out->learner = peer->learner;
@@ -342,10 +432,9 @@ static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluste
         out->incarnation = out->self ? ret->incarnation : peer->incarnation;
         out->feature_level = out->self ? node->options.feature_level : peer->feature_level;
         out->up = peer_is_up(node, peer, now_ms);
-        out->draining = (out->self && ret->draining) || peer->state == MEMBERS_DRAINING ||
-                        peer->state == MEMBERS_LEAVING;
-        out->last_contact_ms =
-            out->self ? 0 : (peer->contact_ms == 0 ? NODE_UNKNOWN : now_ms - peer->contact_ms);
+        out->draining =
+            (out->self && ret->draining) || peer->state == MEMBERS_DRAINING || peer->state == MEMBERS_LEAVING;
+        out->last_contact_ms = out->self ? 0 : (peer->contact_ms == 0 ? NODE_UNKNOWN : now_ms - peer->contact_ms);
         out->slots = peer->slots;
     }
 }
@@ -358,83 +447,68 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->incarnation = identity->incarnation;
     ret->boot = identity->boot;
     ret->draining = atomic_load(&node->draining);
-    ret->shut_out = node_shut_out(node);
-    uint64_t now_ms = node_now_us(node) / 1000;
+    ret->rejection = node_rejection(node);
     mutex_lock(&node->view_lock);
+    uint64_t now_ms = node_now_us(node) / 1000; /* under the lock, so that no contact is later */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
+    ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;
     ret->revision = node->revision_shown;
     memcpy(ret->identity, node->identity_shown, sizeof(ret->identity));
     memcpy(ret->removed, node->removed, node->removed_count * sizeof(*ret->removed));
     ret->removed_count = node->removed_count;
     ret->feature_level = node->level_shown;
+    ret->replica_count = node->replica_count_shown;
     memcpy(ret->notice, node->notice, sizeof(ret->notice));
+    if (ret->notice[0] == 0 && node->peers_count > 1 && !time_has_basis(node)) {
+        (void)snprintf(ret->notice, sizeof(ret->notice),
+                       "the time is unknown until the clocks of a majority agree within 5 s");
+    }
     cluster_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct node_slot *view = &node->driver->views->slots[i];
         node_id leader = leader_of(node, view, now_ms);
-        ret->slots_with_leader += leader != 0;
+        ret->slots_with_leader += is_led(node, view, now_ms);
         ret->slots_replaying += view->replaying;
         ret->slots_degraded += slot_is_degraded(view, node, now_ms);
-        if (view->shut && ret->slots_shut++ == 0) {
-            ret->first_shut = i;
-        }
-        if (view->uncopyable && ret->slots_uncopyable++ == 0) {
+        if (view->read_only && ret->slots_read_only++ == 0)
+            ret->first_read_only = i;
+        if (view->uncopyable && ret->slots_uncopyable++ == 0)
             ret->first_uncopyable = i;
-        }
-        for (uint32_t p = 0; p < ret->peers_count; p++) {
+        for (uint32_t p = 0; p < ret->peers_count; p++)
             ret->peers[p].leaders += leader == ret->peers[p].id;
-        }
     }
     mutex_unlock(&node->view_lock);
-    ret->serving = ret->slots_with_leader == ret->slots_total && ret->slots_replaying == 0 &&
-                   !ret->draining && ret->shut_out == OK && ret->notice[0] == 0;
+    ret->serving = ret->slots_with_leader == ret->slots_total && ret->slots_replaying == 0 && !ret->is_stalled &&
+                   !ret->draining && ret->rejection == OK && ret->notice[0] == 0;
 }
 
-/* How many other voters could lead the slot: on its leader those that have nearly all of the log,
- * on another node those that are up. Under view_lock. */
-static uint32_t others_ready(const struct node *node, const struct node_slot *view, uint64_t now_ms)
+void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)
 {
-    uint32_t ret = 0;
-    for (uint32_t i = 0; i < view->voters_count && view->role != RAFT_LEADER; i++) {
-        const struct peer *peer = node_find_peer(node, view->voters[i]);
-        ret +=
-            view->voters[i] != node->options.id && peer != NULL && peer_is_up(node, peer, now_ms);
+    uint32_t slots_count = node->groups_count, room[NODE_MEMBERS_MAX];
+    struct balance_slot *slots = arena_zero(arena, slots_count * sizeof(*slots));
+    struct node_cluster *cluster = arena_alloc(arena, sizeof(*cluster));
+    struct node_slot *view = arena_alloc(arena, sizeof(*view));
+    *ret = (struct node_leader_plan){.moves = arena_alloc(arena, slots_count * sizeof(*ret->moves))};
+    node_get_cluster(node, cluster);
+    for (uint32_t i = 0; i < cluster->peers_count; i++) {
+        const struct node_peer *peer = &cluster->peers[i];
+        ret->nodes[ret->nodes_count] = (struct node_leader_count){.node = peer->id};
+        room[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
     }
-    for (uint32_t i = 0; i < view->replicas_count && view->role == RAFT_LEADER; i++) {
-        const struct node_replica *replica = &view->replicas[i];
-        ret += !replica->learner && replica->node != node->options.id &&
-               replica->state == NODE_REPLICATE &&
-               replica->lag <= TUNED(node, replica_lag_threshold);
+    for (uint32_t i = 0; i < slots_count; i++) {
+        (void)node_get_slot(node, i, view);
+        balance_add_slot(&slots[i], view, ret);
     }
-    return ret;
-}
-
-bool node_is_safe_to_stop(struct node *node)
-{
-    uint64_t now_ms = node_now_us(node) / 1000;
-    bool is_safe = true;
-    mutex_lock(&node->view_lock);
-    for (uint32_t i = 0; i < node->groups_count && is_safe; i++) {
-        const struct node_slot *view = &node->driver->views->slots[i];
-        bool votes_here = false;
-        for (uint32_t v = 0; v < view->voters_count; v++) {
-            votes_here |= view->voters[v] == node->options.id;
-        }
-        is_safe = view->leader != 0 &&
-                  (!votes_here || others_ready(node, view, now_ms) > view->voters_count / 2u);
-    }
-    mutex_unlock(&node->view_lock);
-    return is_safe;
+    balance_plan(slots, slots_count, room, slots_count, ret);
 }
 
 static void histogram_copy(struct stat_histogram *from, struct node_histogram *ret)
 {
     ret->count = atomic_load_explicit(&from->count, memory_order_relaxed);
     ret->sum_us = atomic_load_explicit(&from->sum_us, memory_order_relaxed);
-    for (int i = 0; i < NODE_HISTOGRAM_BUCKETS; i++) {
+    for (int i = 0; i < NODE_HISTOGRAM_BUCKETS; i++)
         ret->buckets[i] = atomic_load_explicit(&from->buckets[i], memory_order_relaxed);
-    }
 }
 
 static uint64_t shown(const atomic_uint_fast64_t *figure)
@@ -446,35 +520,29 @@ static void metrics_store(struct node *node, struct node_metrics *ret)
 {
     struct store_stats store;
     store_stats(node->store, &store);
-    ret->memtable_bytes = store.memtable_bytes;
-    ret->block_cache_bytes = store.block_cache_bytes;
-    ret->table_readers_bytes = store.table_readers_bytes;
-    ret->live_sst_bytes = store.live_sst_bytes;
-    ret->wal_bytes = store.wal_bytes;
-    ret->raft_log_bytes = store.raft_log_bytes;
-    ret->pending_compaction_bytes = store.pending_compaction_bytes;
-    ret->background_errors = store.background_errors;
-    ret->disk_free_bytes = store.disk_free_bytes;
-    ret->disk_total_bytes = store.disk_total_bytes;
+#define X(field, ...) ret->field = store.field;
+    NODE_STORE_GAUGES(X)
+#undef X
+    struct msg_cache_stats channels = msg_cache_stats(node->msg);
+    ret->block_hits_total = store.block_hits;
+    ret->block_misses_total = store.block_misses;
+    ret->channel_hits_total = channels.hits;
+    ret->channel_misses_total = channels.misses;
+    ret->channel_cache_bytes = channels.bytes;
+    ret->channel_cache_limit_bytes = channels.limit_bytes;
     ret->disk_soft_free_bytes = TUNED(node, disk_soft_free_bytes);
     ret->erase_deadline_s = TUNED(node, erase_deadline_ms) / 1000;
-    ret->store_snapshots = store.snapshots;
-    ret->range_tombstones = store.range_tombstones_in_memtables;
-    ret->live_versions = store.live_versions;
-    ret->oldest_snapshot_s = store.oldest_snapshot_s;
-    ret->immutable_memtables = store.immutable_memtables;
-    ret->level0_files = store.level0_files;
-    ret->running_compactions = store.running_compactions;
-    ret->running_flushes = store.running_flushes;
-    ret->writes_stopped = store.writes_stopped;
-    ret->delayed_writes_bytes_per_s = store.delayed_writes_bytes_per_s;
+    if (store.disk_total_bytes == 0)
+        ret->disk_total_bytes = ret->disk_free_bytes = ret->disk_soft_free_bytes = NODE_UNKNOWN;
+    if (store.oldest_snapshot_s == 0)
+        ret->oldest_snapshot_s = NODE_UNKNOWN;
 }
 
 static void metrics_queues(struct node *node, struct node_metrics *ret)
 {
     calls_get_queue(node, ret);
-    struct node_link_figures links;
-    node->world.link_figures(node->world.arg, &links);
+    struct node_link_stats links;
+    node->world.link_stats(node->world.arg, &links);
     ret->peer_bytes_sent_total = links.sent_bytes;
     ret->peer_bytes_received_total = links.received_bytes;
     ret->peer_garbage_total = links.garbage;
@@ -489,19 +557,16 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->gauges;
     mutex_unlock(&node->view_lock);
-#define X(name) ret->name = shown(&node->stats.name);
+#define X(field, ...) ret->field = shown(&node->stats.field);
     NODE_COUNTERS(X)
+    NODE_COUNTER_PARTS(X)
 #undef X
-    for (int mode = 0; mode < NODE_CATCHUP_MODES; mode++) {
-        for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++) {
+    for (int mode = 0; mode < NODE_CATCHUP_MODES; mode++)
+        for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++)
             ret->catchups[mode][reason] = shown(&node->stats.catchups[mode][reason]);
-        }
-    }
-    histogram_copy(&node->stats.fsync, &ret->fsync);
-    histogram_copy(&node->stats.apply, &ret->apply);
-    histogram_copy(&node->stats.commit, &ret->commit);
-    histogram_copy(&node->stats.append, &ret->append);
-    histogram_copy(&node->stats.loop_turn, &ret->loop_turn);
+#define X(field, ...) histogram_copy(&node->stats.field, &ret->field);
+    NODE_HISTOGRAMS(X)
+#undef X
     metrics_queues(node, ret);
     metrics_store(node, ret);
     backups_get_metrics(node, ret);

@@ -3,6 +3,8 @@
  * puts them in force at the beginning of its next turn, so they are constant within a turn. Only
  * the loop writes node->options; other threads read single fields with TUNED. They may see two
  * values that changed together one after the other. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/engine.h"
 #include "node/engine/space.h"
@@ -10,7 +12,7 @@
 
 struct tune {
     struct mutex lock;
-    struct node_options wanted; /* under lock; only the fields of NODE_TUNED_TABLE */
+    struct node_options wanted; /* under lock; only the RELOAD options are used */
     atomic_bool is_wanted;      /* the loop has not taken them yet */
 };
 
@@ -28,9 +30,8 @@ void tune_free(struct node *node)
 
 enum err node_tune(struct node *node, const struct node_options *options, struct why *why)
 {
-    if (options->submit_max_commands == 0 || options->submit_max_bytes == 0) {
+    if (options->submit_max_commands == 0 || options->submit_max_bytes == 0)
         return why_set(why, ERR_BAD_CONFIG, "the bounds of the queue must not be 0");
-    }
     mutex_lock(&node->driver->tune->lock);
     node->driver->tune->wanted = *options;
     mutex_unlock(&node->driver->tune->lock);
@@ -41,17 +42,13 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
 
 void tune_take(struct node *node)
 {
-    if (!atomic_load_explicit(&node->driver->tune->is_wanted, memory_order_relaxed)) {
+    if (!atomic_load_explicit(&node->driver->tune->is_wanted, memory_order_relaxed))
         return;
-    }
-    atomic_store(&node->driver->tune->is_wanted,
-                 false); /* before the copy: a later change is not lost */
+    atomic_store(&node->driver->tune->is_wanted, false); /* before the copy: a later change is not lost */
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
-#define X(field)                                                                                   \
-    __atomic_store_n(&node->options.field, node->driver->tune->wanted.field, __ATOMIC_RELAXED);
-    NODE_TUNED_TABLE(X)
-#undef X
+    struct node_options *to = &node->options, *from = &node->driver->tune->wanted;
+    CONFIG_TABLE(CONFIG_TUNE, CONFIG_SKIP, CONFIG_SKIP)
     mutex_unlock(&node->driver->tune->lock);
     calls_follow_options(node, &before);
     space_follow_options(node, &before);

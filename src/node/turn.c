@@ -7,15 +7,15 @@
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
+#include "node/engine/reads.h"
 #include "node/internal.h"
 
 static void node_tick(struct node *node, unsigned n)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         if (!members_may_tick(&node->groups[i])) {
-            if (!MUTANT(removal_keeps_age)) {
+            if (!MUTANT(removal_keeps_age))
                 raft_slept(node->groups[i].raft, n);
-            }
             continue;
         }
         raft_tick(node->groups[i].raft, n);
@@ -29,6 +29,7 @@ static void node_second(struct node *node)
     peers_second(node);
     disk_want_care(node);
     upkeep_second(node);
+    user_deletions_second(node);
     checks_second(node);
     backups_second(node);
     members_second(node);
@@ -39,23 +40,20 @@ void node_wake(struct node *node)
 {
     node->now_ms = node_now_us(node) / 1000;
     uint64_t due = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
-    if (due <= NODE_TICKS_MAX) {
+    if (due <= NODE_TICKS_MAX)
         return;
-    }
     uint64_t skipped = due - NODE_TICKS_MAX;
     node->driver->ticked_ms += skipped * node->options.tick_ms;
     disk_overslept(node, skipped * node->options.tick_ms);
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         raft_slept(node->groups[i].raft, skipped);
-    }
 }
 
 static void node_time(struct node *node)
 {
     uint64_t due = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
-    if (due == 0) {
+    if (due == 0)
         return;
-    }
     node->driver->ticked_ms += due * node->options.tick_ms;
     node_tick(node, (unsigned)due);
     disk_watch(node);
@@ -64,21 +62,18 @@ static void node_time(struct node *node)
     catchup_tick(node);
     members_tick(node);
     purge_tick(node);
-    if (node->now_ms - node->driver->second_ms >= NODE_SECOND_MS) {
+    if (node->now_ms - node->driver->second_ms >= NODE_SECOND_MS)
         node_second(node);
-    }
 }
 
 void node_turn(struct node *node)
 {
     ASSERT_THREAD(&node->loop);
     uint64_t began_us = node_now_us(node);
-    if (node->is_failed) {
+    if (node->is_failed)
         return;
-    }
     node_wake(node);
-    if (!MUTANT(read_error_goes_on) &&
-        atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
+    if (!MUTANT(read_error_goes_on) && atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
         node_fail(node, ERR_DISK_FAILED, "the disk failed a read");
         return;
     }
@@ -89,9 +84,10 @@ void node_turn(struct node *node)
         backups_end(node);
     }
     tune_take(node);
-    if (time_turn(node)) {
+    if (time_turn(node))
         route_time_known(node);
-    }
+    reads_turn(node);
+    checked_turn(node);
     calls_take(node);
     compaction_turn(node);
     checks_run(node);
@@ -99,21 +95,21 @@ void node_turn(struct node *node)
     read_ask(node);
     uint64_t ticked_ms = node->driver->ticked_ms;
     node_time(node);
-    if (node->is_failed) { /* disk_watch gave up */
+    if (node->is_failed) /* disk_watch gave up */
         return;
-    }
     calls_expire(node);
     catchup_run(node);
+    retention_turn(node);
     user_deletions_turn(node);
     ready_report_commits(node);
     ready_run(node);
-    if (node->is_failed) {
+    if (node->is_failed)
         return;
-    }
     if (node->driver->ticked_ms != ticked_ms || node->view_due) {
         node->view_due = false;
         stats_publish(node);
     }
+    reads_turn(node); /* for the new entries */
     disk_hand_over(node);
     node->world.flush(node->world.arg);
     arena_clear(&node->scratch);
@@ -122,17 +118,15 @@ void node_turn(struct node *node)
 
 uint64_t node_next_deadline_ms(const struct node *node)
 {
-    if (node->is_failed) {
+    if (node->is_failed)
         return UINT64_MAX;
-    }
-    if (!list_is_empty(&node->dirty) && !disk_is_full(node)) {
+    if (!list_is_empty(&node->dirty) && !disk_is_full(node))
         return 0;
-    }
     uint64_t next_ms = node->driver->ticked_ms + node->options.tick_ms;
     uint64_t tell_ms = ready_commits_ms(node);
-    next_ms = tell_ms < next_ms ? tell_ms : next_ms;
+    next_ms = MIN(tell_ms, next_ms);
     uint64_t call_ms = calls_next_deadline_ms(node);
-    return call_ms < next_ms ? call_ms : next_ms;
+    return MIN(call_ms, next_ms);
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
@@ -146,20 +140,18 @@ void node_drain(struct node *node)
 
 bool node_is_drained(const struct node *node)
 {
-    if (node->is_failed) {
+    if (node->is_failed)
         return true;
-    }
-    if (!node->was_drained || calls_next_deadline_ms(node) != UINT64_MAX ||
-        !list_is_empty(&node->dirty) || !node_is_idle(node)) {
+    if (!node->was_drained || calls_next_deadline_ms(node) != UINT64_MAX || !list_is_empty(&node->dirty) ||
+        !node_is_idle(node)) {
         return false;
     }
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (node->groups[i].role == RAFT_LEADER && !node->groups[i].is_alone) {
+        if (node->groups[i].role == RAFT_LEADER && !group_is_alone(&node->groups[i])) {
             struct raft_status status;
             raft_status(node->groups[i].raft, &status);
-            if (status.transferring) {
+            if (status.transferring)
                 return false;
-            }
         }
     }
     return true;

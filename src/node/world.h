@@ -23,7 +23,7 @@ struct call_response;
 /* Heartbeats and votes (URGENT) do not wait for entries. */
 enum node_lane { NODE_LANE_URGENT, NODE_LANE_BULK };
 
-struct node_link_figures {
+struct node_link_stats {
     uint64_t sent_bytes, received_bytes, garbage, queued_bytes;
     uint64_t refused, certificates_refused, certificate_expiry_s;
 };
@@ -31,9 +31,8 @@ struct node_link_figures {
 struct node_world {
     void *arg; /* borrowed; the first argument of all functions */
 
-    const struct certificate_key
-        *key;         /* signs what this node states; borrowed; NULL: it signs nothing */
-    uint64_t boot_id; /* random, of the start of this machine; 0: unknown */
+    const struct certificate_key *key; /* signs what this node states; borrowed; NULL: it signs nothing */
+    uint64_t boot_id;                  /* random, of the start of this machine; 0: unknown */
     uint64_t (*mono_us)(void *arg);    /* monotonic. Thread: any */
     uint64_t (*boot_ms)(void *arg);    /* likewise, and counts time in suspend. Thread: any */
     uint64_t (*wall_ms)(void *arg);    /* Unix time; may jump, may be wrong. Thread: any */
@@ -59,17 +58,18 @@ struct node_world {
     /* Runs job with node_background_run, on another thread or later, but not within this call. Each
      * lane (node_background_lane) has one job at a time. Thread: loop */
     void (*background_submit)(void *arg, struct node_background_job *job);
-    /* Sleeps, to limit how fast a background job reads. Thread: background */
-    void (*pause_us)(void *arg, uint64_t us);
+    /* Sleeps, to limit how fast a background job reads. False: time cannot pass during a job.
+     * Thread: background */
+    bool (*pause_us)(void *arg, uint64_t us);
     /* Sends a frame of kind INSTALL, DIGESTS or CLOCK; body is borrowed for the call. It may be lost,
      * delayed or duplicated. False: certainly not sent. Thread: loop */
     bool (*send_frame)(void *arg, node_id to, uint8_t kind, struct bytes body);
     /* Whether INSTALL frames to that node are still being sent, as on a slow link. Thread: loop */
     bool (*is_sending)(void *arg, node_id to);
 
-    /* Finds out which node listens at address; `to` is expected. The result is passed to node_found,
+    /* Finds out which node listens at address. The result is passed to node_found,
      * with the same number, within about timeout_ms. False: cannot connect. Thread: loop */
-    bool (*probe)(void *arg, uint64_t number, const char *address, node_id to, uint64_t timeout_ms);
+    bool (*probe)(void *arg, uint64_t number, const char *address, uint64_t timeout_ms);
 
     /* Sets the member table: keep connections to its live nodes, and refuse all others. The table is
      * borrowed for the call. Thread: loop */
@@ -84,7 +84,7 @@ struct node_world {
     void (*set_identity)(void *arg, const struct cluster_identity *identity);
 
     /* Returns counters of all connections. Thread: any */
-    void (*link_figures)(void *arg, struct node_link_figures *ret);
+    void (*link_stats)(void *arg, struct node_link_stats *ret);
 
     /* Saves the alarms that outlive a restart, replacing the earlier ones; text is borrowed for the
      * call. Thread: disk, or loop when the node fails */

@@ -19,8 +19,7 @@ static void check_marks(const struct raft *raft)
     }
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_seq <= raft->seq);
-    assert(log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 ||
-           raft->amnesia);
+    assert(log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
 }
 
 static void check_configs(const struct raft *raft)
@@ -79,8 +78,7 @@ static void check_peers(const struct raft *raft)
     for (uint8_t i = 0; i < config->voters_count; i++)
         assert(config->voters[i] == raft->self || member_peer(raft, config->voters[i]) != NULL);
     for (uint8_t i = 0; i < config->voters_old_count; i++)
-        assert(config->voters_old[i] == raft->self ||
-               member_peer(raft, config->voters_old[i]) != NULL);
+        assert(config->voters_old[i] == raft->self || member_peer(raft, config->voters_old[i]) != NULL);
 }
 
 void raft_check(const struct raft *raft)

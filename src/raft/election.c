@@ -17,6 +17,14 @@ static bool is_eligible(const struct raft *raft)
            member_is_voter(&raft->configs[count - 2].config, raft->self);
 }
 
+/* If only quarantined replicas have the newest entries, no other one can win. Then one of them leads, only to send its
+ * log to the candidate and to hand over. The log of a quarantined replica is intact. */
+static bool is_needed(const struct raft *raft)
+{
+    enum { REFUSALS = 5 };
+    return raft->refusals >= REFUSALS && !MUTANT(quarantined_never_leads);
+}
+
 bool election_is_fit(const struct raft *raft)
 {
     if (raft->self == 0 || !is_eligible(raft))
@@ -24,16 +32,15 @@ bool election_is_fit(const struct raft *raft)
     if (MUTANT(R3))
         return true;
     return raft->may_lead && !raft->installing && !raft->amnesia && !raft->suspect &&
-           !raft->quarantined && raft->log.durable == raft->log.last;
+           (!raft->quarantined || is_needed(raft)) && raft->log.durable == raft->log.last;
 }
 
 static int ballot_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
-    for (uint32_t i = 0; i < raft->ballots_count; i++) {
+    for (uint32_t i = 0; i < raft->ballots_count; i++)
         if (raft->ballots[i].voter == voter)
             return raft->ballots[i].yes;
-    }
     return 0;
 }
 

@@ -101,7 +101,10 @@ struct raft {
     bool installs_due;
     node_id transfer_to;
     uint32_t transfer_elapsed;
-    bool transfer_told;
+    bool take_over_sent;
+    /* While quarantined and without a leader: pre-votes that were refused for a short log, and who asked last */
+    uint32_t refusals;
+    node_id refused;
     bool leaving; /* step down at the end of the transfer */
 
     struct reads reads;
@@ -111,9 +114,8 @@ struct raft {
     struct raft_pos promised; /* amnesia ends when this entry is durable again */
     uint32_t disk_free_mb;
     bool installing;
-    struct raft_install install; /* the running install */
-    bool
-        install_is_told; /* the driver knows it; false after a start, until the leader offers it again */
+    struct raft_install install;   /* the running install */
+    bool install_is_told;          /* the driver knows it; false after a start, until the leader offers it again */
     uint64_t install_last_session; /* highest session accepted in install_last_term */
     raft_term install_last_term;
 
@@ -182,22 +184,18 @@ bool member_is_member(const struct raft_config *config, node_id id);
 bool member_is_joint(const struct raft_config *config);
 bool member_is_valid(const struct raft_config *config);
 /* First configuration of a change from `from` to target: joint, if more than one voter changes. */
-void member_enter(const struct raft_config *from, const struct raft_config *target,
-                  struct raft_config *ret_config);
+void member_enter(const struct raft_config *from, const struct raft_config *target, struct raft_config *ret_config);
 void member_leave(const struct raft_config *joint, struct raft_config *ret_config);
 void member_push(struct raft *raft, struct raft_pos pos, const struct raft_config *config);
 void member_truncate(struct raft *raft, raft_index from);
 void member_compact(struct raft *raft, raft_index to);
 void member_install(struct raft *raft, const struct raft_install *install);
-void member_rebuild_peers(
-    struct raft *raft); /* updates the peers after a change of the configuration */
-void member_after_commit(
-    struct raft *raft); /* leaves a joint configuration; a removed leader transfers */
+void member_rebuild_peers(struct raft *raft); /* updates the peers after a change of the configuration */
+void member_after_commit(struct raft *raft);  /* leaves a joint configuration; a removed leader transfers */
 struct progress *member_peer(const struct raft *raft, node_id id); /* NULL: none */
 
 /* ---- read.c ------------------------------------------------------------------------------------- */
-void read_advance(
-    struct raft *raft); /* ends the running round if it is confirmed, and starts the next one */
+void read_advance(struct raft *raft); /* ends the running round if it is confirmed, and starts the next one */
 void read_refuse_all(struct raft *raft);
 void read_refuse_forwards(struct raft *raft);
 void read_tick(struct raft *raft);
@@ -208,6 +206,8 @@ void transfer_advance(struct raft *raft);
 void transfer_tick(struct raft *raft);
 void transfer_end(struct raft *raft);
 void transfer_leave(struct raft *raft); /* transfers to any suitable voter, then steps down */
+void transfer_leave_to(struct raft *raft, node_id heir);
+bool transfer_may_lead(const struct progress *p);
 
 /* ---- install.c -------------------------------------------------------------------------------------- */
 void install_list(struct raft *raft);

@@ -8,6 +8,7 @@
  * durable. So log_truncate lowers `high` in all pending writes. */
 #include "raft/log.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -144,8 +145,7 @@ void log_truncate(struct raft_log *log, raft_index from)
     if (log->durable > log->last)
         log->durable = log->last;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        struct log_pending *p =
-            &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+        struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
         if (p->high > log->last)
             p->high = log->last;
     }
@@ -155,8 +155,7 @@ void log_truncate(struct raft_log *log, raft_index from)
 static void cut_trail(struct raft_log *log, raft_index to)
 {
     uint32_t gone = 0;
-    while (gone < log->trail_count &&
-           (gone + 1 < log->trail_count ? log->trail[gone + 1].first - 1 : log->last) <= to)
+    while (gone < log->trail_count && (gone + 1 < log->trail_count ? log->trail[gone + 1].first - 1 : log->last) <= to)
         gone++;
     log->trail_count -= gone;
     memmove(log->trail, log->trail + gone, log->trail_count * sizeof(*log->trail));
@@ -232,8 +231,7 @@ uint64_t log_ticket_of(const struct raft_log *log, raft_index index)
     if (index <= log->durable)
         return 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        const struct log_pending *p =
-            &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+        const struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
         if (p->high >= index)
             return p->seq;
     }
@@ -260,8 +258,7 @@ uint64_t log_bytes(const struct raft_log *log, raft_index from, raft_index to)
     return from >= to ? 0 : sum_get(log, to) - sum_get(log, from);
 }
 
-raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last,
-                   uint64_t max_bytes)
+raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes)
 {
     assert(first > log->floor && first <= last && last <= log->last);
     uint64_t start = sum_get(log, first - 1);
@@ -288,15 +285,13 @@ void log_check(const struct raft_log *log)
     for (uint32_t i = 0; i < log->trail_count; i++) {
         const struct raft_trail_run *run = &log->trail[i];
         raft_index above = i == 0 ? log->base.index + 1 : log->trail[i - 1].first + 1;
-        assert(i == 0 ? run->first == above && run->term >= term
-                      : run->first >= above && run->term > term);
+        assert(i == 0 ? run->first == above && run->term >= term : run->first >= above && run->term > term);
         assert(run->first <= log->last);
         term = run->term;
     }
     uint64_t seq = 0;
     for (uint32_t i = 0; i < log->pending_count; i++) {
-        const struct log_pending *p =
-            &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
+        const struct log_pending *p = &log->pending[(log->pending_first + i) & (log->pending_capacity - 1)];
         assert(p->seq > seq && p->high <= log->last);
         seq = p->seq;
     }

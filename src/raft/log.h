@@ -14,8 +14,7 @@ struct log_pending {
 struct raft_log {
     struct raft_pos base; /* entry before the first one in the log */
     raft_index last;      /* base.index if the log is empty */
-    raft_index
-        durable; /* highest durable index; below base while the end of an install is written */
+    raft_index durable;   /* highest durable index; below base while the end of an install is written */
 
     struct raft_trail_run *trail; /* owned, ascending: terms of the entries above base */
     uint32_t trail_count, trail_capacity;
@@ -60,8 +59,7 @@ void log_raise_floor(struct raft_log *log, raft_index to);
 /* Total payload size of the entries above from, up to `to`. from >= floor */
 uint64_t log_bytes(const struct raft_log *log, raft_index from, raft_index to);
 /* Last entry of a range from first that has at most max_bytes; at least first. first > floor */
-raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last,
-                   uint64_t max_bytes);
+raft_index log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes);
 
 void log_check(const struct raft_log *log);
 

@@ -5,6 +5,7 @@
  * A change of one voter takes one entry, because each majority of the old voters overlaps with each majority of the new
  * ones. A larger change takes two: a joint configuration (4.3), which needs majorities of the old and the new voters, and
  * after its commit the target. The leader at that time proposes the second entry. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -22,17 +23,15 @@ struct raft_pos member_config_pos(const struct raft *raft)
 
 static bool has(const node_id *ids, uint8_t count, node_id id)
 {
-    for (uint8_t i = 0; i < count; i++) {
+    for (uint8_t i = 0; i < count; i++)
         if (ids[i] == id)
             return true;
-    }
     return false;
 }
 
 bool member_is_voter(const struct raft_config *config, node_id id)
 {
-    return has(config->voters, config->voters_count, id) ||
-           has(config->voters_old, config->voters_old_count, id);
+    return has(config->voters, config->voters_count, id) || has(config->voters_old, config->voters_old_count, id);
 }
 
 bool member_is_learner(const struct raft_config *config, node_id id)
@@ -54,27 +53,24 @@ static bool is_sorted(const node_id *ids, uint8_t count)
 {
     if (count > RAFT_MEMBERS_MAX)
         return false;
-    for (uint8_t i = 0; i < count; i++) {
+    for (uint8_t i = 0; i < count; i++)
         if (ids[i] == 0 || (i > 0 && ids[i] <= ids[i - 1]))
             return false;
-    }
     return true;
 }
 
 static bool is_disjoint(const node_id *a, uint8_t a_count, const node_id *b, uint8_t b_count)
 {
-    for (uint8_t i = 0; i < a_count; i++) {
+    for (uint8_t i = 0; i < a_count; i++)
         if (has(b, b_count, a[i]))
             return false;
-    }
     return true;
 }
 
 bool member_is_valid(const struct raft_config *c)
 {
     if (!is_sorted(c->voters, c->voters_count) || c->voters_count == 0 ||
-        !is_sorted(c->voters_old, c->voters_old_count) ||
-        !is_sorted(c->learners, c->learners_count) ||
+        !is_sorted(c->voters_old, c->voters_old_count) || !is_sorted(c->learners, c->learners_count) ||
         !is_sorted(c->learners_next, c->learners_next_count))
         return false;
     if (!is_disjoint(c->learners, c->learners_count, c->voters, c->voters_count) ||
@@ -82,10 +78,9 @@ bool member_is_valid(const struct raft_config *c)
         !is_disjoint(c->learners_next, c->learners_next_count, c->voters, c->voters_count) ||
         c->learners_count + c->learners_next_count > RAFT_MEMBERS_MAX)
         return false;
-    for (uint8_t i = 0; i < c->learners_next_count; i++) {
+    for (uint8_t i = 0; i < c->learners_next_count; i++)
         if (!has(c->voters_old, c->voters_old_count, c->learners_next[i]))
             return false;
-    }
     return true;
 }
 
@@ -119,8 +114,7 @@ static void copy_target(struct raft_config *to, const struct raft_config *from)
         add(to->learners, &to->learners_count, from->learners[i]);
 }
 
-void member_enter(const struct raft_config *from, const struct raft_config *target,
-                  struct raft_config *ret_config)
+void member_enter(const struct raft_config *from, const struct raft_config *target, struct raft_config *ret_config)
 {
     struct raft_config next;
     copy_target(&next, target);
@@ -131,8 +125,7 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
         next.learners_count = 0;
         for (uint8_t i = 0; i < target->learners_count; i++) {
             node_id id = target->learners[i];
-            if (has(from->voters, from->voters_count,
-                    id)) /* a voter until the end of the joint configuration */
+            if (has(from->voters, from->voters_count, id)) /* a voter until the end of the joint configuration */
                 add(next.learners_next, &next.learners_next_count, id);
             else
                 add(next.learners, &next.learners_count, id);
@@ -205,10 +198,9 @@ void member_install(struct raft *raft, const struct raft_install *install)
 /* ---- progress records ------------------------------------------------------------------------------ */
 struct progress *member_peer(const struct raft *raft, node_id id)
 {
-    for (uint32_t i = 0; i < raft->peers_count; i++) {
+    for (uint32_t i = 0; i < raft->peers_count; i++)
         if (raft->peers[i].peer == id)
             return &raft->peers[i];
-    }
     return NULL;
 }
 
@@ -216,10 +208,9 @@ static void keep_peer(struct raft *raft, struct progress *next, uint32_t *count,
 {
     if (id == raft->self)
         return;
-    for (uint32_t i = 0; i < *count; i++) {
+    for (uint32_t i = 0; i < *count; i++)
         if (next[i].peer == id)
             return;
-    }
     struct progress *p = member_peer(raft, id), *to = &next[(*count)++];
     if (p != NULL) {
         *to = *p;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Collects the next update. The number of its ticket is seq + 1. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -37,8 +38,7 @@ uint64_t out_ticket_of(const struct raft *raft, raft_index index)
 struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
 {
     struct outbox *out = filling(raft);
-    out->packets =
-        grow(out->packets, out->packets_count, &out->packets_capacity, sizeof(*out->packets));
+    out->packets = grow(out->packets, out->packets_count, &out->packets_capacity, sizeof(*out->packets));
     struct raft_packet *ret = &out->packets[out->packets_count++];
     *ret = (struct raft_packet){.slot = raft->options.slot,
                                 .from = raft->self,
@@ -73,8 +73,7 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
 void out_entry(struct raft *raft, const struct raft_entry *entry)
 {
     struct outbox *out = filling(raft);
-    out->entries =
-        grow(out->entries, out->entries_count, &out->entries_capacity, sizeof(*out->entries));
+    out->entries = grow(out->entries, out->entries_count, &out->entries_capacity, sizeof(*out->entries));
     out->entries[out->entries_count++] = *entry;
 }
 
@@ -102,10 +101,8 @@ void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err)
 void out_need(struct raft *raft, const struct progress *p)
 {
     struct outbox *out = filling(raft);
-    out->installs =
-        grow(out->installs, out->installs_count, &out->installs_capacity, sizeof(*out->installs));
-    out->installs[out->installs_count++] =
-        (struct raft_need){p->peer, p->applied, p->marker, p->ordered};
+    out->installs = grow(out->installs, out->installs_count, &out->installs_capacity, sizeof(*out->installs));
+    out->installs[out->installs_count++] = (struct raft_need){p->peer, p->applied, p->marker, p->ordered};
 }
 
 void out_done(struct outbox *out)
@@ -172,10 +169,9 @@ static void take_apply(struct raft *raft, struct raft_update *update)
 bool raft_has_update(const struct raft *raft)
 {
     const struct outbox *out = &raft->out[raft->filling];
-    return out->packets_count > 0 || out->entries_count > 0 || raft->hard_dirty ||
-           raft->replicate_wanted || out->reads_count > 0 || out->installs_count > 0 ||
-           raft->installs_due || out->truncate_from != 0 || out->install_in || out->installed ||
-           raft->role_changed || raft->leader_changed || raft->config_changed ||
+    return out->packets_count > 0 || out->entries_count > 0 || raft->hard_dirty || raft->replicate_wanted ||
+           out->reads_count > 0 || out->installs_count > 0 || raft->installs_due || out->truncate_from != 0 ||
+           out->install_in || out->installed || raft->role_changed || raft->leader_changed || raft->config_changed ||
            apply_limit(raft) != raft->handed;
 }
 

@@ -4,6 +4,7 @@
  * peer needs an install, or one is running; no APPENDs. */
 #include "raft/progress.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -11,8 +12,7 @@
 
 enum { INFLIGHT_MIN = 8 };
 
-void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last,
-                   uint64_t tick)
+void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick)
 {
     memset(p, 0, sizeof(*p));
     p->peer = peer;
@@ -90,9 +90,7 @@ bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_in
             return false;
         p->next = p->match + 1; /* repeat everything after match */
         if (p->match < base && hint > p->match && hint < at)
-            p->next =
-                hint +
-                1; /* these entries were compacted: continue after those the peer has in memory */
+            p->next = hint + 1; /* these entries were compacted: continue after those the peer has in memory */
         progress_probe(p);
         return true;
     }
@@ -107,8 +105,7 @@ bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_in
 
 bool progress_window_full(const struct progress *p, const struct raft_options *options)
 {
-    return p->inflight_count >= options->inflight_max_packets ||
-           p->inflight_bytes >= options->inflight_max_bytes;
+    return p->inflight_count >= options->inflight_max_packets || p->inflight_bytes >= options->inflight_max_bytes;
 }
 
 void progress_sent(struct progress *p, raft_index first, raft_index last, uint64_t bytes)

@@ -52,8 +52,7 @@ struct progress {
     uint64_t inflight_bytes;
 };
 
-void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last,
-                   uint64_t tick);
+void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick);
 void progress_done(struct progress *p);
 
 /* Change the state, and clear the window of APPENDs in flight. */

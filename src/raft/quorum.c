@@ -3,8 +3,7 @@
 
 #include "base/check.h"
 
-uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_index_of *index_of,
-                               const void *arg)
+uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_index_of *index_of, const void *arg)
 {
     uint64_t sorted[RAFT_MEMBERS_MAX]; /* descending */
     assert(count <= RAFT_MEMBERS_MAX);
@@ -20,8 +19,8 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
     return sorted[count / 2];
 }
 
-enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count,
-                                      quorum_ballot_of *ballot_of, const void *arg)
+enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count, quorum_ballot_of *ballot_of,
+                                      const void *arg)
 {
     unsigned yes = 0, no = 0, needed = count / 2u + 1;
     if (count == 0)
@@ -41,22 +40,18 @@ uint64_t quorum_index(const struct raft_config *config, quorum_index_of *index_o
     if (config->voters_count == 0)
         return 0;
     uint64_t now = quorum_majority_index(config->voters, config->voters_count, index_of, arg);
-    uint64_t old =
-        quorum_majority_index(config->voters_old, config->voters_old_count, index_of, arg);
+    uint64_t old = quorum_majority_index(config->voters_old, config->voters_old_count, index_of, arg);
     return !MUTANT(NEW_QUORUM_ONLY) && old < now ? old : now;
 }
 
-enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of *ballot_of,
-                             const void *arg)
+enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of *ballot_of, const void *arg)
 {
     if (config->voters_count == 0)
         return QUORUM_PENDING;
-    enum quorum_vote now =
-        quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
+    enum quorum_vote now = quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
     if (MUTANT(NEW_QUORUM_ONLY))
         return now;
-    enum quorum_vote old =
-        quorum_majority_vote(config->voters_old, config->voters_old_count, ballot_of, arg);
+    enum quorum_vote old = quorum_majority_vote(config->voters_old, config->voters_old_count, ballot_of, arg);
     if (now == QUORUM_LOST || old == QUORUM_LOST)
         return QUORUM_LOST;
     return now == QUORUM_WON && old == QUORUM_WON ? QUORUM_WON : QUORUM_PENDING;

@@ -2,6 +2,7 @@
 /* Start, time, finished writes, and packets. The terms of all packets are compared here (thesis 3.3). */
 #include "raft/raft.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -9,23 +10,22 @@
 
 void raft_options_init(struct raft_options *options, slot_id slot, node_id self, uint64_t boot)
 {
-    *options =
-        (struct raft_options){.slot = slot,
-                              .self = self,
-                              .boot = boot,
-                              .seed = (uint64_t)slot * 0x9e3779b97f4a7c15u + self * 31 + boot,
-                              .heartbeat_ticks = 3,
-                              .election_ticks = 15,
-                              .append_max_bytes = 256 * 1024,
-                              .append_max_entries = 1024,
-                              .inflight_max_packets = 64,
-                              .inflight_max_bytes = 4 * 1024 * 1024,
-                              .uncommitted_max_bytes = 8 * 1024 * 1024,
-                              .entry_max_bytes = 8 * 1024 * 1024,
-                              .apply_max_bytes = 4 * 1024 * 1024,
-                              .unapplied_max_bytes = 64 * 1024 * 1024,
-                              .unapplied_max_entries = 100000,
-                              .disk_low_mb = 1024};
+    *options = (struct raft_options){.slot = slot,
+                                     .self = self,
+                                     .boot = boot,
+                                     .seed = (uint64_t)slot * 0x9e3779b97f4a7c15u + self * 31 + boot,
+                                     .heartbeat_ticks = 3,
+                                     .election_ticks = 15,
+                                     .append_max_bytes = 256 * 1024,
+                                     .append_max_entries = 1024,
+                                     .inflight_max_packets = 64,
+                                     .inflight_max_bytes = 4 * 1024 * 1024,
+                                     .uncommitted_max_bytes = 8 * 1024 * 1024,
+                                     .entry_max_bytes = 8 * 1024 * 1024,
+                                     .apply_max_bytes = 4 * 1024 * 1024,
+                                     .unapplied_max_bytes = 64 * 1024 * 1024,
+                                     .unapplied_max_entries = 100000,
+                                     .disk_low_mb = 1024};
 }
 
 static void boot_configs(struct raft *raft, const struct raft_boot *boot)
@@ -42,11 +42,10 @@ static void boot_configs(struct raft *raft, const struct raft_boot *boot)
 static void boot_promise(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = log_last(&raft->log), promised = boot->promised_last;
-    bool term_behind = boot->promised_term > raft->term ||
-                       (boot->promised_term == raft->term && boot->promised_vote != 0 &&
-                        raft->vote != boot->promised_vote);
-    bool log_behind =
-        promised.term > last.term || (promised.term == last.term && promised.index > last.index);
+    bool term_behind =
+        boot->promised_term > raft->term ||
+        (boot->promised_term == raft->term && boot->promised_vote != 0 && raft->vote != boot->promised_vote);
+    bool log_behind = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
     if (MUTANT(R19) || !(term_behind || log_behind || boot->suspect_log))
         return;
     raft->amnesia = true;
@@ -90,8 +89,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     }
     boot_promise(raft, boot);
     if (bad_applied && !raft->installing)
-        raft->amnesia = raft->suspect =
-            true; /* the rows are newer than the log: one of them is wrong */
+        raft->amnesia = raft->suspect = true; /* the rows are newer than the log: one of them is wrong */
     state_reset_timer(raft);
     return raft;
 }
@@ -208,8 +206,7 @@ static bool is_reply(uint8_t kind)
 
 static bool is_of_leader(uint8_t kind)
 {
-    return kind == RAFT_APPEND || kind == RAFT_HEARTBEAT || kind == RAFT_INSTALL ||
-           kind == RAFT_TAKE_OVER;
+    return kind == RAFT_APPEND || kind == RAFT_HEARTBEAT || kind == RAFT_INSTALL || kind == RAFT_TAKE_OVER;
 }
 
 /* R20: ignores replies to an earlier start of this node, and those of nodes that are not members. The leader that sends a
@@ -235,8 +232,7 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
                                                        [RAFT_HEARTBEAT] = RAFT_HEARTBEAT_REPLY,
                                                        [RAFT_INSTALL] = RAFT_INSTALL_REPLY};
     uint8_t kind = replies[packet->kind];
-    if (kind == 0 || (!MUTANT(R19) && raft->amnesia &&
-                      (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE)))
+    if (kind == 0 || (!MUTANT(R19) && raft->amnesia && (packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE)))
         return ERR_IGNORED;
     struct raft_packet *reply = out_reply(raft, kind, packet);
     reply->flags |= RAFT_REFUSED;

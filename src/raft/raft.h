@@ -19,8 +19,8 @@ enum raft_role { RAFT_FOLLOWER, RAFT_CANDIDATE_PRE, RAFT_CANDIDATE, RAFT_LEADER 
 struct raft_options {
     slot_id slot;
     node_id self;
-    uint64_t boot; /* start counter of this node; must be durable before the first packet */
-    uint64_t seed; /* hash(node, slot, boot) */
+    uint64_t boot;                  /* start counter of this node; must be durable before the first packet */
+    uint64_t seed;                  /* hash(node, slot, boot) */
     uint32_t heartbeat_ticks;       /* 3 */
     uint32_t election_ticks;        /* 15: timeouts are random, from 15 to 29 */
     uint32_t append_max_bytes;      /* 256 KiB: soft limit of one APPEND */
@@ -29,8 +29,8 @@ struct raft_options {
     uint64_t inflight_max_bytes;    /* 4 MiB per peer */
     uint64_t uncommitted_max_bytes; /* 8 MiB; above: ERR_BUSY */
     uint32_t entry_max_bytes;       /* 8 MiB; above: ERR_TOO_LARGE */
-    uint64_t apply_max_bytes; /* 4 MiB: entries given to the driver to apply, and not applied yet */
-    uint64_t unapplied_max_bytes;   /* 64 MiB: above, a follower refuses appends */
+    uint64_t apply_max_bytes;       /* 4 MiB: entries given to the driver to apply, and not applied yet */
+    uint64_t unapplied_max_bytes;   /* 64 MiB: above, a follower refuses appends; see raft_has_backlog */
     uint32_t unapplied_max_entries; /* 100000 */
     uint32_t disk_low_mb;           /* 1024: free disk below it is low (raft_is_disk_low) */
     /* false. If true, a new commit index is sent with the next entries or heartbeat, or after raft_tell_commit, instead
@@ -70,9 +70,8 @@ struct raft_boot {
     raft_term promised_term;
     node_id promised_vote;
     struct raft_pos promised_last;
-    bool
-        suspect_log; /* the log is damaged: the node is in amnesia (README.md) until a full install */
-    bool quarantined; /* the rows are damaged: does not lead or serve until a full install */
+    bool suspect_log; /* the log is damaged: the node is in amnesia (README.md) until a full install */
+    bool quarantined; /* the rows are damaged: serves nothing, and leads only to hand over, until a full install */
 };
 
 enum raft_update_flag {
@@ -108,8 +107,7 @@ struct raft_update {
     raft_term term;
     node_id vote;
     raft_index commit;
-    struct raft_pos
-        promised; /* for the promise file: the end of the log; in amnesia, what the log lacks */
+    struct raft_pos promised; /* for the promise file: the end of the log; in amnesia, what the log lacks */
     raft_index truncate_from; /* if not 0: delete entries from here on, before writing new ones */
     const struct raft_entry *entries;
     const struct raft_packet *packets;
@@ -135,10 +133,10 @@ struct raft_progress_status {
     uint64_t inflight_bytes;
     uint32_t silent_ticks; /* since the last packet from it */
     uint32_t disk_free_mb;
-    uint32_t
-        round_ticks; /* duration of the last catch-up round (thesis 4.2.1); UINT32_MAX: none yet */
-    bool amnesia;    /* it does not count towards a majority */
-    bool damaged;    /* it is quarantined: it counts towards a majority, but cannot lead */
+    uint32_t round_ticks;     /* duration of the last catch-up round (thesis 4.2.1); UINT32_MAX: none yet */
+    bool amnesia;             /* it does not count towards a majority */
+    bool damaged;             /* it is quarantined: it counts towards a majority, but cannot lead */
+    bool may_lead;            /* a voter that is neither of these: raft_transfer accepts it */
     uint64_t install_session; /* of the running install; 0: none */
 };
 
@@ -173,9 +171,8 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update);
 void raft_status(const struct raft *raft, struct raft_status *ret_status);
 enum raft_role raft_role(const struct raft *raft);
 raft_term raft_current_term(const struct raft *raft);
-bool raft_is_fit(const struct raft *raft); /* neither in amnesia nor quarantined */
-bool raft_is_voter(const struct raft *raft,
-                   node_id id); /* in a joint configuration: of the old or the new voters */
+bool raft_is_fit(const struct raft *raft);               /* neither in amnesia nor quarantined */
+bool raft_is_voter(const struct raft *raft, node_id id); /* in a joint configuration: of the old or the new voters */
 /* Whether this node leads, and a majority of the voters has less than disk_low_mb free. */
 bool raft_is_disk_low(const struct raft *raft);
 /* On a leader: the last entry that all members have, without those that are silent. Otherwise: the last entry. */
@@ -193,19 +190,21 @@ void raft_tick(struct raft *raft, unsigned ticks);
 /* The group did nothing during these ticks, for example because the machine was suspended. They do not count for
  * timeouts, but for the age of the state (stale_ticks). */
 void raft_slept(struct raft *raft, uint64_t ticks);
-void raft_campaign(struct raft *raft); /* starts an election now */
-void raft_forget_leader(
-    struct raft *raft); /* the process of the leader has ended: start an election soon */
+void raft_campaign(struct raft *raft);      /* starts an election now */
+void raft_forget_leader(struct raft *raft); /* the process of the leader has ended: start an election soon */
 /* For tests: sets the election timeout; 0: random again. */
 void raft_pin_timeout(struct raft *raft, uint32_t ticks);
-void raft_unreachable(struct raft *raft, node_id peer); /* packets to the peer were dropped */
+/* Packets to the peer were dropped. This also ends a transfer to it. */
+void raft_unreachable(struct raft *raft, node_id peer);
 /* The link to the peer is up again. A leader sends heartbeats now, so that the peer does not wait for the next ones. */
 void raft_reachable(struct raft *raft, node_id peer);
 /* Entries and payloads of the packet must stay valid until the next raft_take_update. */
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet);
 /* Appends DATA or EMPTY entries, and sets their positions. Payloads must stay valid until the next raft_take_update. */
-enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count,
-                      struct raft_pos *ret_first);
+enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count, struct raft_pos *ret_first);
+/* Whether the committed entries that are not applied have unapplied_max_bytes or more. Fast followers commit entries
+ * however slowly their leader applies them, so its driver then refuses the commands of clients. raft_propose does not. */
+bool raft_has_backlog(const struct raft *raft);
 /* Requests a linearizable read. update.reads has the result, with this tag. Works on all roles. */
 enum err raft_read(struct raft *raft, uint64_t tag);
 enum err raft_transfer(struct raft *raft, node_id to);

@@ -7,6 +7,7 @@
  * term: before, its commit index may be too low.
  *
  * A follower sends a READ request to the leader, with a unique number to match the reply. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -87,8 +88,8 @@ static enum err gather(struct raft *raft, struct read_wait wait)
     struct reads *reads = &raft->reads;
     if (reads->gathering_count >= RAFT_READS_MAX)
         return ERR_BUSY;
-    reads->gathering = alloc_grow(reads->gathering, reads->gathering_count,
-                                  &reads->gathering_capacity, sizeof(*reads->gathering));
+    reads->gathering =
+        alloc_grow(reads->gathering, reads->gathering_count, &reads->gathering_capacity, sizeof(*reads->gathering));
     reads->gathering[reads->gathering_count++] = wait;
     read_advance(raft);
     return OK;
@@ -99,8 +100,8 @@ static enum err forward(struct raft *raft, uint64_t tag)
     struct reads *reads = &raft->reads;
     if (reads->forwards_count >= RAFT_READS_MAX)
         return ERR_BUSY;
-    reads->forwards = alloc_grow(reads->forwards, reads->forwards_count, &reads->forwards_capacity,
-                                 sizeof(*reads->forwards));
+    reads->forwards =
+        alloc_grow(reads->forwards, reads->forwards_count, &reads->forwards_capacity, sizeof(*reads->forwards));
     uint64_t number = ++reads->number;
     reads->forwards[reads->forwards_count++] = (struct read_forward){number, tag, raft->tick};
     struct raft_packet *packet = out_packet(raft, RAFT_READ, raft->leader);
@@ -134,11 +135,9 @@ enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
         if (reads->forwards[i].number != packet->number)
             continue;
         bool refused = packet->flags & RAFT_REFUSED;
-        out_read(raft, reads->forwards[i].tag, refused ? 0 : packet->commit,
-                 refused ? ERR_NO_LEADER : OK);
+        out_read(raft, reads->forwards[i].tag, refused ? 0 : packet->commit, refused ? ERR_NO_LEADER : OK);
         reads->forwards_count--;
-        memmove(reads->forwards + i, reads->forwards + i + 1,
-                (reads->forwards_count - i) * sizeof(*reads->forwards));
+        memmove(reads->forwards + i, reads->forwards + i + 1, (reads->forwards_count - i) * sizeof(*reads->forwards));
         return OK;
     }
     return ERR_IGNORED;
@@ -167,16 +166,14 @@ void read_tick(struct raft *raft)
 {
     struct reads *reads = &raft->reads;
     uint32_t gone = 0;
-    while (gone < reads->forwards_count &&
-           raft->tick - reads->forwards[gone].tick >= raft->options.election_ticks) {
+    while (gone < reads->forwards_count && raft->tick - reads->forwards[gone].tick >= raft->options.election_ticks) {
         out_read(raft, reads->forwards[gone].tag, 0, ERR_NO_LEADER);
         gone++;
     }
     if (gone == 0)
         return;
     reads->forwards_count -= gone;
-    memmove(reads->forwards, reads->forwards + gone,
-            reads->forwards_count * sizeof(*reads->forwards));
+    memmove(reads->forwards, reads->forwards + gone, reads->forwards_count * sizeof(*reads->forwards));
 }
 
 void read_done_all(struct raft *raft)

@@ -12,13 +12,11 @@ static bool has_valid_entries(const struct raft_packet *packet)
     raft_term term = packet->pos.term;
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
-        if (entry->pos.index != packet->pos.index + 1 + i || entry->pos.term < term ||
-            entry->pos.term > packet->term)
+        if (entry->pos.index != packet->pos.index + 1 + i || entry->pos.term < term || entry->pos.term > packet->term)
             return false;
         if (entry->kind < RAFT_ENTRY_EMPTY || entry->kind > RAFT_ENTRY_CONFIG)
             return false;
-        if (entry->kind == RAFT_ENTRY_CONFIG &&
-            (entry->config == NULL || !member_is_valid(entry->config)))
+        if (entry->kind == RAFT_ENTRY_CONFIG && (entry->config == NULL || !member_is_valid(entry->config)))
             return false;
         term = entry->pos.term;
     }
@@ -52,14 +50,17 @@ static void refuse(struct raft *raft, const struct raft_packet *request, struct 
         reply->flags |= RAFT_INSTALLING; /* without a session: this node needs a full install */
 }
 
+bool raft_has_backlog(const struct raft *raft)
+{
+    return log_bytes(&raft->log, raft->log.floor, raft->commit) >= raft->options.unapplied_max_bytes;
+}
+
 /* A follower that applies entries too slowly accepts no new ones. Only committed entries count, because refusing others
  * could prevent their commit. */
 static bool is_overloaded(const struct raft *raft)
 {
     raft_index unapplied = raft->commit - raft->log.floor;
-    return unapplied >= raft->options.unapplied_max_entries ||
-           log_bytes(&raft->log, raft->log.floor, raft->commit) >=
-               raft->options.unapplied_max_bytes;
+    return unapplied >= raft->options.unapplied_max_entries || raft_has_backlog(raft);
 }
 
 static void truncate(struct raft *raft, raft_index from)
@@ -91,8 +92,7 @@ static raft_index merge_entries(struct raft *raft, const struct raft_packet *pac
         truncate(raft, packet->pos.index + 1);
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
-        if (entry->pos.index <= raft->log.last &&
-            log_term(&raft->log, entry->pos.index) == entry->pos.term) {
+        if (entry->pos.index <= raft->log.last && log_term(&raft->log, entry->pos.index) == entry->pos.term) {
             end = entry->pos.index;
             continue;
         }
@@ -144,9 +144,9 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
         ack(raft, packet, raft->commit);
         return OK;
     }
-    if (!MUTANT(R17D) && (before > raft->log.last || packet->pos.term == 0
-                              ? before != 0
-                              : log_term(&raft->log, before) != packet->pos.term)) {
+    if (!MUTANT(R17D) &&
+        (before > raft->log.last || packet->pos.term == 0 ? before != 0
+                                                          : log_term(&raft->log, before) != packet->pos.term)) {
         refuse(raft, packet, log_find_hint(&raft->log, before, packet->pos.term));
         return OK;
     }
@@ -246,8 +246,8 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
 /* If the peer refuses an entry that it acknowledged before a restart, it has lost entries, and maybe votes (R19). */
 static void hear_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
-    bool lost = p->state == RAFT_PROBE && packet->pos.index == p->next - 1 &&
-                packet->pos.index <= p->match && p->match > 0 && p->boot > p->match_boot;
+    bool lost = p->state == RAFT_PROBE && packet->pos.index == p->next - 1 && packet->pos.index <= p->match &&
+                p->match > 0 && p->boot > p->match_boot;
     if (lost) {
         p->forgot = !MUTANT(R19) && !p->amnesia;
         p->forgot_to = p->match;
@@ -265,8 +265,8 @@ static void hear_ack(struct raft *raft, struct progress *p, raft_index index)
     if (index >= p->match) /* a lower acknowledgement after a restart does not confirm match */
         p->match_boot = p->boot;
     bool meets = p->state == RAFT_PROBE && (moved || index == p->match);
-    bool caught_up = (p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL) && moved &&
-                     !p->ordered && p->match >= raft->log.base.index;
+    bool caught_up = (p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL) && moved && !p->ordered &&
+                     p->match >= raft->log.base.index;
     if (caught_up) {
         p->offered = p->accepted = p->needs_install = false;
         p->failures = 0;

@@ -16,8 +16,7 @@ static bool has_target(const struct raft *raft, struct raft_pos target)
            (target.index <= raft->verified && log_term(&raft->log, target.index) == target.term);
 }
 
-static struct raft_packet *reply_to(struct raft *raft, const struct raft_packet *packet,
-                                    uint64_t session)
+static struct raft_packet *reply_to(struct raft *raft, const struct raft_packet *packet, uint64_t session)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_INSTALL_REPLY, packet);
     reply->install.session = session;
@@ -48,8 +47,7 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
         return true;
     if (raft->suspect || raft->quarantined || offer->base > raft->applied)
         return false;
-    return !raft->installing ||
-           (raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index);
+    return !raft->installing || (raft->install.kind == RAFT_DELTA && offer->target.index >= raft->install.target.index);
 }
 
 static void accept(struct raft *raft, const struct raft_packet *packet)
@@ -69,9 +67,8 @@ static void accept(struct raft *raft, const struct raft_packet *packet)
 static bool is_valid_offer(const struct raft_packet *packet)
 {
     const struct raft_install *offer = &packet->install;
-    return (offer->kind == RAFT_DELTA || offer->kind == RAFT_FULL) && offer->session != 0 &&
-           offer->target.index > 0 && offer->target.term > 0 &&
-           offer->target.term <= packet->term &&
+    return (offer->kind == RAFT_DELTA || offer->kind == RAFT_FULL) && offer->session != 0 && offer->target.index > 0 &&
+           offer->target.term > 0 && offer->target.term <= packet->term &&
            (offer->kind == RAFT_FULL || offer->base <= offer->target.index) &&
            offer->config_pos.index <= offer->target.index && member_is_valid(&offer->config);
 }
@@ -89,15 +86,11 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
             return OK;
         }
         struct raft_packet *reply = reply_to(raft, packet, offer->session);
-        reply->wait_seq =
-            MUTANT(R14) ? 0
-                        : raft->seq; /* the marker is written with this ticket or an earlier one */
+        reply->wait_seq = MUTANT(R14) ? 0 : raft->seq; /* the marker is written with this ticket or an earlier one */
         return OK;
     }
-    bool is_late =
-        raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
-    bool is_wanted =
-        raft->suspect || raft->quarantined || (packet->flags & RAFT_ORDERED && !is_late);
+    bool is_late = raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
+    bool is_wanted = raft->suspect || raft->quarantined || (packet->flags & RAFT_ORDERED && !is_late);
     if (!raft->installing && !is_wanted && has_target(raft, offer->target)) {
         ack_target(raft, packet);
         return OK;

@@ -41,6 +41,10 @@ static void give_way(struct raft *raft, node_id other)
 static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet)
 {
     bool yes = packet->term > raft->term && is_recent(raft, packet->pos);
+    if (raft->quarantined && !is_recent(raft, packet->pos)) {
+        raft->refusals++;
+        raft->refused = packet->from;
+    }
     if (yes && !MUTANT(both_campaign))
         give_way(raft, packet->from);
     answer(raft, packet, yes);
@@ -54,8 +58,7 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
     if (packet->kind == RAFT_PREVOTE)
         return recv_prevote(raft, packet);
     bool free = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
-    bool yes = (free || raft->vote == packet->from) && raft->role != RAFT_LEADER &&
-               is_recent(raft, packet->pos);
+    bool yes = (free || raft->vote == packet->from) && raft->role != RAFT_LEADER && is_recent(raft, packet->pos);
     if (yes) {
         if (raft->vote != packet->from)
             state_set_vote(raft, packet->from);

@@ -90,8 +90,7 @@ static void mark_forgot(struct raft_packet *packet, const struct progress *p, ra
 }
 
 /* Sends the entries from first to last; first > last: none. */
-static void send_range(struct raft *raft, struct progress *p, raft_index first, raft_index last,
-                       uint32_t bytes_max)
+static void send_range(struct raft *raft, struct progress *p, raft_index first, raft_index last, uint32_t bytes_max)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
     packet->number = p->session;
@@ -107,8 +106,8 @@ static void send_range(struct raft *raft, struct progress *p, raft_index first, 
 }
 
 /* Returns the end of a range of at most `budget` bytes. *ret_known is false if the sizes are unknown. */
-static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t budget,
-                            uint64_t *ret_bytes, bool *ret_known)
+static raft_index cut_range(const struct raft *raft, raft_index first, uint32_t budget, uint64_t *ret_bytes,
+                            bool *ret_known)
 {
     raft_index last = raft->log.last;
     if (last - first >= raft->options.append_max_entries)
@@ -214,8 +213,7 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
 void replicate_heartbeats(struct raft *raft)
 {
     raft->heartbeat_elapsed = 0;
-    bool is_confirmed =
-        replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick;
+    bool is_confirmed = replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick;
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
@@ -250,8 +248,7 @@ void replicate_tick(struct raft *raft)
     replicate_installs(raft);
 }
 
-enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count,
-                      struct raft_pos *ret_first)
+enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count, struct raft_pos *ret_first)
 {
     if (raft->role != RAFT_LEADER)
         return ERR_NOT_LEADER;
@@ -289,6 +286,8 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
 void raft_unreachable(struct raft *raft, node_id peer)
 {
     struct progress *p = member_peer(raft, peer);
+    if (raft->transfer_to == peer && !raft->leaving) /* proposals would wait until it times out */
+        transfer_end(raft);
     if (p == NULL || p->state != RAFT_REPLICATE)
         return;
     p->next = p->match + 1;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All changes of role, term, vote and commit index, with everything that must change with them. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -14,6 +15,8 @@ static void set_role(struct raft *raft, enum raft_role role)
 
 void state_set_leader(struct raft *raft, node_id leader)
 {
+    if (leader != 0)
+        raft->refusals = 0;
     if (raft->leader == leader)
         return;
     raft->leader = leader;
@@ -30,8 +33,8 @@ void state_set_vote(struct raft *raft, node_id vote)
 void state_reset_timer(struct raft *raft)
 {
     raft->election_elapsed = 0;
-    raft->election_timeout = raft->options.election_ticks +
-                             (uint32_t)rng_below(&raft->rng, raft->options.election_ticks);
+    raft->election_timeout =
+        raft->options.election_ticks + (uint32_t)rng_below(&raft->rng, raft->options.election_ticks);
     if (raft->pinned_timeout != 0)
         raft->election_timeout = raft->pinned_timeout;
 }
@@ -55,7 +58,7 @@ static void drop_leadership(struct raft *raft)
     raft->peers = NULL;
     raft->peers_count = 0;
     raft->transfer_to = 0;
-    raft->transfer_told = raft->leaving = false;
+    raft->take_over_sent = raft->leaving = false;
     raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->tells_commit = false;
     read_refuse_all(raft);
     state_reset_timer(raft);
@@ -103,10 +106,12 @@ void state_become_leader(struct raft *raft)
     raft->verified = raft->log.last;
     raft->heartbeat_elapsed = raft->installs_elapsed = raft->check_elapsed = 0;
     raft->transfer_to = 0;
-    raft->transfer_told = raft->leaving = false;
+    raft->take_over_sent = raft->leaving = false;
     member_rebuild_peers(raft);
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
+    if (raft->quarantined)
+        transfer_leave_to(raft, raft->refused);
 }
 
 void state_hear_leader(struct raft *raft, const struct raft_packet *packet)

@@ -31,8 +31,8 @@ static int disk_is_low(const void *arg, node_id voter)
 bool raft_is_disk_low(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
-    return raft->role == RAFT_LEADER && quorum_majority_vote(config->voters, config->voters_count,
-                                                             disk_is_low, raft) == QUORUM_WON;
+    return raft->role == RAFT_LEADER &&
+           quorum_majority_vote(config->voters, config->voters_count, disk_is_low, raft) == QUORUM_WON;
 }
 
 bool raft_is_fit(const struct raft *raft)
@@ -62,8 +62,7 @@ raft_index raft_shared(const struct raft *raft)
     return ret;
 }
 
-static void fill_peer(const struct raft *raft, const struct progress *p,
-                      struct raft_progress_status *ret)
+static void fill_peer(const struct raft *raft, const struct progress *p, struct raft_progress_status *ret)
 {
     uint64_t silent = raft->tick - p->heard_tick;
     *ret = (struct raft_progress_status){.peer = p->peer,
@@ -76,12 +75,12 @@ static void fill_peer(const struct raft *raft, const struct progress *p,
                                          .applied = p->applied,
                                          .inflight_packets = p->inflight_count,
                                          .inflight_bytes = p->inflight_bytes,
-                                         .silent_ticks =
-                                             silent < UINT32_MAX ? (uint32_t)silent : UINT32_MAX,
+                                         .silent_ticks = silent < UINT32_MAX ? (uint32_t)silent : UINT32_MAX,
                                          .disk_free_mb = p->disk_free_mb,
                                          .round_ticks = p->round_ticks,
                                          .amnesia = p->amnesia || p->forgot,
                                          .damaged = p->damaged,
+                                         .may_lead = transfer_may_lead(p),
                                          .install_session = p->offered ? p->install.session : 0};
 }
 

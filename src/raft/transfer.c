@@ -7,14 +7,14 @@
 void transfer_end(struct raft *raft)
 {
     raft->transfer_to = 0;
-    raft->transfer_told = false;
+    raft->take_over_sent = false;
     raft->transfer_elapsed = 0;
 }
 
 static void begin(struct raft *raft, node_id to)
 {
     raft->transfer_to = to;
-    raft->transfer_told = false;
+    raft->take_over_sent = false;
     raft->transfer_elapsed = 0;
     raft->replicate_wanted = true;
     transfer_advance(raft);
@@ -22,12 +22,12 @@ static void begin(struct raft *raft, node_id to)
 
 void transfer_advance(struct raft *raft)
 {
-    if (raft->role != RAFT_LEADER || raft->transfer_to == 0 || raft->transfer_told)
+    if (raft->role != RAFT_LEADER || raft->transfer_to == 0 || raft->take_over_sent)
         return;
     const struct progress *p = member_peer(raft, raft->transfer_to);
     if (p == NULL || p->match < raft->log.last)
         return;
-    raft->transfer_told = true;
+    raft->take_over_sent = true;
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
@@ -42,9 +42,14 @@ void transfer_tick(struct raft *raft)
         return;
     }
     if (raft->transfer_elapsed % raft->options.heartbeat_ticks == 0) {
-        raft->transfer_told = false; /* send TAKE_OVER again, as it may be lost */
+        raft->take_over_sent = false; /* send TAKE_OVER again, as it may be lost */
         transfer_advance(raft);
     }
+}
+
+bool transfer_may_lead(const struct progress *p)
+{
+    return !p->learner && !p->amnesia && !p->forgot && !p->damaged;
 }
 
 enum err raft_transfer(struct raft *raft, node_id to)
@@ -54,7 +59,7 @@ enum err raft_transfer(struct raft *raft, node_id to)
     if (raft->transfer_to != 0)
         return ERR_TRANSFERRING;
     const struct progress *p = member_peer(raft, to);
-    if (p == NULL || p->learner || p->amnesia || p->forgot || p->damaged)
+    if (p == NULL || !transfer_may_lead(p))
         return ERR_IGNORED;
     begin(raft, to);
     return OK;
@@ -66,8 +71,7 @@ static node_id find_heir(const struct raft *raft)
     const struct progress *best = NULL;
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         const struct progress *p = &raft->peers[i];
-        bool fit = !p->learner && !p->amnesia && !p->forgot && !p->damaged &&
-                   p->state == RAFT_REPLICATE &&
+        bool fit = transfer_may_lead(p) && p->state == RAFT_REPLICATE &&
                    raft->tick - p->heard_tick < raft->options.election_ticks;
         if (fit && (best == NULL || p->match > best->match))
             best = p;
@@ -87,6 +91,12 @@ void transfer_leave(struct raft *raft)
         state_become_follower(raft, raft->term, 0);
     else
         begin(raft, heir);
+}
+
+void transfer_leave_to(struct raft *raft, node_id heir)
+{
+    raft->leaving = true;
+    begin(raft, heir);
 }
 
 static void leave_when_unfit(struct raft *raft)

@@ -83,18 +83,17 @@ struct raft_packet {
     node_id from, to;
     uint64_t from_boot, to_boot; /* start counters; to_boot: in replies and heartbeats */
     uint8_t kind, flags;
-    raft_term term; /* of the sender; PREVOTE and its positive reply: the requested term */
+    raft_term term;            /* of the sender; PREVOTE and its positive reply: the requested term */
     struct raft_pos pos, hint; /* pos: entry before the first (APPEND), last entry (VOTE),
                                     acknowledged or refused entry (APPEND_REPLY) */
     /* commit: of the sender. READ_REPLY: the read index. HEARTBEAT_REPLY, refusal of an APPEND: the last entry that
      * the sender is about to apply; 0: none. */
     raft_index commit, applied;
-    uint64_t
-        number; /* HEARTBEAT: read round; votes: campaign; READ: tag; APPEND: session of the peer */
+    uint64_t number; /* HEARTBEAT: read round; votes: campaign; READ: tag; APPEND: session of the peer */
     /* HEARTBEAT, HEARTBEAT_REPLY: the time of the sender, in ticks since its start, and the last time that it received
      * from the other node; 0: none. So each side knows how old the other one's knowledge is, even if packets are late. */
     uint64_t tick, echo;
-    raft_index first, last; /* APPEND, outgoing: entries that the driver adds; first > last: none */
+    raft_index first, last;            /* APPEND, outgoing: entries that the driver adds; first > last: none */
     const struct raft_entry *entries;  /* APPEND, received: the entries */
     uint32_t entries_count, bytes_max; /* bytes_max, outgoing: limit of the payloads */
     struct raft_install install;

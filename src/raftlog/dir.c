@@ -3,14 +3,16 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
 #include "raftlog/files.h"
 #include "sys/file.h"
+#include "sys/random.h"
 
 enum { FIRST_BYTES = 1 << 20, MOST_BYTES = 16 << 20, BLOCK_BYTES = 4096 };
+/* What the database needs for its own log and options, and for a start. */
+enum { SPARE_BYTES = 3 << 20 };
 
 struct log_dir {
     struct log_files files;
@@ -37,8 +39,7 @@ static enum err dir_list(struct log_files *files, struct buf *ret, struct why *w
     for (size_t i = 0; i < names.count; i++) {
         uint32_t number = 0;
         int end = 0;
-        if (sscanf(names.items[i], "%9u.log%n", &number, &end) == 1 && end > 0 &&
-            names.items[i][end] == '\0')
+        if (sscanf(names.items[i], "%9u.log%n", &number, &end) == 1 && end > 0 && names.items[i][end] == '\0')
             buf_append(ret, &number, sizeof(number));
     }
     file_names_done(&names);
@@ -54,8 +55,8 @@ static enum err create_file(struct log_files *files, const char *path, int *ret_
     return err == OK ? file_sync_dir(dir, why) : err;
 }
 
-static enum err dir_open(struct log_files *files, uint32_t number, bool creates,
-                         struct log_file **ret, uint64_t *ret_bytes, struct why *why)
+static enum err dir_open(struct log_files *files, uint32_t number, bool creates, struct log_file **ret,
+                         uint64_t *ret_bytes, struct why *why)
 {
     char *path = path_of(files, number);
     int fd = -1;
@@ -88,17 +89,14 @@ static enum err dir_remove(struct log_files *files, uint32_t number, struct why 
     return err;
 }
 
-static enum err dir_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset,
-                         struct why *why)
+static enum err dir_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     size_t got = 0;
     enum err err = file_pread(file->fd, ret_data, len, offset, &got, why);
-    return err == OK && got < len ? why_set(why, ERR_CORRUPT, "a file of the log is truncated")
-                                  : err;
+    return err == OK && got < len ? why_set(why, ERR_CORRUPT, "a file of the log is truncated") : err;
 }
 
-static enum err dir_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync,
-                          struct why *why)
+static enum err dir_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
     enum err err = bytes.len == 0 ? OK : file_pwrite(file->fd, bytes, offset, why);
     return err == OK && sync ? file_sync_data(file->fd, why) : err;
@@ -107,6 +105,19 @@ static enum err dir_write(struct log_file *file, struct bytes bytes, uint64_t of
 static enum err dir_extend(struct log_file *file, uint64_t bytes, struct why *why)
 {
     return file_extend(file->fd, bytes, why);
+}
+
+static bool dir_has_room(struct log_files *files, uint64_t bytes)
+{
+    struct file_disk disk;
+    return file_disk_of(CONTAINER_OF(files, struct log_dir, files)->path, &disk, NULL) != OK || disk.total_bytes == 0 ||
+           disk.free_bytes >= bytes + SPARE_BYTES || MUTANT(log_fills_disk);
+}
+
+static uint64_t dir_new_secret(struct log_files *files)
+{
+    (void)files;
+    return random_u64();
 }
 
 static void dir_free(struct log_files *files)
@@ -124,16 +135,16 @@ static const struct log_files_ops dir_ops = {
     .read = dir_read,
     .write = dir_write,
     .extend = dir_extend,
+    .has_room = dir_has_room,
+    .new_secret = dir_new_secret,
     .free = dir_free,
 };
 
 struct log_files *log_dir_new(const char *dir)
 {
     struct log_dir *ret = alloc_zero(sizeof(*ret));
-    ret->files = (struct log_files){.ops = &dir_ops,
-                                    .first_bytes = FIRST_BYTES,
-                                    .most_bytes = MOST_BYTES,
-                                    .block_bytes = BLOCK_BYTES};
+    ret->files = (struct log_files){
+        .ops = &dir_ops, .first_bytes = FIRST_BYTES, .most_bytes = MOST_BYTES, .block_bytes = BLOCK_BYTES};
     ret->path = alloc_string(dir);
     return &ret->files;
 }

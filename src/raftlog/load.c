@@ -2,11 +2,10 @@
 /* Reads the log when it is opened. The last write may be torn, because the machine stopped during it: the log ends
  * before it. If a later write shows that the incomplete one had been synced, the disk has lost or changed data.
  * Then all valid records are used, and the caller finds out which entries are missing
- * (raftlog_bounds.has_hole, and the promise file). */
+ * (raftlog_find_lost, and the promise file). */
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/alloc.h"
 #include "raftlog/internal.h"
 
 enum { ALIGN = 8 };
@@ -14,6 +13,7 @@ enum { ALIGN = 8 };
 struct load {
     struct raftlog *log;
     uint32_t generation;
+    uint64_t secret;
     struct bytes bytes; /* of the segment */
     size_t at;
     uint32_t chain;
@@ -22,9 +22,8 @@ struct load {
 
 static bool parse_at(const struct load *load, size_t at, struct record *ret)
 {
-    return at < load->bytes.len &&
-           record_parse(bytes_of(load->bytes.data + at, load->bytes.len - at),
-                        place_of(load->generation, at), ret);
+    return at < load->bytes.len && record_parse(bytes_of(load->bytes.data + at, load->bytes.len - at),
+                                                place_of(load->generation, at), load->secret, ret);
 }
 
 /* Where the log was durable when this write began. */
@@ -80,21 +79,13 @@ static bool take_write(struct load *load, bool *ret_is_seal)
     return true;
 }
 
-/* Is there something that looks like a record with a length of this kind? Checksums are only computed then: old
- * payloads may look like many long records. */
-static bool may_be_record(const struct load *load, size_t at)
-{
-    return load->bytes.len - at >= RECORD_HEAD_BYTES && record_has_length(load->bytes.data + at);
-}
-
 /* The last offset that was durable according to writes after this one. */
 static size_t find_durable(const struct load *load)
 {
     size_t ret = load->at;
     struct record record;
     for (size_t at = load->at; at < load->bytes.len; at += ALIGN) {
-        if (!may_be_record(load, at) || load->bytes.data[at + 8] != RECORD_START ||
-            !parse_at(load, at, &record))
+        if (!parse_at(load, at, &record) || record.kind != RECORD_START)
             continue;
         uint64_t durable = durable_of(&record);
         if (durable >> 32 == load->generation && (uint32_t)durable > ret && (uint32_t)durable <= at)
@@ -107,11 +98,12 @@ static size_t find_durable(const struct load *load)
 static bool salvage(struct load *load, size_t to)
 {
     struct record record = {0};
-    load->log->is_damaged = true;
+    load->log->damaged_to = place_of(load->generation, load->at);
     load->is_any_chain = true;
     while (load->at < to) {
-        if (!may_be_record(load, load->at) || !parse_at(load, load->at, &record)) {
+        if (!parse_at(load, load->at, &record)) {
             load->at += ALIGN;
+            load->log->damaged_to = place_of(load->generation, load->at);
             continue;
         }
         raftlog_apply(load->log, bytes_of(load->bytes.data + load->at, record.size),
@@ -151,6 +143,7 @@ static enum err load_segment(struct raftlog *log, uint32_t number, struct buf *b
     if (err == OK) {
         struct load load = {.log = log,
                             .generation = segment->generation,
+                            .secret = segment->secret,
                             .bytes = buf_bytes(buf),
                             .at = SEGMENT_HEAD_BYTES};
         log->is_sealed = load_records(&load, is_last);
@@ -175,12 +168,11 @@ static void drop(struct raftlog *log, const struct segment *segment)
     buf_append(&log->strays, &segment->number, sizeof(segment->number));
 }
 
-static enum err open_segment(struct raftlog *log, uint32_t number, struct why *why)
+static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged, struct why *why)
 {
     uint8_t head[SEGMENT_HEAD_BYTES] = {0};
     struct segment segment = {.number = number};
-    enum err err =
-        log->files->ops->open(log->files, number, false, &segment.file, &segment.bytes, why);
+    enum err err = log->files->ops->open(log->files, number, false, &segment.file, &segment.bytes, why);
     if (err == OK && segment.bytes >= sizeof(head))
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
     if (err != OK) {
@@ -189,9 +181,9 @@ static enum err open_segment(struct raftlog *log, uint32_t number, struct why *w
         return err;
     }
     bool is_damaged;
-    segment.generation = record_get_segment(head, &is_damaged);
+    segment.generation = record_get_segment(head, &segment.secret, &is_damaged);
     if (is_damaged) {
-        log->is_damaged = true;
+        *has_damaged = true;
         drop(log, &segment);
         return OK;
     }
@@ -208,14 +200,14 @@ static void drop_first(struct raftlog *log, uint32_t count)
     memmove(log->segments, log->segments + count, log->segments_count * sizeof(*log->segments));
 }
 
-static enum err open_segments(struct raftlog *log, struct why *why)
+static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct why *why)
 {
     struct buf numbers = BUF_INIT;
     enum err err = log->files->ops->list(log->files, &numbers, why);
     for (size_t at = 0; err == OK && at < numbers.len; at += sizeof(uint32_t)) {
         uint32_t number;
         memcpy(&number, numbers.data + at, sizeof(number));
-        err = open_segment(log, number, why);
+        err = open_segment(log, number, ret_has_damaged, why);
         log->next_number = number >= log->next_number ? number + 1 : log->next_number;
     }
     buf_done(&numbers);
@@ -233,7 +225,9 @@ static void drop_unbegun(struct raftlog *log)
 
 enum err raftlog_load(struct raftlog *log, struct why *why)
 {
-    enum err err = open_segments(log, why);
+    bool has_damaged = false; /* a file without a valid header */
+    enum err err = open_segments(log, &has_damaged, why);
+    log->damaged_to = has_damaged ? UINT64_MAX : 0;
     if (err != OK || log->segments_count == 0)
         return err;
     qsort(log->segments, log->segments_count, sizeof(*log->segments), by_generation);
@@ -244,11 +238,15 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     if (log->segments[first].generation == 0)
         first++;
     drop_first(log, first);
+    if (has_damaged && log->segments_count > 0)
+        log->damaged_to = place_of(log->segments[0].generation, 0);
     struct buf buf = BUF_INIT; /* one for all segments: page faults take longer than the reads */
     for (uint32_t i = 0; err == OK && i < log->segments_count; i++)
         err = load_segment(log, i, &buf, why);
     buf_done(&buf);
     if (err == OK)
         drop_unbegun(log);
+    if (has_damaged && log->is_sealed) /* it may have been the newest one */
+        log->damaged_to = UINT64_MAX;
     return err;
 }

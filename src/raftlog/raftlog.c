@@ -12,12 +12,14 @@
 #include "sys/failpoint.h"
 
 enum {
-    MOVED_MAX_BYTES = 4 << 20,
+    RENEWED_FILES_MAX = 16,
+    GAP_MAX = 1 << 20, /* more entries than a segment can have */
+    CUTS_MASK = INT32_MAX,
     PAGE_BYTES = 4096,
     SHORT_WRITE_BLOCKS = 2,
     ZONE_BLOCKS = 16,
     SPARE_FILES = 4,
-    SEAL_BYTES = 56,
+    SEAL_BYTES = 80,
     READ_BYTES = 1024,
     PLACES_MIN = 16
 };
@@ -28,116 +30,139 @@ static uint64_t last_of(const struct slot_log *slot)
     return slot->base + slot->count;
 }
 
-static void drop_all(struct slot_log *slot, uint64_t base, uint64_t term)
+static uint64_t *place_at(const struct slot_log *slot, uint64_t index)
 {
-    slot->first = slot->count = 0;
-    slot->base = base;
-    slot->base_term = term;
-    slot->has_hole = false;
+    return &slot->places[slot->first + (index - slot->base - 1)];
 }
 
-/* Entries before base are lost, or the segments that had them were removed. A later RECORD_BASE shows that. */
-static void begin_after_hole(struct slot_log *slot, uint64_t base)
+static struct segment *segment_of(const struct raftlog *log, uint64_t place)
 {
-    bool is_known = base == slot->known_base;
-    drop_all(slot, base, is_known ? slot->known_term : 0);
-    slot->has_hole = !is_known;
+    uint32_t generation = (uint32_t)(place >> 32);
+    return &log->segments[generation - log->segments[0].generation];
 }
 
-static void note_base(struct slot_log *slot, uint64_t index, uint64_t term)
+static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
 {
-    slot->known_base = index;
-    slot->known_term = term;
+    if (*at != 0)
+        segment_of(log, *at)->entries--;
+    if (place != 0)
+        segment_of(log, place)->entries++;
+    *at = place;
 }
 
-static void apply_base(struct slot_log *slot, uint64_t index, uint64_t term)
+/* Changes the place of an entry that the log has. */
+static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t place)
 {
-    note_base(slot, index, term);
-    if (index < slot->base)
-        return; /* a record that is older than the hole */
-    uint64_t dropped = index - slot->base;
-    if (dropped >= slot->count) {
-        drop_all(slot, index, term);
-        return;
-    }
-    slot->first += (uint32_t)dropped;
-    slot->count -= (uint32_t)dropped;
-    slot->base = index;
-    slot->base_term = term;
-    slot->has_hole = false;
+    set_place(log, place_at(slot, index), place);
+    slot->unordered_to = MAX(index, slot->unordered_to);
 }
 
-static void apply_cut(struct slot_log *slot, uint64_t from)
+static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t place)
 {
-    slot->cuts += from <= last_of(slot);
-    if (from <= slot->base) /* of a hole: the segments with the entries before it were removed */
-        begin_after_hole(slot, from - 1);
-    else if (from <= last_of(slot))
-        slot->count = (uint32_t)(from - slot->base - 1);
-}
-
-static void make_room(struct slot_log *slot)
-{
-    if (slot->first + slot->count < slot->capacity)
-        return;
-    if (slot->first > slot->count) {
+    bool is_full = slot->first + slot->count == slot->capacity;
+    if (is_full && slot->first > slot->count) {
         memcpy(slot->places, slot->places + slot->first, slot->count * sizeof(*slot->places));
         slot->first = 0;
-        return;
+    } else if (is_full) {
+        slot->capacity = slot->capacity == 0 ? PLACES_MIN : slot->capacity * 2;
+        slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
     }
-    slot->capacity = slot->capacity == 0 ? PLACES_MIN : slot->capacity * 2;
-    slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
+    uint64_t *at = &slot->places[slot->first + slot->count++];
+    *at = 0;
+    set_place(log, at, place);
+    if (place == 0)
+        slot->unordered_to = last_of(slot);
 }
 
-static void apply_entry(struct slot_log *slot, uint64_t index, uint64_t place)
+static void drop_after(struct raftlog *log, struct slot_log *slot, uint64_t last)
 {
-    apply_cut(slot, index);
-    if (index != last_of(slot) + 1)
-        begin_after_hole(slot, index - 1);
-    make_room(slot);
-    slot->places[slot->first + slot->count++] = place;
+    for (; slot->count > 0 && last_of(slot) > last; slot->count--)
+        set_place(log, place_at(slot, last_of(slot)), 0);
+    slot->unordered_to = MIN(slot->unordered_to, last);
 }
 
-static void apply_bounds(struct slot_log *slot, uint64_t base, uint64_t term, uint64_t last)
+static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, uint64_t term)
 {
-    note_base(slot, base, term);
-    if (last_of(slot) < last && last == base)
-        drop_all(slot, base, term);
-    else if (last_of(slot) < last)
-        begin_after_hole(slot, last);
-    else if (base > slot->base)
-        apply_base(slot, base, term);
-    apply_cut(slot, last + 1);
+    drop_after(log, slot, 0);
+    slot->first = 0;
+    slot->base = base;
+    slot->base_term = term;
 }
 
-static void apply_record(struct raftlog *log, const struct record *record, uint64_t place)
+/* Makes the log end with this entry. Entries that it lacks are lost, unless later records remove them or have them: the
+ * segments with their first records may have been deleted. */
+static void end_at(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
-    if (record->slot >= log->slot_count)
+    if (last < slot->base || (last > last_of(slot) && last - last_of(slot) > gap_max))
+        drop_all(log, slot, last == 0 ? 0 : last - 1, 0); /* the record with the base is lost */
+    drop_after(log, slot, last);
+    while (last_of(slot) < last)
+        append_place(log, slot, 0);
+}
+
+static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
+{
+    if (index < slot->base)
         return;
-    struct slot_log *slot = &log->slots[record->slot];
-    struct reader reader = reader_of(record->body);
+    if (index >= last_of(slot))
+        drop_all(log, slot, index, term);
+    for (; slot->base < index; slot->base++, slot->first++, slot->count--)
+        set_place(log, &slot->places[slot->first], 0);
+    slot->base_term = term;
+}
+
+/* Each record of a slot has the number of cuts before it, and in the lowest bit whether it is one. If the number is
+ * unexpected, a cut is lost, and entries that were not committed may have been replaced. */
+static void count_cuts(struct raftlog *log, struct slot_log *slot, uint32_t cuts)
+{
+    if (cuts >> 1 != slot->cuts && !MUTANT(lost_cut_unnoticed))
+        drop_after(log, slot, slot->state.commit);
+    slot->cuts = ((cuts >> 1) + (cuts & 1)) & CUTS_MASK;
+}
+
+/* NULL: the record is of no slot. */
+static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
+{
+    uint32_t number = (uint32_t)(head[10] | head[11] << 8);
+    bool is_of_write = head[8] == RECORD_START || head[8] == RECORD_SEAL || head[8] == RECORD_END;
+    return is_of_write || number >= log->slot_count ? NULL : &log->slots[number];
+}
+
+static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
+{
+    struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
+    count_cuts(log, slot, reader_le32(&reader));
     uint64_t a = reader_le64(&reader), b = reader_le64(&reader);
-    switch ((enum record_kind)record->kind) {
+    switch ((enum record_kind)head[8]) {
     case RECORD_ENTRY:
-        apply_entry(slot, a, place);
+        end_at(log, slot, a - 1, GAP_MAX);
+        append_place(log, slot, place);
+        break;
+    case RECORD_MOVED:
+        if (a > last_of(slot))
+            end_at(log, slot, a, GAP_MAX);
+        if (a > slot->base)
+            replace_place(log, slot, a, place);
         break;
     case RECORD_STATE:
         slot->state = (struct raftlog_state){a, b, reader_le64(&reader)};
         slot->has_state = true;
         break;
     case RECORD_CUT:
-        apply_cut(slot, a);
+        if (a <= last_of(slot))
+            end_at(log, slot, a - 1, 0);
         break;
     case RECORD_BASE:
-        apply_base(slot, a, b);
+        apply_base(log, slot, a, b);
         break;
     case RECORD_RESET:
-        note_base(slot, a, b);
-        slot->cuts++;
-        drop_all(slot, a, b);
+        drop_all(log, slot, a, b);
         break;
     case RECORD_BOUNDS:
-        apply_bounds(slot, a, b, reader_le64(&reader));
+        if (a < slot->base)
+            drop_all(log, slot, a, b);
+        apply_base(log, slot, a, b);
+        end_at(log, slot, reader_le64(&reader), INT32_MAX);
         break;
     case RECORD_START:
     case RECORD_SEAL:
@@ -149,22 +174,43 @@ static void apply_record(struct raftlog *log, const struct record *record, uint6
 
 void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
 {
-    for (size_t at = 0; at < records.len;) {
-        const uint8_t *head = records.data + at;
-        struct record record = {.kind = head[8],
-                                .slot = (uint16_t)(head[10] | head[11] << 8),
-                                .size = record_size(head)};
-        record.body = bytes_of(head + RECORD_HEAD_BYTES, record.size - (uint32_t)RECORD_HEAD_BYTES);
-        apply_record(log, &record, place + at);
-        at += record.size;
+    for (size_t at = 0; at < records.len; at += record_size(records.data + at)) {
+        struct slot_log *slot = slot_of(log, records.data + at);
+        if (slot != NULL)
+            apply_record(log, slot, records.data + at, place + at);
+    }
+}
+
+/* Sets the number of cuts in the records of a batch, for count_cuts. */
+static void put_cuts(struct raftlog *log, struct buf *records)
+{
+    for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
+        struct slot_log *slot = slot_of(log, records->data + at);
+        if (slot != NULL) {
+            slot->batch_cuts = slot->cuts;
+            slot->batch_last = last_of(slot);
+        }
+    }
+    for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
+        const uint8_t *head = records->data + at;
+        struct slot_log *slot = slot_of(log, head);
+        if (slot == NULL)
+            continue;
+        struct reader body = reader_of(bytes_of(head + RECORD_HEAD_BYTES, 8));
+        uint64_t index = reader_le64(&body);
+        bool is_entry = head[8] == RECORD_ENTRY;
+        bool is_cut = head[8] == RECORD_CUT || head[8] == RECORD_RESET || (is_entry && index <= slot->batch_last);
+        buf_set_le32(records, at + RECORD_CUTS_AT, slot->batch_cuts << 1 | is_cut);
+        slot->batch_cuts += is_cut;
+        if (is_entry || is_cut)
+            slot->batch_last = head[8] == RECORD_CUT ? index - 1 : index;
     }
 }
 
 /* ---- segments ------------------------------------------------------------------------------- */
 void raftlog_add_segment(struct raftlog *log, const struct segment *segment)
 {
-    log->segments = alloc_grow(log->segments, log->segments_count, &log->segments_capacity,
-                               sizeof(*log->segments));
+    log->segments = alloc_grow(log->segments, log->segments_count, &log->segments_capacity, sizeof(*log->segments));
     log->segments[log->segments_count++] = *segment;
 }
 
@@ -173,20 +219,13 @@ static struct segment *last_segment(const struct raftlog *log)
     return log->segments_count == 0 ? NULL : &log->segments[log->segments_count - 1];
 }
 
-static struct segment *segment_of(const struct raftlog *log, uint64_t place)
-{
-    uint32_t generation = (uint32_t)(place >> 32);
-    return &log->segments[generation - log->segments[0].generation];
-}
-
 /* Makes the spare segment at least this large. */
 static enum err extend_spare(struct raftlog *log, uint64_t bytes, struct why *why)
 {
     struct segment *spare = &log->spare;
     enum err err = OK;
     if (spare->file == NULL) {
-        err = log->files->ops->open(log->files, log->next_number, true, &spare->file, &spare->bytes,
-                                    why);
+        err = log->files->ops->open(log->files, log->next_number, true, &spare->file, &spare->bytes, why);
         if (err != OK)
             return err;
         spare->number = log->next_number++;
@@ -202,7 +241,7 @@ static uint64_t next_bytes(const struct raftlog *log)
 {
     const struct segment *last = last_segment(log);
     uint64_t bytes = last == NULL ? log->files->first_bytes : last->bytes * 2;
-    return bytes < log->files->most_bytes ? bytes : log->files->most_bytes;
+    return MIN(bytes, log->files->most_bytes);
 }
 
 static void put_slots(struct raftlog *log, struct raftlog_batch *batch)
@@ -212,10 +251,9 @@ static void put_slots(struct raftlog *log, struct raftlog_batch *batch)
         if (slot->has_state)
             raftlog_put_state(batch, i, &slot->state);
         if (last_of(slot) > 0)
-            record_put_bounds(batch, i,
-                              &(struct raftlog_bounds){.base = slot->base,
-                                                       .base_term = slot->base_term,
-                                                       .last = last_of(slot)});
+            record_put_bounds(
+                batch, i,
+                &(struct raftlog_bounds){.base = slot->base, .base_term = slot->base_term, .last = last_of(slot)});
     }
 }
 
@@ -229,10 +267,36 @@ static enum err seal(struct raftlog *log, struct why *why)
     struct raftlog_batch batch = {0};
     record_put_seal(&batch);
     record_put_end(&batch);
-    (void)record_finish(&batch, place_of(last->generation, log->end), log->durable, log->chain);
-    enum err err =
-        log->files->ops->write(last->file, buf_bytes(&batch.records), log->end, true, why);
+    (void)record_finish(&batch, place_of(last->generation, log->end), last->secret, log->durable, log->chain);
+    enum err err = log->files->ops->write(last->file, buf_bytes(&batch.records), log->end, true, why);
     raftlog_batch_done(&batch);
+    return err;
+}
+
+static bool has_room(const struct raftlog *log, uint64_t segment_bytes)
+{
+    return segment_bytes <= log->spare.bytes || log->files->ops->has_room(log->files, segment_bytes - log->spare.bytes);
+}
+
+/* Prepares the next segment, with room for `more` bytes: its file, and its first write in log->own. After
+ * ERR_DISK_FULL the log is unchanged. */
+static enum err prepare_segment(struct raftlog *log, size_t more, struct why *why)
+{
+    raftlog_batch_clear(&log->own);
+    put_slots(log, &log->own);
+    if (log->own.count == 0) /* every segment begins with a write */
+        record_put_bounds(&log->own, 0, &(struct raftlog_bounds){0});
+    record_put_end(&log->own);
+    put_cuts(log, &log->own.records);
+    uint64_t bytes = next_bytes(log);
+    uint64_t needed = SEGMENT_HEAD_BYTES + log->own.records.len + more + SEAL_BYTES;
+    while (bytes < needed)
+        bytes *= 2;
+    while (bytes / 2 >= needed && bytes / 2 % PAGE_BYTES == 0 && !has_room(log, bytes))
+        bytes /= 2;
+    enum err err = has_room(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
+    if (err == ERR_DISK_FULL) /* a short one will do */
+        err = extend_spare(log, (needed + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
     return err;
 }
 
@@ -242,26 +306,16 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
     struct segment *last = last_segment(log);
     struct buf start = BUF_INIT;
     uint32_t generation = last == NULL ? 1 : last->generation + 1;
-    raftlog_batch_clear(&log->own);
-    put_slots(log, &log->own);
-    if (log->own.count == 0) /* every segment begins with a write */
-        record_put_bounds(&log->own, 0, &(struct raftlog_bounds){0});
-    record_put_end(&log->own);
-    uint64_t bytes = next_bytes(log);
-    uint64_t needed = SEGMENT_HEAD_BYTES + log->own.records.len + more + SEAL_BYTES;
-    while (bytes < needed)
-        bytes *= 2;
-    enum err err = extend_spare(log, bytes, why);
-    if (err == ERR_DISK_FULL) /* a short one will do */
-        err = extend_spare(log, (needed + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
+    enum err err = prepare_segment(log, more, why);
     if (err == OK)
         err = seal(log, why);
     FAILPOINT("raftlog.sealed");
     if (err == OK) {
+        uint64_t secret = MUTANT(payload_is_record) ? 0 : log->files->ops->new_secret(log->files);
+        log->spare.secret = secret;
         log->durable = place_of(generation, 0);
-        log->chain =
-            record_finish(&log->own, place_of(generation, SEGMENT_HEAD_BYTES), log->durable, 0);
-        record_put_segment(&start, generation);
+        log->chain = record_finish(&log->own, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable, 0);
+        record_put_segment(&start, generation, secret);
         buf_append_bytes(&start, buf_bytes(&log->own.records));
         err = log->files->ops->write(log->spare.file, buf_bytes(&start), 0, false, why);
     }
@@ -271,6 +325,7 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
         log->spare.generation = generation;
         mutex_lock(&log->lock);
         raftlog_add_segment(log, &log->spare);
+        log->spare_origin = 0;
         mutex_unlock(&log->lock);
         log->spare = (struct segment){0};
     }
@@ -279,26 +334,20 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
 }
 
 /* ---- removal -------------------------------------------------------------------------------- */
-/* The generation of the oldest segment in which a slot has an entry. */
-static uint32_t oldest_needed(const struct raftlog *log)
+static bool is_reusable(const struct raftlog *log, const struct segment *segment)
 {
-    uint32_t ret = last_segment(log)->generation;
-    for (uint32_t i = 0; i < log->slot_count; i++) {
-        const struct slot_log *slot = &log->slots[i];
-        uint32_t generation = slot->count == 0 ? ret : (uint32_t)(slot->places[slot->first] >> 32);
-        ret = generation < ret ? generation : ret;
-    }
-    return ret;
+    return log->spare.file == NULL && segment->bytes == log->files->most_bytes && segment->generation > log->renewed;
 }
 
 /* Takes the first segment out of the list if nothing needs it. */
 static bool take_unneeded(struct raftlog *log, struct segment *ret)
 {
     mutex_lock(&log->lock);
-    bool is_unneeded =
-        log->segments[0].generation < oldest_needed(log) && log->segments[0].readers == 0;
+    bool is_unneeded = log->segments_count > 1 && log->segments[0].entries == 0 && log->segments[0].readers == 0;
     if (is_unneeded) {
         *ret = log->segments[0];
+        ret->origin = ret->origin == 0 ? ret->generation : ret->origin;
+        log->spare_origin = is_reusable(log, ret) ? ret->origin : log->spare_origin;
         log->segments_count--;
         memmove(log->segments, log->segments + 1, log->segments_count * sizeof(*log->segments));
     }
@@ -313,7 +362,11 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
         return OK;
     log->spare = (struct segment){0};
     log->files->ops->close(spare.file);
-    return log->files->ops->remove(log->files, spare.number, why);
+    enum err err = log->files->ops->remove(log->files, spare.number, why);
+    mutex_lock(&log->lock);
+    log->spare_origin = 0;
+    mutex_unlock(&log->lock);
+    return err;
 }
 
 /* What allows the removal is durable. One segment is used again. */
@@ -323,17 +376,14 @@ static enum err remove_unneeded(struct raftlog *log, struct why *why)
     struct segment old;
     enum err err = OK;
     while (err == OK && take_unneeded(log, &old)) {
-        if (log->spare.file == NULL && old.bytes == log->files->most_bytes &&
-            !log->keeps_no_spare) {
+        if (is_reusable(log, &old)) {
             log->spare = old; /* without its header it is not taken for a part of the log */
-            log->spare.is_reused = true;
             err = log->files->ops->write(old.file, bytes_of(unused, sizeof(unused)), 0, true, why);
             continue;
         }
         log->files->ops->close(old.file);
         err = log->files->ops->remove(log->files, old.number, why);
     }
-    log->keeps_no_spare &= log->segments_count > 1;
     return err;
 }
 
@@ -355,18 +405,16 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
     static const uint8_t zeros[PAGE_BYTES];
     const struct segment *last = last_segment(log);
     uint64_t block = log->files->block_bytes, zone = ZONE_BLOCKS * block, end = log->end + bytes;
-    if (last->is_reused || bytes > SHORT_WRITE_BLOCKS * block || end / zone == log->end / zone)
+    if (last->origin != 0 || bytes > SHORT_WRITE_BLOCKS * block || end / zone == log->end / zone)
         return OK;
     assert(block <= sizeof(zeros));
     enum err err = OK;
-    for (uint64_t at = (end / block + 1) * block;
-         err == OK && at % zone != 0 && at + block <= last->bytes; at += block)
+    for (uint64_t at = (end / block + 1) * block; err == OK && at % zone != 0 && at + block <= last->bytes; at += block)
         err = log->files->ops->write(last->file, bytes_of(zeros, block), at, false, why);
     return err;
 }
 
-static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, bool sync,
-                             struct why *why)
+static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why)
 {
     if (batch->count > 0)
         record_put_end(batch);
@@ -382,8 +430,8 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
     uint64_t place = place_of(last->generation, log->end);
     if (sync && bytes == 0 && place == log->durable)
         return OK;
-    uint32_t chain =
-        bytes == 0 ? log->chain : record_finish(batch, place, log->durable, log->chain);
+    put_cuts(log, &batch->records);
+    uint32_t chain = bytes == 0 ? log->chain : record_finish(batch, place, last->secret, log->durable, log->chain);
     FAILPOINT("raftlog.write");
     err = log->files->ops->write(last->file, buf_bytes(&batch->records), log->end, sync, why);
     if (err != OK)
@@ -404,6 +452,7 @@ enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sy
 {
     assert(!log->read_only);
     mutex_lock(&log->write_lock);
+    log->movable_bytes += (int64_t)batch->records.len;
     enum err err = write_locked(log, batch, sync, why);
     mutex_unlock(&log->write_lock);
     raftlog_batch_clear(batch);
@@ -414,69 +463,138 @@ void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch)
 {
     if (batch->count > 0) {
         record_put_end(batch);
+        put_cuts(log, &batch->records);
         raftlog_apply(log, buf_bytes(&batch->records), 0);
     }
     raftlog_batch_clear(batch);
 }
 
 /* ---- entries that keep old files ------------------------------------------------------------ */
-static enum err put_again(struct raftlog *log, uint32_t number, struct raftlog_batch *batch)
+static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot, uint64_t index)
 {
-    const struct slot_log *slot = &log->slots[number];
-    struct buf buf = BUF_INIT;
-    struct raftlog_entry entry;
-    uint64_t first = slot->base + 1, last = last_of(slot);
-    enum err err = OK;
-    for (uint64_t i = first; err == OK && i <= last && batch->records.len <= MOVED_MAX_BYTES; i++) {
-        err = raftlog_read(log, number, i, &buf, &entry);
-        if (err == OK)
-            raftlog_put_entry(batch, number, &entry);
+    return *place_at(slot, index) >> 32 == log->segments[0].generation;
+}
+
+/* The slot's last entry in the oldest segment; 0: none. */
+static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log *slot)
+{
+    uint64_t low = MAX(slot->unordered_to, slot->base);
+    for (uint64_t high = last_of(slot); low < high;) {
+        uint64_t middle = high - (high - low) / 2;
+        if (is_in_oldest(log, slot, middle))
+            low = middle;
+        else
+            high = middle - 1;
     }
-    buf_done(&buf);
+    while (low > slot->base && !is_in_oldest(log, slot, low))
+        low--;
+    return low > slot->base ? low : 0;
+}
+
+/* Entries that are written again. Their writes are short, so that they fill the files. */
+struct move {
+    struct raftlog_batch batch;
+    struct buf entry;
+    uint64_t bytes; /* written */
+    bool is_full;   /* the disk has no room for more */
+};
+
+/* Moved entries leave some space free. An empty segment may take the last bytes, because old ones can go after it.
+ * Returns an error only if the disk has failed. */
+static enum err reserve_segment(struct raftlog *log, struct move *move, size_t bytes, struct why *why)
+{
+    enum err err = bytes == 0 || has_room(log, bytes) ? prepare_segment(log, bytes, why) : ERR_DISK_FULL;
+    move->is_full = err == ERR_DISK_FULL;
+    return move->is_full ? OK : err;
+}
+
+static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
+{
+    size_t bytes = move->batch.records.len + SEAL_BYTES; /* the end is shorter than a seal */
+    enum err err = move->batch.count == 0 || fits(log, bytes) ? OK : reserve_segment(log, move, bytes, why);
+    if (err == OK && !move->is_full && move->batch.count > 0) {
+        err = write_locked(log, &move->batch, false, why);
+        move->bytes += move->batch.records.len;
+    }
+    raftlog_batch_clear(&move->batch);
     return err;
 }
 
-/* Writes all entries of the slot again. The first one replaces all, so they must be one write. */
-static enum err move_locked(struct raftlog *log, uint32_t number, struct why *why)
+static enum err move_slot(struct raftlog *log, uint32_t number, struct move *move, struct why *why)
 {
     struct slot_log *slot = &log->slots[number];
-    struct raftlog_batch batch = {0};
-    if (slot->count == 0 || (slot->is_unmovable && slot->unmovable_base == slot->base))
-        return OK;
-    enum err err = put_again(log, number, &batch);
-    slot->is_unmovable = err == ERR_CORRUPT || batch.records.len > MOVED_MAX_BYTES;
-    slot->unmovable_base = slot->base;
-    if (slot->is_unmovable)
-        err = OK; /* a damaged entry does no harm if it is applied */
-    else if (err == OK)
-        err = write_locked(log, &batch, false, why);
-    else
-        (void)why_set(why, err, "cannot read the Raft log of slot %u", number);
-    raftlog_batch_done(&batch);
+    struct raftlog_entry entry;
+    uint64_t last = last_in_oldest(log, slot);
+    enum err err = OK;
+    for (uint64_t i = slot->base + 1; err == OK && !move->is_full && i <= last; i++) {
+        if (!is_in_oldest(log, slot, i))
+            continue;
+        err = raftlog_read(log, number, i, &move->entry, &entry);
+        if (err == OK) {
+            record_put_moved(&move->batch, number, &entry);
+        } else if (err == ERR_CORRUPT) { /* as the next start would find it */
+            mutex_lock(&log->lock);
+            replace_place(log, slot, i, 0);
+            mutex_unlock(&log->lock);
+        } else {
+            return why_set(why, err, "cannot read the Raft log of slot %u", number);
+        }
+        err = move->batch.records.len < log->files->most_bytes / 16 ? OK : write_moved(log, move, why);
+    }
     return err;
+}
+
+/* Moves the entries of the slots from `first` to before `end` out of the oldest segment, and deletes it if it has no others. */
+static enum err move_oldest(struct raftlog *log, uint32_t first, uint32_t end, struct move *move, struct why *why)
+{
+    enum err err = OK;
+    for (uint32_t i = first; err == OK && i < end; i++)
+        err = move_slot(log, i, move, why);
+    if (err == OK)
+        err = write_moved(log, move, why);
+    if (err == OK && fits(log, 0))
+        err = write_locked(log, &move->batch, true, why);
+    return err == OK && fits(log, 0) ? remove_unneeded(log, why) : err;
+}
+
+static void move_done(struct move *move)
+{
+    raftlog_batch_done(&move->batch);
+    buf_done(&move->entry);
 }
 
 enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
 {
+    struct move move = {0};
+    enum err err = OK;
     mutex_lock(&log->write_lock);
-    enum err err = move_locked(log, number, why);
-    if (err == OK)
-        err = write_locked(log, &(struct raftlog_batch){0}, true, why);
+    if (log->segments_count > 1 && log->movable_bytes > 0)
+        err = move_oldest(log, number, number + 1, &move, why);
+    log->movable_bytes -= (int64_t)move.bytes;
     mutex_unlock(&log->write_lock);
+    move_done(&move);
     return err;
 }
 
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
-    log->keeps_no_spare = true; /* until the old files are gone */
+    struct move move = {0};
+    uint32_t newest = last_segment(log)->generation, moved = 0;
+    uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
+    log->renewed = newest;
     enum err err = drop_spare(log, why);
     if (err == OK)
+        err = reserve_segment(log, &move, 0, why);
+    if (err == OK && !move.is_full)
         err = begin_segment(log, 0, why);
-    if (err == ERR_DISK_FULL)
-        return OK;
-    for (uint32_t i = 0; err == OK && i < log->slot_count; i++)
-        err = move_locked(log, i, why);
-    return err == OK ? write_locked(log, &(struct raftlog_batch){0}, true, why) : err;
+    /* A segment that is being read stays until a later write. */
+    while (err == OK && !move.is_full && move.bytes < max_bytes && log->segments[0].generation <= newest &&
+           log->segments[0].generation != moved) {
+        moved = log->segments[0].generation;
+        err = move_oldest(log, 0, log->slot_count, &move, why);
+    }
+    move_done(&move);
+    return err;
 }
 
 enum err raftlog_renew(struct raftlog *log, struct why *why)
@@ -497,7 +615,6 @@ void raftlog_get_bounds(struct raftlog *log, uint32_t number, struct raftlog_bou
                                    .base_term = slot->base_term,
                                    .last = last_of(slot),
                                    .has_state = slot->has_state,
-                                   .has_hole = slot->has_hole,
                                    .cuts = slot->cuts};
     mutex_unlock(&log->lock);
 }
@@ -510,9 +627,22 @@ void raftlog_get_state(struct raftlog *log, uint32_t number, struct raftlog_stat
     mutex_unlock(&log->lock);
 }
 
+uint64_t raftlog_find_lost(struct raftlog *log, uint32_t number, uint64_t after)
+{
+    assert(number < log->slot_count);
+    mutex_lock(&log->lock);
+    const struct slot_log *slot = &log->slots[number];
+    uint64_t index = (MAX(after, slot->base)) + 1;
+    while (index <= slot->unordered_to && *place_at(slot, index) != 0)
+        index++;
+    uint64_t ret = index <= slot->unordered_to ? index : 0;
+    mutex_unlock(&log->lock);
+    return ret;
+}
+
 /* The first read takes a short record whole. */
-static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t bytes_left,
-                            uint64_t offset, struct buf *buf, struct why *why)
+static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t bytes_left, uint64_t offset,
+                            struct buf *buf, struct why *why)
 {
     size_t first = bytes_left < READ_BYTES ? (size_t)bytes_left : READ_BYTES;
     buf_clear(buf);
@@ -524,24 +654,23 @@ static enum err read_record(struct raftlog *log, struct log_file *file, uint64_t
         return ERR_CORRUPT;
     if (size <= first)
         return OK;
-    return log->files->ops->read(file, buf_extend(buf, size - first), size - first, offset + first,
-                                 why);
+    return log->files->ops->read(file, buf_extend(buf, size - first), size - first, offset + first, why);
 }
 
-enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, struct buf *buf,
-                      struct raftlog_entry *ret)
+enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, struct buf *buf, struct raftlog_entry *ret)
 {
     assert(number < log->slot_count);
     mutex_lock(&log->lock);
     const struct slot_log *slot = &log->slots[number];
-    if (index <= slot->base || index > last_of(slot)) {
+    bool is_there = index > slot->base && index <= last_of(slot);
+    uint64_t place = is_there ? *place_at(slot, index) : 0;
+    if (place == 0) {
         mutex_unlock(&log->lock);
-        return ERR_NOT_FOUND;
+        return is_there ? ERR_CORRUPT : ERR_NOT_FOUND;
     }
-    uint64_t place = slot->places[slot->first + (index - slot->base - 1)];
     struct segment *segment = segment_of(log, place);
     struct log_file *file = segment->file;
-    uint64_t offset = place & UINT32_MAX, left = segment->bytes - offset;
+    uint64_t offset = place & UINT32_MAX, left = segment->bytes - offset, secret = segment->secret;
     segment->readers++;
     mutex_unlock(&log->lock);
 
@@ -552,8 +681,8 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
     mutex_unlock(&log->lock);
     if (err != OK)
         return err;
-    if (!record_parse(buf_bytes(buf), place, &record) || record.kind != RECORD_ENTRY ||
-        record.slot != number)
+    if (!record_parse(buf_bytes(buf), place, secret, &record) ||
+        (record.kind != RECORD_ENTRY && record.kind != RECORD_MOVED) || record.slot != number)
         return ERR_CORRUPT;
     struct reader reader = reader_of(record.body);
     ret->index = reader_le64(&reader);
@@ -580,6 +709,10 @@ void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_
     bool is_empty = log->segments_count == 0;
     *ret_oldest = is_empty ? 0 : log->segments[0].generation;
     *ret_newest = is_empty ? 0 : last_segment(log)->generation;
+    for (uint32_t i = 0; i <= log->segments_count && !MUTANT(reused_file_is_new); i++) {
+        uint32_t origin = i < log->segments_count ? log->segments[i].origin : log->spare_origin;
+        *ret_oldest = origin == 0 ? *ret_oldest : MIN(*ret_oldest, origin);
+    }
     mutex_unlock(&log->lock);
 }
 
@@ -588,23 +721,14 @@ uint64_t raftlog_oldest(struct raftlog *log, uint32_t number, uint64_t entries_b
     if (raftlog_bytes(log) <= 2 * entries_bytes + (uint64_t)SPARE_FILES * log->files->most_bytes)
         return 0;
     mutex_lock(&log->lock);
-    const struct slot_log *slot = &log->slots[number];
-    uint32_t low = 0, high = log->segments_count < 2 ? 0 : slot->count;
-    while (low < high) { /* places ascend, but for entries that were replaced */
-        uint32_t middle = low + (high - low) / 2;
-        if (slot->places[slot->first + middle] >> 32 == log->segments[0].generation)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    uint64_t ret = low == 0 ? 0 : slot->base + low;
+    uint64_t ret = log->segments_count < 2 ? 0 : last_in_oldest(log, &log->slots[number]);
     mutex_unlock(&log->lock);
     return ret;
 }
 
 /* ---- open and close ------------------------------------------------------------------------- */
-enum err raftlog_open(struct log_files *files, uint32_t slot_count, bool creates, bool read_only,
-                      struct raftlog **ret, struct why *why)
+enum err raftlog_open(struct log_files *files, uint32_t slot_count, bool creates, bool read_only, struct raftlog **ret,
+                      struct why *why)
 {
     struct raftlog *log = alloc_zero(sizeof(*log));
     mutex_init(&log->write_lock);
@@ -615,6 +739,7 @@ enum err raftlog_open(struct log_files *files, uint32_t slot_count, bool creates
     log->slots = alloc_array(slot_count, sizeof(*log->slots));
     log->next_number = 1;
     enum err err = raftlog_load(log, why);
+    log->movable_bytes = (int64_t)raftlog_bytes(log);
     if (err == OK && log->segments_count == 0 && !creates)
         err = ERR_NOT_FOUND;
     if (err == OK && log->segments_count == 0) {
@@ -662,7 +787,12 @@ enum err raftlog_sweep(struct raftlog *log, struct why *why)
     return err;
 }
 
-bool raftlog_is_damaged(const struct raftlog *log)
+void raftlog_get_places(struct raftlog *log, struct raftlog_places *ret)
 {
-    return log->is_damaged;
+    mutex_lock(&log->write_lock);
+    uint32_t generation = last_segment(log)->generation;
+    *ret = (struct raftlog_places){.synced = log->durable,
+                                   .end = log->is_sealed ? place_of(generation + 1, 0) : place_of(generation, log->end),
+                                   .damaged_to = log->damaged_to};
+    mutex_unlock(&log->write_lock);
 }

@@ -5,7 +5,7 @@
 #include "base/crc.h"
 #include "raftlog/internal.h"
 
-enum { CHAIN_AT = RECORD_HEAD_BYTES + 8, KIND_AT = 8, ALIGN = 8 };
+enum { CHAIN_AT = RECORD_HEAD_BYTES + 8, KIND_AT = 8, TAG_AT = 12, ALIGN = 8 };
 
 static uint32_t align(size_t size)
 {
@@ -21,6 +21,8 @@ static size_t put_head(struct buf *records, uint8_t kind, uint8_t entry_kind, ui
     buf_put_u8(records, kind);
     buf_put_u8(records, entry_kind);
     buf_put_le16(records, (uint16_t)slot);
+    buf_put_le32(records, 0); /* tag */
+    buf_put_le32(records, 0); /* cuts */
     return at;
 }
 
@@ -44,8 +46,8 @@ static size_t begin(struct raftlog_batch *batch, uint8_t kind, uint8_t entry_kin
     return put_head(&batch->records, kind, entry_kind, slot);
 }
 
-static void put_numbers(struct raftlog_batch *batch, uint8_t kind, uint32_t slot,
-                        const uint64_t *numbers, unsigned count)
+static void put_numbers(struct raftlog_batch *batch, uint8_t kind, uint32_t slot, const uint64_t *numbers,
+                        unsigned count)
 {
     size_t at = begin(batch, kind, 0, slot);
     for (unsigned i = 0; i < count; i++)
@@ -53,22 +55,29 @@ static void put_numbers(struct raftlog_batch *batch, uint8_t kind, uint32_t slot
     put_end(&batch->records, at);
 }
 
-void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot,
-                       const struct raftlog_entry *entry)
+static void put_entry(struct raftlog_batch *batch, uint8_t kind, uint32_t slot, const struct raftlog_entry *entry)
 {
     buf_reserve(&batch->records, entry->payload.len + 64);
-    size_t at = begin(batch, RECORD_ENTRY, entry->kind, slot);
+    size_t at = begin(batch, kind, entry->kind, slot);
     buf_put_le64(&batch->records, entry->index);
     buf_put_le64(&batch->records, entry->term);
     buf_append_bytes(&batch->records, entry->payload);
     put_end(&batch->records, at);
 }
 
-void raftlog_put_state(struct raftlog_batch *batch, uint32_t slot,
-                       const struct raftlog_state *state)
+void raftlog_put_entry(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry)
 {
-    put_numbers(batch, RECORD_STATE, slot,
-                (const uint64_t[]){state->term, state->vote, state->commit}, 3);
+    put_entry(batch, RECORD_ENTRY, slot, entry);
+}
+
+void record_put_moved(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_entry *entry)
+{
+    put_entry(batch, RECORD_MOVED, slot, entry);
+}
+
+void raftlog_put_state(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_state *state)
+{
+    put_numbers(batch, RECORD_STATE, slot, (const uint64_t[]){state->term, state->vote, state->commit}, 3);
 }
 
 void raftlog_put_cut(struct raftlog_batch *batch, uint32_t slot, uint64_t from)
@@ -86,11 +95,9 @@ void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t inde
     put_numbers(batch, RECORD_RESET, slot, (const uint64_t[]){index, term}, 2);
 }
 
-void record_put_bounds(struct raftlog_batch *batch, uint32_t slot,
-                       const struct raftlog_bounds *bounds)
+void record_put_bounds(struct raftlog_batch *batch, uint32_t slot, const struct raftlog_bounds *bounds)
 {
-    put_numbers(batch, RECORD_BOUNDS, slot,
-                (const uint64_t[]){bounds->base, bounds->base_term, bounds->last}, 3);
+    put_numbers(batch, RECORD_BOUNDS, slot, (const uint64_t[]){bounds->base, bounds->base_term, bounds->last}, 3);
 }
 
 void record_put_seal(struct raftlog_batch *batch)
@@ -117,20 +124,26 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
 }
 
 /* ---- checksums ------------------------------------------------------------------------------ */
-/* Bound to the place: what an earlier use of the file left behind is not valid. */
-static uint32_t checksum(struct bytes record, uint64_t place)
+/* A search for records also reads payloads, whose bytes a client has chosen. A valid record needs all 64 bits of the
+ * secret: the low half is its tag, and the high half is a part of its checksum. */
+static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
 {
-    uint8_t bytes[8];
-    for (unsigned i = 0; i < sizeof(bytes); i++)
+    uint8_t bytes[12];
+    for (unsigned i = 0; i < 8; i++)
         bytes[i] = (uint8_t)(place >> 8 * i);
-    return crc32c_more(crc32c(bytes_of(bytes, sizeof(bytes))),
-                       bytes_of(record.data + 4, record.len - 4));
+    for (unsigned i = 0; i < 4; i++)
+        bytes[8 + i] = (uint8_t)(secret >> (32 + 8 * i));
+    return crc32c_more(crc32c(bytes_of(bytes, sizeof(bytes))), bytes_of(record.data + 4, record.len - 4));
+}
+
+static uint32_t le32_at(const uint8_t *at)
+{
+    return (uint32_t)at[0] | (uint32_t)at[1] << 8 | (uint32_t)at[2] << 16 | (uint32_t)at[3] << 24;
 }
 
 static uint32_t length_at(const uint8_t *head)
 {
-    return (uint32_t)head[4] | (uint32_t)head[5] << 8 | (uint32_t)head[6] << 16 |
-           (uint32_t)head[7] << 24;
+    return le32_at(head + 4);
 }
 
 uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES])
@@ -138,26 +151,24 @@ uint32_t record_size(const uint8_t head[RECORD_HEAD_BYTES])
     return align((size_t)RECORD_HEAD_BYTES + length_at(head));
 }
 
-bool record_has_length(const uint8_t head[RECORD_HEAD_BYTES])
+static bool has_length(const uint8_t head[RECORD_HEAD_BYTES])
 {
     static const uint8_t lengths[RECORD_KINDS] = {
         [RECORD_START] = 12, [RECORD_STATE] = 24,  [RECORD_CUT] = 8, [RECORD_BASE] = 16,
         [RECORD_RESET] = 16, [RECORD_BOUNDS] = 24, [RECORD_END] = 4};
     uint8_t kind = head[KIND_AT];
-    if (kind == RECORD_ENTRY)
+    if (kind == RECORD_ENTRY || kind == RECORD_MOVED)
         return length_at(head) >= 16;
     return kind != 0 && kind < RECORD_KINDS && length_at(head) == lengths[kind];
 }
 
 uint32_t record_sum(uint32_t all, uint32_t crc)
 {
-    uint8_t bytes[4] = {(uint8_t)crc, (uint8_t)(crc >> 8), (uint8_t)(crc >> 16),
-                        (uint8_t)(crc >> 24)};
+    uint8_t bytes[4] = {(uint8_t)crc, (uint8_t)(crc >> 8), (uint8_t)(crc >> 16), (uint8_t)(crc >> 24)};
     return crc32c_more(all, bytes_of(bytes, sizeof(bytes)));
 }
 
-uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t durable,
-                       uint32_t chain)
+uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain)
 {
     struct buf *records = &batch->records;
     buf_set_le32(records, RECORD_HEAD_BYTES, (uint32_t)durable);
@@ -169,7 +180,8 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t dur
         if (head[KIND_AT] == RECORD_END)
             buf_set_le32(records, at + RECORD_HEAD_BYTES, all);
         struct bytes record = bytes_of(head, (size_t)RECORD_HEAD_BYTES + length_at(head));
-        crc = checksum(record, place + at);
+        buf_set_le32(records, at + TAG_AT, (uint32_t)secret);
+        crc = checksum(record, place + at, secret);
         buf_set_le32(records, at, crc);
         all = record_sum(all, crc);
         at += record_size(head);
@@ -177,13 +189,14 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t dur
     return crc;
 }
 
-bool record_parse(struct bytes bytes, uint64_t place, struct record *ret)
+bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct record *ret)
 {
     if (bytes.len < RECORD_HEAD_BYTES)
         return false;
     uint8_t kind = bytes.data[KIND_AT];
     uint32_t length = length_at(bytes.data);
-    if (!record_has_length(bytes.data) || length > bytes.len - RECORD_HEAD_BYTES)
+    if (le32_at(bytes.data + TAG_AT) != (uint32_t)secret || !has_length(bytes.data) ||
+        length > bytes.len - RECORD_HEAD_BYTES)
         return false;
     struct bytes record = bytes_of(bytes.data, (size_t)RECORD_HEAD_BYTES + length);
     struct reader reader = reader_of(record);
@@ -193,30 +206,47 @@ bool record_parse(struct bytes bytes, uint64_t place, struct record *ret)
                            .crc = reader_le32(&reader),
                            .size = align(record.len),
                            .body = bytes_of(bytes.data + RECORD_HEAD_BYTES, length)};
-    return ret->crc == checksum(record, place);
+    return ret->crc == checksum(record, place, secret);
 }
 
 /* ---- the header of a segment ---------------------------------------------------------------- */
 #define MAGIC "LETHELOG"
 
-void record_put_segment(struct buf *buf, uint32_t generation)
+/* It has two copies, because no record can be verified without it. */
+enum { COPY_BYTES = SEGMENT_HEAD_BYTES / 2, COPY_CRC_AT = 24 };
+
+void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret)
 {
-    size_t at = buf->len;
-    buf_append(buf, MAGIC, 8);
-    buf_put_le32(buf, LOG_VERSION);
-    buf_put_le32(buf, generation);
-    buf_put_le32(buf, crc32c(bytes_of(buf->data + at, buf->len - at)));
-    buf_put_le32(buf, 0);
+    for (unsigned copy = 0; copy < 2; copy++) {
+        size_t at = buf->len;
+        buf_append(buf, MAGIC, 8);
+        buf_put_le32(buf, LOG_VERSION);
+        buf_put_le32(buf, generation);
+        buf_put_le64(buf, secret);
+        buf_put_le32(buf, crc32c(bytes_of(buf->data + at, COPY_CRC_AT)));
+        buf_put_le32(buf, 0);
+    }
 }
 
-uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], bool *ret_is_damaged)
+static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
 {
-    static const uint8_t unused[SEGMENT_HEAD_BYTES];
-    struct reader reader = reader_of(bytes_of(head, SEGMENT_HEAD_BYTES));
+    struct reader reader = reader_of(bytes_of(copy, COPY_BYTES));
     struct bytes magic = reader_bytes(&reader, 8);
     uint32_t version = reader_le32(&reader), generation = reader_le32(&reader);
+    *ret_secret = reader_le64(&reader);
     bool is_valid = bytes_is_equal(magic, bytes_of(MAGIC, 8)) && version == LOG_VERSION &&
-                    generation != 0 && reader_le32(&reader) == crc32c(bytes_of(head, 16));
-    *ret_is_damaged = !is_valid && memcmp(head, unused, sizeof(unused)) != 0;
+                    reader_le32(&reader) == crc32c(bytes_of(copy, COPY_CRC_AT));
     return is_valid ? generation : 0;
+}
+
+uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
+{
+    static const uint8_t unused[COPY_BYTES];
+    uint32_t generation = get_copy(head, ret_secret);
+    if (generation == 0)
+        generation = get_copy(head + COPY_BYTES, ret_secret);
+    /* If one copy is zero, the header was being written or cleared. */
+    *ret_is_damaged =
+        generation == 0 && memcmp(head, unused, COPY_BYTES) != 0 && memcmp(head + COPY_BYTES, unused, COPY_BYTES) != 0;
+    return generation;
 }

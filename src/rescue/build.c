@@ -6,19 +6,25 @@
  *   A+1..L   entries of its log, at their own indexes
  *   ..J      deletes of the journal that are still missing, at their own indexes, so their ids do not change
  *   H+2^28.. (H: highest known index) deletes of the journal whose index has another entry in the log, which was
- *            never committed; then an index for each channel whose last seq is raised
+ *            never committed; jobs and limits of the journal; entries after a lost one; retries of the journal;
+ *            then an index for each channel whose last seq is raised, and one for the seq base
  *   base     the last index. The new log is empty and begins after it
  *
- * The directory has a temporary name until it is complete. */
+ * The files are built in the folder STORE_UNFINISHED of the data directory, which may be the root of a volume. No store
+ * opens while that folder exists. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/arena.h"
+#include "base/map.h"
 #include "msg/msg.h"
 #include "rescue/copy.h"
+#include "rescue/forgotten.h"
+#include "rescue/inherit.h"
 #include "rescue/journal.h"
 #include "rescue/rescue.h"
 #include "sys/file.h"
@@ -32,12 +38,129 @@ struct build {
     const struct rescue_options *options;
     struct rescue_report *report;
     const struct journal *journal;
-    struct store *store; /* the new one */
-    struct msg *msg;     /* owned */
+    struct store *store;   /* the new one */
+    struct msg *msg;       /* owned */
+    uint64_t old_seq_base; /* new channels of the old cluster began above this seq */
     /* The current slot: */
+    struct forgotten *forgotten; /* owned */
     uint32_t slot;
-    uint64_t term, index; /* of the last applied entry; the term is higher than all known ones */
+    const struct journal_record *mark; /* the newest one of the journal; NULL: none */
+    uint64_t term, index;              /* of the last applied entry; the term is higher than all known ones */
 };
+
+/* ---- entries after a lost one ---------------------------------------------------------------------- */
+
+/* Whether the restore applies this entry from the log of the chosen source. */
+static bool is_in_chosen(const struct build *build, const struct raftlog_entry *entry)
+{
+    int number = build->report->slots[build->slot].source;
+    if (number < 0)
+        return false;
+    const struct rescue_source *chosen = &build->options->sources[number];
+    const struct rescue_slot *slot = &chosen->slots[build->slot];
+    if (entry->index <= slot->applied.index || entry->index > build->report->slots[build->slot].log_end)
+        return entry->index <= slot->applied.index;
+    struct store_value value;
+    struct raftlog_entry own;
+    store_value_init(&value);
+    /* apply_log reports an entry that cannot be read */
+    bool ret = store_get_entry(chosen->store, build->slot, entry->index, &value, &own) == OK && own.term == entry->term;
+    store_value_done(&value);
+    return ret;
+}
+
+typedef enum err on_intact(struct build *build, uint64_t index, const struct command *command, void *arg,
+                           struct why *why);
+
+/* Visits the commands that the log of a source has after a lost entry or after log_end, and that are not applied from
+ * the chosen source. */
+static enum err visit_intact(struct build *build, const struct rescue_source *source, on_intact *visit, void *arg,
+                             struct why *why)
+{
+    const struct rescue_slot_report *slot = &build->report->slots[build->slot];
+    bool is_chosen = source - build->options->sources == slot->source;
+    uint64_t after = is_chosen ? slot->log_end : source->slots[build->slot].log_index;
+    uint64_t end = store_log_end(source->store, build->slot);
+    struct store_value value;
+    struct arena arena;
+    enum err err = OK;
+    store_value_init(&value);
+    arena_init(&arena);
+    for (uint64_t i = after + 1; err == OK && i <= end; i++) {
+        struct raftlog_entry entry;
+        struct command command;
+        enum err found = store_get_entry(source->store, build->slot, i, &value, &entry);
+        if (found != OK && found != ERR_CORRUPT) /* find_lost counts the lost ones */
+            err = why_set(why, found, "the log of slot %u in '%s' cannot be read", build->slot, source->dir);
+        if (found != OK || entry.kind != RAFT_ENTRY_DATA || is_in_chosen(build, &entry))
+            continue;
+        arena_clear(&arena);
+        err = command_decode(entry.payload, &arena, &command, why);
+        if (err == OK)
+            err = visit(build, i, &command, arg, why);
+    }
+    arena_done(&arena);
+    store_value_done(&value);
+    return err;
+}
+
+static enum err count_messages(struct build *build, uint64_t index, const struct command *command, void *arg,
+                               struct why *why)
+{
+    uint64_t *count = arg;
+    (void)build;
+    (void)index;
+    (void)why;
+    for (uint32_t i = 0; command->kind == COMMAND_APPEND && i < command->append.parts_count; i++)
+        *count += command->append.parts[i].messages_count;
+    return OK;
+}
+
+/* Whether the journal has a delete or a change of a job after this index. */
+static bool deletes_after(const struct build *build, uint64_t index)
+{
+    uint32_t from = 0, to = 0;
+    bool ret = false;
+    journal_slot(build->journal, build->slot, &from, &to);
+    for (uint32_t i = from; i < to; i++) {
+        const struct journal_record *record = &build->journal->records[i];
+        ret |= !record->is_mark && record->log_index > index;
+        for (uint32_t k = 0; record->is_mark && k < record->state->jobs_count; k++)
+            ret |= record->state->jobs[k].changed_index > index;
+    }
+    return ret;
+}
+
+/* The last entries in the log of a source may never have been committed. Then the deletes and jobs of the old cluster
+ * would miss the messages and the names that these entries store. So the log ends before them. */
+static void find_log_end(struct build *build)
+{
+    struct rescue_slot_report *report = &build->report->slots[build->slot];
+    if (report->source < 0)
+        return;
+    const struct rescue_source *source = &build->options->sources[report->source];
+    const struct rescue_slot *slot = &source->slots[build->slot];
+    report->log_end = slot->log_index;
+    struct raftlog_state hard = {0};
+    enum err err = store_get_hard_state(source->store, build->slot, &hard);
+    uint64_t committed = MAX(slot->applied.index, err == OK ? hard.commit : 0);
+    if (deletes_after(build, committed) && !MUTANT(restore_trusts_sends))
+        report->log_end = MIN(committed, slot->log_index);
+}
+
+/* Several sources can have the same entries, so the one with most messages counts. */
+static enum err count_dropped(struct build *build, struct why *why)
+{
+    struct rescue_slot_report *slot = &build->report->slots[build->slot];
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < build->options->sources_count; i++) {
+        uint64_t count = 0;
+        err = visit_intact(build, &build->options->sources[i], count_messages, &count, why);
+        slot->dropped = MAX(slot->dropped, count);
+    }
+    build->report->dropped += slot->dropped;
+    return err;
+}
 
 /* ---- missing deletes ------------------------------------------------------------------------------- */
 
@@ -74,10 +197,42 @@ static void find_gaps(struct build *build, uint32_t number)
     }
     /* If the journal ends before the source, it does not contain later deletes. */
     uint64_t journal_end = from == to ? 0 : build->journal->records[to - 1].log_index;
-    slot->is_short = build->journal->count > 0 && options->needs_journal &&
-                     (from == to || journal_end < source_end);
+    slot->is_short = build->journal->count > 0 && options->needs_journal && (from == to || journal_end < source_end);
     if (slot->is_short || cut_file(build, number) != NULL)
         add_unknown(slot, 0, UINT64_MAX);
+}
+
+/* A source has promised entries that are lost. They may be deletes, unless the chosen source or the journal reaches as
+ * far. */
+static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, struct why *why)
+{
+    const struct rescue_options *options = build->options;
+    struct rescue_slot_report *slot = &build->report->slots[number];
+    uint32_t from = 0, to = 0;
+    bool is_suspect = false;
+    if (slot->source < 0 || options->needs_journal)
+        return OK;
+    const struct rescue_slot *chosen = &options->sources[slot->source].slots[number];
+    enum err err = store_get_suspect(options->sources[slot->source].store, number, &is_suspect);
+    if (err != OK)
+        return why_set(why, err, "cannot read slot %u in '%s'", number, options->sources[slot->source].dir);
+    journal_slot(build->journal, number, &from, &to);
+    uint64_t journal_end = from == to ? 0 : build->journal->records[to - 1].log_index;
+    uint64_t lost = is_suspect ? UINT64_MAX : 0;
+    for (uint32_t i = 0; i < options->sources_count; i++) {
+        const struct rescue_source *source = &options->sources[i];
+        struct promise_row promise;
+        if (source->is_backup || strcmp(source->slots[number].state, "suspect") != 0)
+            continue;
+        promise_get(store_promise(source->store), number, &promise);
+        uint64_t known = promise.last_term > chosen->log_term ? chosen->applied.index : chosen->log_index;
+        known = MAX(journal_end, known);
+        if (promise.last_term >= chosen->log_term && promise.last_index > known && promise.last_index - known > lost)
+            lost = promise.last_index - known;
+    }
+    add_unknown(slot, 0, lost);
+    *has_lost |= lost > 0;
+    return OK;
 }
 
 /* Appends to a list of slots, which is cut after 20. count: number of slots before this one. */
@@ -102,17 +257,16 @@ static enum err refuse_cut_journal(const struct build *build, struct why *why)
     }
     enum err err = OK;
     if (count > 0)
-        err =
-            why_set(why, ERR_CONFLICT,
-                    "the journal '%s' is incomplete: the end of slots %s is missing (%u of %u). "
-                    "Messages that were deleted would return. Name a complete journal instead, or "
-                    "use --accept-resurrection",
-                    file, buf_string(&slots), count, build->report->slots_count);
+        err = why_set(why, ERR_CONFLICT,
+                      "the journal '%s' is incomplete: the end of slots %s is missing (%u of %u). "
+                      "Messages that were deleted would return. Name a complete journal instead, or "
+                      "use --accept-resurrection",
+                      file, buf_string(&slots), count, build->report->slots_count);
     buf_done(&slots);
     return err;
 }
 
-static enum err judge_gaps(struct build *build, struct why *why)
+static enum err judge_gaps(struct build *build, bool has_lost, struct why *why)
 {
     struct rescue_report *report = build->report;
     const struct rescue_options *options = build->options;
@@ -124,9 +278,8 @@ static enum err judge_gaps(struct build *build, struct why *why)
         first = i - 1;
         report->slots_with_gaps++;
         report->unknown_min += slot->unknown_min;
-        report->unknown_max = report->unknown_max > UINT64_MAX - slot->unknown_max
-                                  ? UINT64_MAX
-                                  : report->unknown_max + slot->unknown_max;
+        report->unknown_max =
+            report->unknown_max > UINT64_MAX - slot->unknown_max ? UINT64_MAX : report->unknown_max + slot->unknown_max;
     }
     if (!options->accept_resurrection) {
         enum err err = refuse_cut_journal(build, why);
@@ -144,19 +297,23 @@ static enum err judge_gaps(struct build *build, struct why *why)
     }
     if (report->slots_with_gaps == 0 || options->accept_resurrection)
         return OK;
+    if (has_lost)
+        return why_set(why, ERR_CONFLICT,
+                       "the Raft log has lost entries, and %u slots may lack deletes, first slot %u. Their "
+                       "messages would return, and %" PRIu64 " intact messages after the lost entries would be "
+                       "dropped. Name another data directory or a journal, or use --accept-resurrection",
+                       report->slots_with_gaps, first, report->dropped);
     if (report->unknown_max == UINT64_MAX)
         return why_set(why, ERR_CONFLICT,
                        "the journal ends before the backup in %u slots, first in slot %u. At least "
-                       "%" PRIu64
-                       " deletes are missing, and their messages would return. Add a later "
+                       "%" PRIu64 " deletes are missing, and their messages would return. Add a later "
                        "journal, or use --accept-resurrection",
                        report->slots_with_gaps, first, report->unknown_min);
-    return why_set(
-        why, ERR_CONFLICT,
-        "the journal has gaps in %u slots, first in slot %u. %" PRIu64 " to %" PRIu64
-        " deletes are missing, and their messages would return. Add the missing journal, or "
-        "use --accept-resurrection",
-        report->slots_with_gaps, first, report->unknown_min, report->unknown_max);
+    return why_set(why, ERR_CONFLICT,
+                   "the journal has gaps in %u slots, first in slot %u. %" PRIu64 " to %" PRIu64
+                   " deletes are missing, and their messages would return. Add the missing journal, or "
+                   "use --accept-resurrection",
+                   report->slots_with_gaps, first, report->unknown_min, report->unknown_max);
 }
 
 /* ---- one slot ---------------------------------------------------------------------------------------- */
@@ -165,34 +322,30 @@ static enum err apply_log(struct build *build, const struct rescue_source *sourc
 {
     const struct rescue_slot *slot = &source->slots[build->slot];
     struct rescue_slot_report *report = &build->report->slots[build->slot];
-    struct store_iter *iter =
-        store_iter_entries(source->store, build->slot, slot->applied.index + 1, slot->log_index);
+    struct store_iter *iter = store_iter_entries(source->store, build->slot, slot->applied.index + 1, report->log_end);
     enum err err = OK;
     uint64_t next = slot->applied.index + 1;
     while (err == OK && store_iter_next(iter) && !MUTANT(restore_no_tail)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         if (row->index != next++) {
-            err = why_set(why, ERR_CORRUPT, "the log of slot %u in '%s' lacks entry %" PRIu64,
-                          build->slot, source->dir, next - 1);
+            err = why_set(why, ERR_CORRUPT, "the log of slot %u in '%s' lacks entry %" PRIu64, build->slot, source->dir,
+                          next - 1);
             break;
         }
-        err =
-            row->kind == RAFT_ENTRY_DATA
-                ? msg_apply(build->msg, build->slot, row->index, row->term, row->payload, NULL, why)
-                : msg_apply_nothing(build->msg, build->slot, row->index, row->term, why);
+        err = row->kind == RAFT_ENTRY_DATA
+                  ? msg_apply(build->msg, build->slot, row->index, row->term, row->payload, NULL, why)
+                  : msg_apply_nothing(build->msg, build->slot, row->index, row->term, why);
         build->index = row->index;
         report->entries++;
     }
     enum err done = store_iter_done(iter);
     if (err == OK && done != OK)
-        err = why_set(why, done, "the log of slot %u in '%s' cannot be read", build->slot,
-                      source->dir);
+        err = why_set(why, done, "the log of slot %u in '%s' cannot be read", build->slot, source->dir);
     return err;
 }
 
 /* The last seq that the source knew. Later seqs may have been used as well. */
-static enum err read_known_seq(const struct build *build, struct channel channel, uint64_t *ret,
-                               struct why *why)
+static enum err read_known_seq(const struct build *build, struct channel channel, uint64_t *ret, struct why *why)
 {
     int source = build->report->slots[build->slot].source;
     *ret = 0;
@@ -201,33 +354,72 @@ static enum err read_known_seq(const struct build *build, struct channel channel
     struct arena arena;
     struct msg_channel found = {0};
     arena_init(&arena);
-    enum err err =
-        msg_get_channel(build->options->sources[source].msg, channel, &arena, &found, why);
+    enum err err = msg_get_channel(build->options->sources[source].msg, channel, &arena, &found, why);
     *ret = found.last_seq;
     arena_done(&arena);
     return err;
 }
 
-static enum err apply_delete(struct build *build, const struct journal_record *record,
-                             struct why *why)
+/* Both apply at build->index. */
+static enum err apply_command(struct build *build, const struct command *command, struct why *why)
 {
+    struct blob *blob = command_encode(command);
+    enum err err = msg_apply(build->msg, build->slot, build->index, build->term, blob_bytes(blob), NULL, why);
+    blob_unref(blob);
+    return err;
+}
+
+/* The parts of a request have one certificate, unless the previous part is missing or has got another index. */
+static enum err check_previous(struct build *build, struct command_delete *delete_, struct why *why)
+{
+    struct delete_origin *origin = &delete_->origin;
+    enum err err = origin->previous_index == 0 ? OK : msg_apply_flush(build->msg, why);
+    if (err != OK || origin->previous_index == 0)
+        return err;
+    struct store_value value;
+    struct row_delete_record row;
+    store_value_init(&value);
+    err = store_get_delete_record(build->store, NULL, build->slot, origin->previous_index, &value, &row);
+    if (err != OK || !bytes_is_equal(row.origin.request_id, origin->request_id) ||
+        !channel_is_equal(row.channel, delete_->channel))
+        origin->previous_index = 0;
+    store_value_done(&value);
+    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a delete of slot %u", build->slot);
+}
+
+static enum err replay_delete(struct build *build, struct command command, struct why *why)
+{
+    uint64_t known_seq = 0;
+    enum err err = read_known_seq(build, command.delete_.channel, &known_seq, why);
+    if (err == OK)
+        err = check_previous(build, &command.delete_, why);
+    return err != OK ? err
+                     : msg_replay_delete(build->msg, build->slot, build->index, build->term, &command, known_seq, why);
+}
+
+static enum err delete_in(struct build *build, struct channel channel, const struct journal_record *record,
+                          struct why *why)
+{
+    bool erases = build->mark != NULL && record->log_index <= build->mark->state->erase_index;
     const struct command command = {.kind = COMMAND_DELETE,
+                                    .flags = erases ? COMMAND_ERASE : 0,
                                     .time_ms = record->deleted_at_ms,
-                                    .delete_ = {.channel = record->channel,
+                                    .delete_ = {.channel = channel,
                                                 .ranges = record->ranges,
                                                 .ranges_count = record->ranges_count,
-                                                .operator_name = record->operator_name,
-                                                .reason = record->reason,
-                                                .request_id = record->request_id}};
-    uint64_t known_seq = 0;
+                                                .origin = record->origin}};
     enum err err = command_check(&command, why);
-    if (err == OK)
-        err = read_known_seq(build, record->channel, &known_seq, why);
     if (err != OK || MUTANT(restore_no_journal))
         return err;
     build->report->slots[build->slot].deletes++;
-    return msg_replay_delete(build->msg, build->slot, build->index, build->term, &command,
-                             known_seq, why);
+    return replay_delete(build, command, why);
+}
+
+static enum err apply_delete(struct build *build, const struct journal_record *record, struct why *why)
+{
+    struct channel channel = forgotten_channel_of(build->forgotten, record);
+    enum err err = channel.id.len == 0 ? OK : delete_in(build, channel, record, why);
+    return err == OK ? forgotten_repeat(build->forgotten, record, build->index, build->term, why) : err;
 }
 
 /* Applies deletes that the copied state lacks. */
@@ -247,27 +439,22 @@ static enum err apply_journal(struct build *build, struct why *why)
 }
 
 /* Sets whether the new store has this delete under its own index. */
-static enum err has_delete(struct build *build, const struct journal_record *record, bool *ret,
-                           struct why *why)
+static enum err has_delete(struct build *build, const struct journal_record *record, bool *ret, struct why *why)
 {
     struct store_value value;
     struct row_delete_record row;
     store_value_init(&value);
-    enum err err =
-        store_get_delete_record(build->store, NULL, build->slot, record->log_index, &value, &row);
-    *ret = err == OK && channel_is_equal(row.channel, record->channel) &&
+    enum err err = store_get_delete_record(build->store, NULL, build->slot, record->log_index, &value, &row);
+    *ret = err == OK && channel_may_be_equal(row.channel, record->channel) &&
            row.deleted_at_ms == record->deleted_at_ms && row.ranges_count == record->ranges_count &&
            memcmp(row.ranges, record->ranges, row.ranges_count * sizeof(*row.ranges)) == 0;
     store_value_done(&value);
-    return err == OK || err == ERR_NOT_FOUND
-               ? OK
-               : why_set(why, err, "cannot read a delete of slot %u", build->slot);
+    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a delete of slot %u", build->slot);
 }
 
 /* After the applied index, the entry of the log and the delete of the journal may come from
  * different leaders. The delete in the journal was committed. */
-static enum err apply_replaced(struct build *build, uint64_t applied, uint64_t log_end,
-                               struct why *why)
+static enum err apply_replaced(struct build *build, uint64_t applied, uint64_t log_end, struct why *why)
 {
     uint32_t from = 0, to = 0;
     journal_slot(build->journal, build->slot, &from, &to);
@@ -286,14 +473,165 @@ static enum err apply_replaced(struct build *build, uint64_t applied, uint64_t l
     return err;
 }
 
+static bool is_in_journal(const struct build *build, uint64_t index)
+{
+    uint32_t from = 0, to = 0;
+    journal_slot(build->journal, build->slot, &from, &to);
+    for (uint32_t i = from; i < to && build->journal->records[i].log_index <= index; i++)
+        if (build->journal->records[i].log_index == index && !build->journal->records[i].is_mark)
+            return true;
+    return false;
+}
+
+static enum err has_channel(struct build *build, struct channel channel, bool *ret, struct why *why)
+{
+    struct arena arena;
+    struct msg_channel found = {0};
+    arena_init(&arena);
+    enum err err = msg_apply_flush(build->msg, why);
+    if (err == OK)
+        err = msg_get_channel(build->msg, channel, &arena, &found, why);
+    *ret = found.last_seq > 0 || found.created_ms > 0;
+    arena_done(&arena);
+    return err;
+}
+
+/* Repeats an intact command under a new index. A send cannot be repeated: its seqs depend on the lost entry. The end of a
+ * job is left out, because the lost entry may be one of its deletes; the job then runs again. Changes of retention are
+ * repeated, so that a delete that was planned for other limits deletes nothing, as in the old cluster. */
+static enum err apply_intact(struct build *build, uint64_t index, const struct command *command, void *arg,
+                             struct why *why)
+{
+    (void)arg;
+    if (is_in_journal(build, index))
+        return OK; /* a second delete would create its channel again, if that was forgotten */
+    if (command->kind == COMMAND_FORGET && !MUTANT(recover_no_forget))
+        return forgotten_forget(build->forgotten, command->forget.channel, build->term, why);
+    bool is_job = command->kind == COMMAND_USER_DELETION && command->user_deletion.step != USER_DELETION_END;
+    if (!is_job && command->kind != COMMAND_DELETE && command->kind != COMMAND_SET_RETENTION)
+        return OK;
+    bool is_before_mark = build->mark != NULL && index <= build->mark->log_index;
+    if (is_before_mark && command->kind != COMMAND_DELETE)
+        return OK; /* the journal has a later state */
+    if (is_before_mark && build->report->slots[build->slot].unknown_max == 0) {
+        /* The journal has every delete that took effect, so this one must not create a channel: it may be forgotten. */
+        bool is_there = false;
+        enum err err = has_channel(build, command->delete_.channel, &is_there, why);
+        if (err != OK || !is_there)
+            return err;
+    }
+    build->report->slots[build->slot].entries++;
+    build->index++;
+    if (command->kind != COMMAND_DELETE)
+        return apply_command(build, command, why);
+    struct command again = *command; /* without the sends, the channel is smaller than the delete was planned for */
+    again.delete_.planned_for.messages = again.delete_.planned_for.bytes = 0;
+    return replay_delete(build, again, why);
+}
+
+/* ---- jobs and limits of the journal -------------------------------------------------------------------- */
+
+static const struct journal_record *newest_mark(const struct build *build)
+{
+    uint32_t from = 0, to = 0;
+    journal_slot(build->journal, build->slot, &from, &to);
+    while (to > from && !build->journal->records[to - 1].is_mark)
+        to--;
+    return to > from ? &build->journal->records[to - 1] : NULL;
+}
+
+/* The newest state of a job counts. Earlier marks can have jobs that the old cluster has removed since. */
+static enum err apply_jobs(struct build *build, uint64_t log_end, struct why *why)
+{
+    struct rescue_slot_report *report = &build->report->slots[build->slot];
+    uint32_t from = 0, to = 0;
+    enum err err = OK;
+    journal_slot(build->journal, build->slot, &from, &to);
+    for (uint32_t i = to; err == OK && i > from && !MUTANT(restore_no_jobs); i--) {
+        const struct journal_record *mark = &build->journal->records[i - 1];
+        if (!mark->is_mark || mark->state->jobs_count == 0 || mark->log_index <= report->applied)
+            continue;
+        const struct msg_replayed_jobs jobs = {.items = mark->state->jobs,
+                                               .count = mark->state->jobs_count,
+                                               .through_index = mark->log_index,
+                                               .applied = report->applied,
+                                               .log_end = log_end,
+                                               .lacks_deletes = report->unknown_min > 0};
+        err = msg_replay_jobs(build->msg, build->slot, &build->index, build->term, &jobs, why);
+    }
+    return err;
+}
+
+/* Earlier marks have only more rows that have expired. */
+static enum err apply_retries(struct build *build, struct why *why)
+{
+    const struct journal_state *state = build->mark == NULL ? NULL : build->mark->state;
+    if (state == NULL || state->retries_count == 0 || MUTANT(restore_no_retries))
+        return OK;
+    return msg_replay_retries(build->msg, build->slot, ++build->index, build->term, state->retries,
+                              state->retries_count, why);
+}
+
+static struct bytes channel_key(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
+{
+    assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
+    space[0] = channel.type;
+    memcpy(space + 1, channel.id.data, channel.id.len);
+    return bytes_of(space, 1 + channel.id.len);
+}
+
+static enum err set_limits(struct build *build, const struct msg_limits *limits, struct why *why)
+{
+    const struct command command = {
+        .kind = COMMAND_SET_RETENTION,
+        .time_ms = build->options->now_ms,
+        .set_retention = {limits->channel, limits->max_age_ms, limits->max_messages, limits->max_bytes}};
+    enum err err = command_check(&command, why);
+    build->index++;
+    return err == OK ? apply_command(build, &command, why) : err;
+}
+
+/* The newest mark has all channels with limits, so the others lose theirs. A channel that the log of the source has
+ * changed after the mark stays as it is. */
+static enum err apply_limits(struct build *build, uint64_t log_end, struct why *why)
+{
+    const struct journal_state *state = build->mark == NULL ? NULL : build->mark->state;
+    if (state == NULL || state->limits_index <= build->report->slots[build->slot].applied || MUTANT(restore_no_limits))
+        return OK;
+    uint8_t key[1 + CHANNEL_ID_MAX_BYTES];
+    enum err err = msg_apply_flush(build->msg, why);
+    struct map *wanted = map_new();
+    for (uint32_t i = 0; i < state->limits_count; i++)
+        map_put(wanted, channel_key(state->limits[i].channel, key), &state->limits[i]);
+    struct store_snapshot *snapshot = store_snapshot_new(build->store);
+    struct store_iter *iter =
+        store_iter_channels(build->store, snapshot, build->slot, -1, BYTES_NONE, (struct channel){0});
+    while (err == OK && store_iter_next(iter)) {
+        const struct row_channel *row = store_iter_channel_row(iter);
+        const struct msg_limits none = {.channel = store_iter_channel(iter)};
+        if (row->log_index > state->limits_index && row->log_index <= log_end)
+            (void)map_remove(wanted, channel_key(none.channel, key));
+        else if (row->retention.len > 0 && map_find(wanted, channel_key(none.channel, key)) == NULL)
+            err = set_limits(build, &none, why);
+    }
+    enum err done = store_iter_done(iter);
+    store_snapshot_free(build->store, snapshot);
+    if (err == OK && done != OK)
+        err = why_set(why, done, "cannot list the channels of slot %u", build->slot);
+    for (uint32_t i = 0; err == OK && i < state->limits_count; i++)
+        if (map_find(wanted, channel_key(state->limits[i].channel, key)) != NULL)
+            err = set_limits(build, &state->limits[i], why);
+    map_free(wanted, NULL);
+    return err;
+}
+
 /* ---- seqs that may have been assigned ------------------------------------------------------------------ */
 
-static enum err raise_channel(struct build *build, struct channel channel, uint64_t through,
-                              struct why *why)
+static enum err raise_channel(struct build *build, struct channel channel, uint64_t through, struct why *why)
 {
     build->report->slots[build->slot].channels++;
-    return msg_skip_seqs(build->msg, build->slot, ++build->index, build->term, channel, through,
-                         build->options->now_ms, why);
+    return msg_skip_seqs(build->msg, build->slot, ++build->index, build->term, channel, through, build->options->now_ms,
+                         why);
 }
 
 struct channels {
@@ -301,38 +639,54 @@ struct channels {
     struct channel_last {
         struct channel channel;
         uint64_t last_seq;
-    } * items; /* owned */
+    } *items; /* owned */
     uint32_t count, capacity;
 };
 
 static void add_channel(struct channels *list, struct channel channel)
 {
-    if (list->count == list->capacity) {
-        list->capacity = list->capacity == 0 ? 256 : list->capacity * 2;
-        list->items = alloc_resize(list->items, list->capacity, sizeof(*list->items));
-    }
-    list->items[list->count++] =
-        (struct channel_last){.channel = {channel.type, arena_copy(&list->arena, channel.id)}};
+    list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(*list->items));
+    list->items[list->count++] = (struct channel_last){.channel = {channel.type, arena_copy(&list->arena, channel.id)}};
 }
 
 static enum err list_channels(struct build *build, struct channels *list, struct why *why)
 {
-    struct store_iter *iter =
-        store_iter_channels(build->store, NULL, build->slot, -1, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_channels(build->store, NULL, build->slot, -1, BYTES_NONE, (struct channel){0});
     while (store_iter_next(iter))
         add_channel(list, store_iter_channel(iter));
     enum err err = store_iter_done(iter);
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", build->slot);
 }
 
-static enum err read_last(struct build *build, struct channel_last *item, struct arena *arena,
-                          struct why *why)
+static enum err read_last(struct build *build, struct channel_last *item, struct arena *arena, struct why *why)
 {
-    struct msg_channel found;
+    struct msg_channel found = {0};
+    uint64_t base = 0; /* if it was created or forgotten after the source, it began above this seq */
     enum err err = msg_get_channel(build->msg, item->channel, arena, &found, why);
-    item->last_seq = found.last_seq;
+    if (err == OK)
+        err = msg_get_seq_base(build->msg, build->slot, item->channel, build->old_seq_base, &base, why);
+    item->last_seq = MAX(found.last_seq, base);
     arena_clear(arena);
     return err;
+}
+
+/* The sources do not know the channels that began after them. All slots have the same base, so those with a source
+ * stand for the others. */
+static enum err find_seq_base(struct build *build, struct why *why)
+{
+    for (uint32_t i = 0; i < build->report->slots_count; i++) {
+        int source = build->report->slots[i].source;
+        struct msg_slot_state state;
+        if (source < 0)
+            continue;
+        enum err err = msg_get_slot_state(build->options->sources[source].msg, i, &state, why);
+        if (err != OK)
+            return err;
+        if (state.seq_base > build->old_seq_base)
+            build->old_seq_base = state.seq_base;
+    }
+    build->report->seq_base = build->old_seq_base + build->options->seq_margin;
+    return OK;
 }
 
 static enum err raise_all(struct build *build, struct why *why)
@@ -347,12 +701,41 @@ static enum err raise_all(struct build *build, struct why *why)
     for (uint32_t i = 0; err == OK && i < list.count; i++)
         err = read_last(build, &list.items[i], &arena, why);
     for (uint32_t i = 0; err == OK && i < list.count && !MUTANT(restore_reuses_seqs); i++)
-        err = raise_channel(build, list.items[i].channel,
-                            list.items[i].last_seq + build->options->seq_margin, why);
+        err = raise_channel(build, list.items[i].channel, list.items[i].last_seq + build->options->seq_margin, why);
+    if (err == OK && !MUTANT(restore_begins_at_1))
+        err = msg_raise_seq_base(build->msg, build->slot, ++build->index, build->term, build->report->seq_base, why);
     arena_done(&list.arena);
     arena_done(&arena);
     free(list.items);
     return err;
+}
+
+/* ---- earlier histories ------------------------------------------------------------------------------------- */
+
+/* Lets readers of the old cluster continue (msg/changes.h). Entries after the applied index of the source may not have
+ * been committed, so they are not shared. A slot without a source shares nothing with any earlier history. */
+static enum err put_ancestors(struct build *build, struct why *why)
+{
+    const struct rescue_options *options = build->options;
+    const struct rescue_slot_report *slots = build->report->slots;
+    struct msg_ancestors all = {.count = 0};
+    uint32_t model = build->slot;
+    uint64_t history = 0;
+    for (uint32_t i = 0; history == 0 && i < options->sources_count; i++)
+        history = cluster_identity_history(&options->sources[i].cluster);
+    for (uint32_t i = 0; slots[model].source < 0 && i < build->report->slots_count; i++)
+        model = i;
+    enum err err =
+        slots[model].source < 0 ? OK : msg_get_ancestors(options->sources[slots[model].source].msg, model, &all, why);
+    if (err != OK || history == 0)
+        return err;
+    if (all.count == MSG_HISTORIES_MAX)
+        memmove(all.items, all.items + 1, --all.count * sizeof(*all.items));
+    all.count = MUTANT(restore_one_ancestor) ? 0 : all.count;
+    all.items[all.count++] = (struct msg_ancestor){history, UINT64_MAX};
+    for (uint32_t i = 0; i < all.count; i++)
+        all.items[i].shared_index = MIN(all.items[i].shared_index, slots[build->slot].applied);
+    return msg_set_ancestors(build->msg, build->slot, ++build->index, build->term, &all, why);
 }
 
 /* ---- beginning of the log ---------------------------------------------------------------------------------- */
@@ -365,8 +748,8 @@ static uint64_t highest(struct build *build)
     uint32_t from = 0, to = 0;
     for (uint32_t i = 0; i < options->sources_count; i++) {
         const struct rescue_slot *slot = &options->sources[i].slots[build->slot];
-        index = slot->log_index > index ? slot->log_index : index;
-        term = slot->hard_term > term ? slot->hard_term : term;
+        index = MAX(slot->log_index, index);
+        term = MAX(slot->hard_term, term);
     }
     journal_slot(build->journal, build->slot, &from, &to);
     if (from < to && build->journal->records[to - 1].log_index > index)
@@ -405,13 +788,11 @@ static enum err put_table(struct build *build, struct why *why)
         table.places[i] = (struct members_place){.count = 1, .ids = {options->node_id}};
     struct buf buf = BUF_INIT;
     members_encode(&buf, &table);
-    const struct command command = {
-        .kind = COMMAND_MEMBERS,
-        .time_ms = options->now_ms,
-        .members = {.expected_revision = revision, .table = buf_bytes(&buf)}};
-    struct blob *blob = command_encode(&command);
-    err = msg_apply(build->msg, 0, ++build->index, build->term, blob_bytes(blob), NULL, why);
-    blob_unref(blob);
+    const struct command command = {.kind = COMMAND_MEMBERS,
+                                    .time_ms = options->now_ms,
+                                    .members = {.expected_revision = revision, .table = buf_bytes(&buf)}};
+    build->index++;
+    err = apply_command(build, &command, why);
     buf_done(&buf);
     members_done(&old);
     members_done(&table);
@@ -427,8 +808,7 @@ static enum err put_time(const struct build *build, struct store_batch *batch, s
         struct store_value value;
         struct bytes bytes;
         store_value_init(&value);
-        enum err err = store_get_slot_value(build->options->sources[i].store, NULL, 0,
-                                            STORE_SLOT_TIME, &value, &bytes);
+        enum err err = store_get_slot_value(build->options->sources[i].store, NULL, 0, STORE_SLOT_TIME, &value, &bytes);
         struct reader reader = reader_of(err == OK ? bytes : BYTES_NONE);
         uint64_t time_ms = reader_le64(&reader);
         if (err == OK && time_ms > last_ms) {
@@ -472,11 +852,11 @@ static enum err put_log(struct build *build, struct why *why)
 static enum err build_slot(struct build *build, struct why *why)
 {
     struct rescue_slot_report *report = &build->report->slots[build->slot];
-    const struct rescue_source *source =
-        report->source < 0 ? NULL : &build->options->sources[report->source];
+    const struct rescue_source *source = report->source < 0 ? NULL : &build->options->sources[report->source];
     uint64_t known = highest(build);
     enum err err = OK;
     build->index = source == NULL ? 0 : source->slots[build->slot].applied.index;
+    build->mark = newest_mark(build);
     report->applied = build->index;
     if (build->index > 0)
         err = copy_slot(source->msg, build->msg, build->store, build->slot, why);
@@ -484,17 +864,31 @@ static enum err build_slot(struct build *build, struct why *why)
         err = apply_log(build, source, why);
     uint64_t log_end = build->index;
     if (err == OK)
+        err = forgotten_open(build->msg, build->store, build->journal, build->slot, report->applied, &build->forgotten,
+                             why);
+    if (err == OK)
         err = apply_journal(build, why);
     if (err != OK)
         return err;
     if (known + RESCUE_BASE_GAP > INDEX_MAX - RESCUE_BASE_GAP)
-        return why_set(why, ERR_CONFLICT,
-                       "slot %u has no log indexes left: a message id has 40 bits for them",
+        return why_set(why, ERR_CONFLICT, "slot %u has no log indexes left: a message id has 40 bits for them",
                        build->slot);
     build->index = known + RESCUE_BASE_GAP;
     err = apply_replaced(build, report->applied, log_end, why);
     if (err == OK)
+        err = apply_jobs(build, log_end, why);
+    if (err == OK)
+        err = apply_limits(build, log_end, why);
+    for (uint32_t i = 0; err == OK && i < build->options->sources_count; i++)
+        err = visit_intact(build, &build->options->sources[i], apply_intact, NULL, why);
+    if (err == OK && !MUTANT(restore_keeps_confirmed))
+        err = msg_restore_consumers(build->msg, build->slot, ++build->index, build->term, why);
+    if (err == OK)
+        err = apply_retries(build, why);
+    if (err == OK)
         err = raise_all(build, why);
+    if (err == OK)
+        err = put_ancestors(build, why);
     if (err == OK && build->slot == 0)
         err = put_table(build, why);
     return err == OK ? put_log(build, why) : err;
@@ -507,8 +901,8 @@ static enum err check_slot(struct build *build, struct why *why)
     enum err err = msg_recompute(build->msg, build->slot, &found, why);
     if (err == OK && !hash128_is_equal(found.stored, found.recomputed))
         err = why_set(why, ERR_CORRUPT, "the rows of slot %u do not match its digest", build->slot);
-    if (err == OK && !found.counts_fit)
-        err = why_set(why, ERR_CORRUPT, "%s", found.misfit);
+    if (err == OK && !found.is_consistent)
+        err = why_set(why, ERR_CORRUPT, "%s", found.inconsistency);
     return err;
 }
 
@@ -555,7 +949,7 @@ static void count_journal(struct build *build)
     }
 }
 
-/* History begins again: the nodes of the old cluster must not take this one for theirs. */
+/* History begins again: the nodes of the old cluster must not take this one for theirs, and must not stop it. */
 static enum err put_identity(struct build *build, struct why *why)
 {
     const struct members none = {0};
@@ -563,6 +957,13 @@ static enum err put_identity(struct build *build, struct why *why)
     struct store_batch *batch = store_batch_new(build->store);
     cluster_identity_encode_row(&row, &build->options->cluster, &none);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
+    for (uint32_t i = 0; i < build->options->sources_count; i++) { /* an empty data directory has no identity */
+        const struct cluster_identity *old = &build->options->sources[i].cluster;
+        buf_clear(&row);
+        cluster_identity_encode_row(&row, old, &none);
+        if (!cluster_identity_is_none(old))
+            store_put_slot_value(batch, 0, STORE_SLOT_PREDECESSOR, buf_bytes(&row));
+    }
     enum err err = store_write(build->store, batch, true, why);
     store_batch_free(batch);
     buf_done(&row);
@@ -571,13 +972,14 @@ static enum err put_identity(struct build *build, struct why *why)
 
 static enum err build_all(struct build *build, struct why *why)
 {
-    const struct msg_options msg = {.store = build->store,
-                                    .slot_count = build->report->slots_count};
+    const struct msg_options msg = {.store = build->store, .slot_count = build->report->slots_count};
     build->msg = msg_new(&msg);
     enum err err = put_identity(build, why);
     for (uint32_t i = 0; err == OK && i < build->report->slots_count; i++) {
         build->slot = i;
         err = build_slot(build, why);
+        forgotten_free(build->forgotten);
+        build->forgotten = NULL;
         if (err == OK)
             err = check_slot(build, why);
         if (err == OK) {
@@ -596,21 +998,31 @@ void rescue_report_done(struct rescue_report *report)
     *report = (struct rescue_report){0};
 }
 
-enum err rescue_fill(const struct rescue_options *options, const struct journal *journal,
-                     struct store *store, struct rescue_report *ret_report, struct why *why)
+enum err rescue_fill(const struct rescue_options *options, const struct journal *journal, struct store *store,
+                     struct rescue_report *ret_report, struct why *why)
 {
     struct rescue_report report = {.slots_count = options->sources[0].identity.slot_count};
-    struct build build = {
-        .options = options, .report = &report, .journal = journal, .store = store};
+    struct build build = {.options = options, .report = &report, .journal = journal, .store = store};
     report.slots = alloc_array(report.slots_count, sizeof(*report.slots));
     count_journal(&build);
     enum err err = choose_sources(&build, why);
     for (uint32_t i = 0; err == OK && i < report.slots_count; i++)
         find_gaps(&build, i);
+    bool has_lost = false;
+    for (uint32_t i = 0; err == OK && i < report.slots_count; i++)
+        err = find_lost(&build, i, &has_lost, why);
+    for (build.slot = 0; err == OK && build.slot < report.slots_count; build.slot++)
+        find_log_end(&build);
+    for (build.slot = 0; err == OK && build.slot < report.slots_count; build.slot++)
+        err = count_dropped(&build, why);
     if (err == OK)
-        err = judge_gaps(&build, why);
+        err = judge_gaps(&build, has_lost, why);
+    if (err == OK)
+        err = find_seq_base(&build, why);
     if (err == OK)
         err = build_all(&build, why);
+    if (err == OK)
+        err = inherit_backups(options, journal, store, &report, why);
     if (err == OK || err == ERR_CONFLICT)
         *ret_report = report;
     else
@@ -620,35 +1032,35 @@ enum err rescue_fill(const struct rescue_options *options, const struct journal 
 
 /* ---- the new data directory ------------------------------------------------------------------ */
 
-static enum err read_journals(const struct rescue_options *options, struct journal *journal,
-                              struct why *why)
+static enum err read_journals(const struct rescue_options *options, struct journal *journal, struct why *why)
 {
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < options->journals_count; i++)
-        err = journal_read(journal, options->journals[i], options->sources[0].identity.slot_count,
-                           why);
+        err = journal_read(journal, options->journals[i], options->sources[0].identity.slot_count, why);
     const struct cluster_identity *cluster = &options->sources[0].cluster;
     struct cluster_identity_text text = cluster_identity_text(cluster);
     bool is_other = journal->cluster[0] != '\0' && !cluster_identity_is_none(cluster) &&
                     strncmp(text.text, journal->cluster, strlen(journal->cluster)) != 0;
     if (err == OK && is_other && !MUTANT(restore_any_journal))
-        err =
-            why_set(why, ERR_BAD_PARAMETER,
-                    "the journal is of the cluster %s, but '%s' of the cluster %s: a restore or a "
-                    "recovery lies between them. Name a journal and backups of one cluster",
-                    journal->cluster, options->sources[0].dir, text.text);
+        err = why_set(why, ERR_BAD_PARAMETER,
+                      "the journal is of the cluster %s, but '%s' of the cluster %s: a restore or a "
+                      "recovery lies between them. Name a journal and backups of one cluster",
+                      journal->cluster, options->sources[0].dir, text.text);
     return err == OK ? journal_sort(journal, why) : err;
 }
 
-static enum err check_folder(const char *dir, const char *advice, struct why *why)
+/* The root of a new volume has lost+found. */
+static enum err check_empty(const char *dir, struct why *why)
 {
     struct file_names names = {0};
     enum err err = file_list(dir, &names, why);
     if (err == ERR_NOT_FOUND)
         return OK;
-    if (err == OK && names.count > 0)
-        err = why_set(why, ERR_BAD_PARAMETER, "'%s' is not empty, it contains '%s': %s", dir,
-                      names.items[0], advice);
+    for (size_t i = 0; err == OK && i < names.count; i++)
+        if (strcmp(names.items[i], "lost+found") != 0)
+            err =
+                why_set(why, ERR_BAD_PARAMETER,
+                        "'%s' is not empty, it contains '%s': empty it, or name a new directory", dir, names.items[i]);
     file_names_done(&names);
     return err;
 }
@@ -663,8 +1075,7 @@ static enum err check_address(const struct rescue_options *options, struct why *
                        "other nodes will connect to this one");
     if (strlen(options->address) > MEMBERS_ADDRESS_MAX_BYTES ||
         strlen(options->http_address) > MEMBERS_ADDRESS_MAX_BYTES)
-        return why_set(why, ERR_BAD_PARAMETER, "an address is longer than %d bytes",
-                       MEMBERS_ADDRESS_MAX_BYTES);
+        return why_set(why, ERR_BAD_PARAMETER, "an address is longer than %d bytes", MEMBERS_ADDRESS_MAX_BYTES);
     return OK;
 }
 
@@ -678,11 +1089,27 @@ static enum err check_options(const struct rescue_options *options, struct why *
     if (options->seq_margin == 0 || options->seq_margin > INT64_MAX / 4)
         return why_set(why, ERR_BAD_PARAMETER, "--seq-margin must be at least 1 and below 2^61");
     err = check_address(options, why);
-    return err == OK ? check_folder(options->data_dir, "name a new directory", why) : err;
+    return err == OK ? check_empty(options->data_dir, why) : err;
 }
 
-static enum err fill_dir(const struct rescue_options *options, const struct journal *journal,
-                         const char *dir, struct rescue_report *ret_report, struct why *why)
+/* The files still have the rows that were copied and then deleted. */
+static enum err purge(struct store *store, struct why *why)
+{
+    struct store_purge files = {0};
+    for (uint32_t slot = 0; slot < store_identity(store)->slot_count; slot++)
+        store_purge_add_slot(&files, slot);
+    const char *kept_by = NULL;
+    enum err err = MUTANT(restore_no_purge) ? OK : store_purge(store, &files, &kept_by, why);
+    while (err == OK && kept_by != NULL) { /* RocksDB removes old files in the background */
+        (void)usleep(10 * 1000);
+        err = store_purge(store, &files, &kept_by, why);
+    }
+    store_purge_done(&files);
+    return err;
+}
+
+static enum err fill_dir(const struct rescue_options *options, const struct journal *journal, const char *dir,
+                         struct rescue_report *ret_report, struct why *why)
 {
     struct store_options new;
     struct store *store = NULL;
@@ -698,61 +1125,64 @@ static enum err fill_dir(const struct rescue_options *options, const struct jour
         err = rescue_fill(options, journal, store, ret_report, why);
     if (err == OK)
         err = store_flush(store, why);
+    if (err == OK)
+        err = purge(store, why);
     store_close(store);
     return err;
 }
 
-/* rename(2) does not accept links, "." and a slash at the end. */
-static void put_real_path(const char *dir, struct buf *out)
+/* Moves everything from part to dir. It is durable there before part is removed. */
+static enum err move_up(const char *part, const char *dir, struct why *why)
 {
-    char *real = realpath(dir, NULL);
-    const char *path = real == NULL ? dir : real;
-    size_t len = strlen(path);
-    while (len > 1 && path[len - 1] == '/')
-        len--;
-    buf_append(out, path, len);
-    free(real);
+    struct file_names names = {0};
+    enum err err = file_list(part, &names, why);
+    for (size_t i = 0; err == OK && i < names.count; i++) {
+        struct buf from = BUF_INIT, to = BUF_INIT;
+        buf_printf(&from, "%s/%s", part, names.items[i]);
+        buf_printf(&to, "%s/%s", dir, names.items[i]);
+        err = file_rename(buf_string(&from), buf_string(&to), why);
+        buf_done(&from);
+        buf_done(&to);
+    }
+    file_names_done(&names);
+    if (err == OK)
+        err = file_sync_dir(dir, why);
+    if (err == OK)
+        err = file_remove_tree(part, why);
+    return err == OK ? file_sync_dir(dir, why) : err;
 }
 
-/* Fails now rather than after hours if the complete directory could not replace dir, because dir is a mount
- * point, for example. */
-static enum err check_replace(const char *dir, const char *part, struct why *why)
+/* Removes what a failed build has made. A directory that was there stays. */
+static void remove_part(const char *part, const char *dir, bool was_there, struct why *why)
 {
-    struct why own;
-    enum err err = check_folder(part, "remove it if an interrupted run left it", why);
-    if (err != OK)
-        return err;
-    err = file_rename(dir, part, &own);
-    if (err == ERR_NOT_FOUND)
-        return OK;
-    if (err != OK)
-        return why_set(why, err, "'%s' cannot be replaced: %s. Name a new directory in it", dir,
-                       own.text);
-    return file_rename(part, dir, why);
+    if (file_remove_tree(part, NULL) != OK || (!was_there && rmdir(dir) != 0))
+        why_wrap(why, "'%s' must be emptied", dir);
 }
 
-/* Builds under another name, and renames the complete directory. */
 static enum err make(const struct rescue_options *options, const struct journal *journal,
                      struct rescue_report *ret_report, struct why *why)
 {
-    struct buf dir = BUF_INIT, part = BUF_INIT;
-    put_real_path(options->data_dir, &dir);
-    buf_printf(&part, "%s.part", buf_string(&dir));
-    enum err err = check_replace(buf_string(&dir), buf_string(&part), why);
+    const char *dir = options->data_dir;
+    bool was_there = file_is_there(dir);
+    struct buf path = BUF_INIT;
+    buf_printf(&path, "%s/%s", dir, STORE_UNFINISHED);
+    const char *part = buf_string(&path);
+    enum err err = file_make_dirs(part, 0700, why);
     if (err == OK) {
-        err = fill_dir(options, journal, buf_string(&part), ret_report, why);
-        if (err == OK)
-            err = file_rename(buf_string(&part), buf_string(&dir), why);
-        if (err != OK && file_remove_tree(buf_string(&part), NULL) != OK)
-            why_wrap(why, "'%s' can be removed", buf_string(&part));
+        err = fill_dir(options, journal, part, ret_report, why);
+        if (err != OK && err != ERR_LOCKED) /* then it is the work of another process */
+            remove_part(part, dir, was_there, why);
     }
-    buf_done(&dir);
-    buf_done(&part);
+    if (err == OK) {
+        err = move_up(part, dir, why);
+        if (err != OK)
+            why_wrap(why, "'%s' must be emptied", dir);
+    }
+    buf_done(&path);
     return err;
 }
 
-enum err rescue_build(const struct rescue_options *options, struct rescue_report *ret_report,
-                      struct why *why)
+enum err rescue_build(const struct rescue_options *options, struct rescue_report *ret_report, struct why *why)
 {
     struct journal journal;
     assert(options->sources_count > 0);

@@ -54,10 +54,9 @@ static enum err rows(struct copy *copy, struct why *why)
 {
     bool is_done = false;
     enum err err = OK;
-    for (uint64_t number = 0; err == OK && !is_done; number++) {
+    while (err == OK && !is_done) {
         buf_clear(&copy->frame);
-        err = msg_source_next(copy->source, buf_bytes(&copy->cursor), 0, 0, &copy->chunk,
-                              &copy->next, &is_done, why);
+        err = msg_source_next(copy->source, buf_bytes(&copy->cursor), 0, 0, &copy->chunk, &copy->next, &is_done, why);
         if (err != OK)
             return err;
         chunk_out_end(&copy->chunk, buf_bytes(&copy->next), &copy->frame);
@@ -80,8 +79,7 @@ static enum err finish(struct copy *copy, struct why *why)
     return err == OK ? store_write(copy->store, copy->batch, true, why) : err;
 }
 
-enum err copy_slot(struct msg *from, struct msg *to, struct store *to_store, uint32_t slot,
-                   struct why *why)
+enum err copy_slot(struct msg *from, struct msg *to, struct store *to_store, uint32_t slot, struct why *why)
 {
     struct copy copy = {.from = from,
                         .to = to,

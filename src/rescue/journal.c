@@ -8,9 +8,13 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "store/catalog_record.h"
 #include "store/rows.h"
 #include "sys/file.h"
+#include "text/base64.h"
 #include "text/jvalue.h"
+#include "text/number.h"
+#include "wire/command.h"
 
 void journal_init(struct journal *journal)
 {
@@ -47,8 +51,8 @@ static bool read_u64(const struct jvalue *object, const char *name, uint64_t max
     return read_integer(jvalue_find(object, name), max, ret);
 }
 
-static bool read_text(struct journal *journal, const struct jvalue *object, const char *name,
-                      size_t max, struct bytes *ret)
+static bool read_text(struct journal *journal, const struct jvalue *object, const char *name, size_t max,
+                      struct bytes *ret)
 {
     const struct jvalue *value = jvalue_find(object, name);
     if (value == NULL || value->kind != JVALUE_STRING || value->string.len > max)
@@ -57,8 +61,7 @@ static bool read_text(struct journal *journal, const struct jvalue *object, cons
     return true;
 }
 
-static bool read_ranges(struct journal *journal, const struct jvalue *object,
-                        struct journal_record *record)
+static bool read_ranges(struct journal *journal, const struct jvalue *object, struct journal_record *record)
 {
     const struct jvalue *array = jvalue_find(object, "ranges");
     if (array == NULL || array->first == NULL || array->count > DELETE_RANGES_MAX)
@@ -69,8 +72,8 @@ static bool read_ranges(struct journal *journal, const struct jvalue *object,
     record->ranges_count = array->count;
     for (const struct jvalue *pair = array->first; pair != NULL; pair = pair->next, range++) {
         if (pair->count != 2 || !read_integer(pair->first, INT64_MAX, &range->start) ||
-            !read_integer(pair->first->next, INT64_MAX, &range->end) ||
-            range->start <= previous_end || range->start > range->end)
+            !read_integer(pair->first->next, INT64_MAX, &range->end) || range->start <= previous_end ||
+            range->start > range->end)
             return false;
         previous_end = range->end;
     }
@@ -93,8 +96,238 @@ static enum err read_cluster(struct journal *journal, const struct jvalue *objec
     return OK;
 }
 
-static enum err read_mark(const struct jvalue *object, uint32_t slot_count,
-                          struct journal_record *ret, struct why *why)
+static bool read_bool(const struct jvalue *object, const char *name, bool *ret)
+{
+    const struct jvalue *value = jvalue_find(object, name);
+    *ret = value != NULL && value->kind == JVALUE_TRUE;
+    return *ret || (value != NULL && value->kind == JVALUE_FALSE);
+}
+
+/* Lines of another slot belong to an export that was cut before their mark. */
+static struct journal_state *pending_of(struct journal *journal, uint64_t slot)
+{
+    if (journal->pending.slot != slot)
+        journal->pending = (struct journal_state){.slot = (uint32_t)slot};
+    return &journal->pending;
+}
+
+static enum err read_limits(struct journal *journal, const struct jvalue *object, uint32_t slot_count, struct why *why)
+{
+    struct msg_limits limits = {0};
+    uint64_t slot = 0, type = 0;
+    bool is_read = read_u64(object, "slot", slot_count - 1, &slot) &&
+                   read_u64(object, "channel_type", UINT8_MAX, &type) &&
+                   read_text(journal, object, "channel_id", CHANNEL_ID_MAX_BYTES, &limits.channel.id) &&
+                   read_u64(object, "max_age_ms", INT64_MAX, &limits.max_age_ms) &&
+                   read_u64(object, "max_messages", INT64_MAX, &limits.max_messages) &&
+                   read_u64(object, "max_bytes", INT64_MAX, &limits.max_bytes);
+    limits.channel.type = (uint8_t)type;
+    if (!is_read || channel_check(limits.channel, NULL) != OK || channel_slot(limits.channel, slot_count) != slot)
+        return bad(why, "the slot, the channel or a limit of retention is missing or invalid");
+    struct journal_state *state = pending_of(journal, slot);
+    if (state->limits_count == state->limits_capacity)
+        state->limits =
+            arena_grow(&journal->arena, state->limits, state->limits_count, &state->limits_capacity, sizeof(limits));
+    state->limits[state->limits_count++] = limits;
+    return OK;
+}
+
+/* As hash128_hex writes it. */
+static bool read_hash(const struct jvalue *value, struct hash128 *ret)
+{
+    if (value->kind != JVALUE_STRING || value->string.len != HASH128_HEX_SIZE - 1)
+        return false;
+    for (size_t i = 0; i < value->string.len; i++) {
+        int digit = number_hex_digit(value->string.data[i]);
+        if (digit < 0)
+            return false;
+        *ret = (struct hash128){.high = ret->high << 4 | ret->low >> 60, .low = ret->low << 4 | (uint64_t)digit};
+    }
+    return true;
+}
+
+static enum err read_retry(struct journal *journal, const struct jvalue *object, uint32_t slot_count, struct why *why)
+{
+    struct msg_retry retry = {0};
+    uint64_t slot = 0, position = 0;
+    bool is_read = read_hash(jvalue_find(object, "retry"), &retry.id) &&
+                   read_u64(object, "slot", slot_count - 1, &slot) &&
+                   read_u64(object, "message_seq", INT64_MAX, &retry.seq) &&
+                   read_u64(object, "log_index", (UINT64_C(1) << MESSAGE_ID_INDEX_BITS) - 1, &retry.log_index) &&
+                   read_u64(object, "position", ENTRY_MESSAGES_MAX - 1, &position) &&
+                   read_u64(object, "timestamp", INT64_MAX, &retry.timestamp_ms);
+    if (!is_read || retry.seq == 0 || retry.log_index == 0)
+        return bad(why, "a member of a retry is missing or invalid");
+    retry.position = (uint32_t)position;
+    struct journal_state *state = pending_of(journal, slot);
+    if (state->retries_count == JOURNAL_RECORDS_MAX)
+        return why_set(why, ERR_CORRUPT, "a slot has more than %d retries", JOURNAL_RECORDS_MAX);
+    if (state->retries_count == state->retries_capacity)
+        state->retries =
+            arena_grow(&journal->arena, state->retries, state->retries_count, &state->retries_capacity, sizeof(retry));
+    state->retries[state->retries_count++] = retry;
+    return OK;
+}
+
+static bool read_base64(struct journal *journal, const struct jvalue *object, const char *name, size_t max,
+                        struct bytes *ret)
+{
+    const struct jvalue *value = jvalue_find(object, name);
+    return value != NULL && value->kind == JVALUE_STRING && base64_decode(value->string, &journal->arena, ret) &&
+           ret->len <= max;
+}
+
+const struct journal_catalog *journal_find_catalog(const struct journal *journal, uint64_t node)
+{
+    for (uint32_t i = 0; i < journal->catalogs_count; i++)
+        if (journal->catalogs[i].node == node)
+            return &journal->catalogs[i];
+    return NULL;
+}
+
+static bool is_catalog(struct bytes encoded, uint32_t slot_count)
+{
+    struct catalog_record *records;
+    uint32_t count;
+    bool is_valid = catalog_records_decode(encoded, slot_count, &records, &count);
+    catalog_records_free(records, count);
+    return is_valid;
+}
+
+static enum err read_catalog(struct journal *journal, const struct jvalue *object, uint32_t slot_count, struct why *why)
+{
+    struct journal_catalog line = {0};
+    if (!read_u64(object, "node", UINT16_MAX, &line.node) || line.node == 0)
+        return bad(why, "'node' of a list of backups is missing or invalid");
+    if (jvalue_find(object, "backups")->kind != JVALUE_NULL &&
+        (!read_u64(object, "listed_at", INT64_MAX, &line.listed_ms) || line.listed_ms == 0 ||
+         !read_base64(journal, object, "backups", JOURNAL_LINE_MAX_BYTES, &line.encoded) ||
+         !is_catalog(line.encoded, slot_count)))
+        return bad(
+            why, "'listed_at' or 'backups' is invalid, or the journal is from a cluster with another number of slots");
+    const struct journal_catalog *known = journal_find_catalog(journal, line.node);
+    if (known != NULL) {
+        journal->catalogs[known - journal->catalogs] = line.listed_ms > known->listed_ms ? line : *known;
+        return OK;
+    }
+    if (journal->catalogs_count == JOURNAL_CATALOGS_MAX)
+        return why_set(why, ERR_CORRUPT, "there are lists of backups of more than %d nodes", JOURNAL_CATALOGS_MAX);
+    if (journal->catalogs_count == journal->catalogs_capacity)
+        journal->catalogs = arena_grow(&journal->arena, journal->catalogs, journal->catalogs_count,
+                                       &journal->catalogs_capacity, sizeof(line));
+    journal->catalogs[journal->catalogs_count++] = line;
+    return OK;
+}
+
+/* Leaves *ret as it is if the member is missing. */
+static bool read_optional(const struct jvalue *object, const char *name, uint64_t max, uint64_t *ret)
+{
+    return jvalue_find(object, name) == NULL || read_u64(object, name, max, ret);
+}
+
+/* A condition that this version does not know is refused, because the job would delete more without it. */
+static bool read_selection(struct journal *journal, const struct jvalue *object, struct selection *ret)
+{
+    struct fields fields = selection_fields(ret);
+    uint32_t found = 0;
+    if (object == NULL || object->kind != JVALUE_OBJECT)
+        return false;
+    for (uint32_t i = 0; i < fields.count; i++) {
+        const struct field *field = &fields.table[i];
+        uint64_t number = 0;
+        if (field->type == FIELD_BYTES) {
+            found += read_text(journal, object, field->name, field->max, fields_bytes(fields, i));
+        } else if (read_u64(object, field->name, field->max, &number)) {
+            fields_set_number(fields, i, number);
+            found++;
+        }
+    }
+    return found == object->count;
+}
+
+static bool read_job_state(const struct jvalue *object, uint8_t *ret)
+{
+    static const char *const states[] = {"running", "done", "cancelled"};
+    const struct jvalue *value = jvalue_find(object, "state");
+    for (*ret = 0; value != NULL && value->kind == JVALUE_STRING && *ret < ARRAY_LEN(states); ++*ret)
+        if (bytes_is_equal(value->string, bytes_of_string(states[*ret])))
+            return true;
+    return false;
+}
+
+/* A running job must be one that a client can begin. */
+static bool is_valid_job(const struct msg_user_deletion *job)
+{
+    const struct command begin = {.kind = COMMAND_USER_DELETION,
+                                  .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                    .job = job->job,
+                                                    .selection = job->selection,
+                                                    .origin = job->origin,
+                                                    .blocks = job->blocks}};
+    if (job->job.len == 0 || job->log_index == 0 || job->changed_index < job->log_index ||
+        job->removed_rows.len % REMOVED_ROW_BYTES != 0)
+        return false;
+    return job->state == USER_DELETION_RUNNING ? job->ended_ms == 0 && command_check(&begin, NULL) == OK
+                                               : job->ended_ms != 0;
+}
+
+static enum err read_job(struct journal *journal, const struct jvalue *object, uint32_t slot_count, struct why *why)
+{
+    struct msg_user_deletion job = {0};
+    uint64_t slot = 0;
+    bool is_read =
+        read_u64(object, "slot", slot_count - 1, &slot) && read_u64(object, "log_index", INT64_MAX, &job.log_index) &&
+        read_text(journal, object, "job_id", DELETE_TEXT_MAX_BYTES, &job.job) && read_job_state(object, &job.state) &&
+        read_bool(object, "block", &job.blocks) && read_bool(object, "erase", &job.erases) &&
+        read_selection(journal, jvalue_find(object, "selection"), &job.selection) &&
+        read_u64(object, "began_at", INT64_MAX, &job.began_ms) &&
+        read_u64(object, "ended_at", INT64_MAX, &job.ended_ms) &&
+        read_u64(object, "deletes", INT64_MAX, &job.deletes) &&
+        read_u64(object, "messages", INT64_MAX, &job.messages) &&
+        read_u64(object, "last_index", INT64_MAX, &job.last_index) &&
+        read_u64(object, "changed_index", INT64_MAX, &job.changed_index) &&
+        read_optional(object, "first_index", job.changed_index, &job.origin.first_index) &&
+        read_base64(journal, object, "removed_rows", REMOVED_ROWS_MAX_BYTES, &job.removed_rows);
+    struct fields origin = delete_origin_texts(&job.origin);
+    for (uint32_t i = 0; is_read && i < origin.count; i++)
+        is_read = read_text(journal, object, origin.table[i].name, origin.table[i].max, fields_bytes(origin, i));
+    if (!is_read || !is_valid_job(&job))
+        return bad(why, "a member of a job is missing or invalid");
+    job.slot = (uint32_t)slot;
+    struct journal_state *state = pending_of(journal, slot);
+    if (state->jobs_count > 0 && state->jobs[state->jobs_count - 1].log_index >= job.log_index)
+        return bad(why, "the jobs of a slot must be in the order of 'log_index'");
+    for (uint32_t i = 0; i < state->jobs_count; i++)
+        if (bytes_is_equal(state->jobs[i].job, job.job))
+            return bad(why, "a slot has two jobs with one id");
+    if (state->jobs_count == state->jobs_capacity)
+        state->jobs = arena_grow(&journal->arena, state->jobs, state->jobs_count, &state->jobs_capacity, sizeof(job));
+    state->jobs[state->jobs_count++] = job;
+    return OK;
+}
+
+/* Gives the pending lines to a mark. Without 'limits_index' it says nothing about limits. */
+static enum err take_state(struct journal *journal, const struct jvalue *object, struct journal_record *mark,
+                           struct why *why)
+{
+    struct journal_state *state = arena_alloc(&journal->arena, sizeof(*state));
+    *state = *pending_of(journal, mark->slot);
+    journal->pending = (struct journal_state){0};
+    mark->state = state;
+    if (jvalue_find(object, "limits_index") != NULL &&
+        (!read_u64(object, "limits_index", INT64_MAX, &state->limits_index) ||
+         !read_u64(object, "erase_index", mark->log_index, &state->erase_index)))
+        return bad(why, "'limits_index' or 'erase_index' of a mark is invalid");
+    for (uint32_t i = 0; i < state->jobs_count; i++)
+        if (state->jobs[i].changed_index > mark->log_index)
+            return bad(why, "a job before this mark has changed after its 'through_index'");
+    for (uint32_t i = 0; i < state->retries_count; i++)
+        if (state->retries[i].log_index > mark->log_index)
+            return bad(why, "a retry before this mark is of a message after its 'through_index'");
+    return OK;
+}
+
+static enum err read_mark(const struct jvalue *object, uint32_t slot_count, struct journal_record *ret, struct why *why)
 {
     uint64_t slot = 0;
     if (!read_u64(object, "slot", slot_count - 1, &slot) ||
@@ -106,45 +339,63 @@ static enum err read_mark(const struct jvalue *object, uint32_t slot_count,
     return OK;
 }
 
-static enum err read_record(struct journal *journal, const struct jvalue *object,
-                            uint32_t slot_count, struct journal_record *ret, struct why *why)
+static bool read_trace(const struct jvalue *object, struct channel_trace *ret)
+{
+    const struct jvalue *forgets = jvalue_find(object, "forgets");
+    uint64_t hash = 0;
+    if (!read_u64(object, "channel_number", INT64_MAX, &ret->number) || ret->number == 0 ||
+        !read_u64(object, "channel_hash", UINT16_MAX, &hash) || forgets == NULL ||
+        (forgets->kind != JVALUE_TRUE && forgets->kind != JVALUE_FALSE))
+        return false;
+    ret->hash = (uint32_t)hash;
+    ret->is_last = forgets->kind == JVALUE_TRUE;
+    return true;
+}
+
+static enum err read_record(struct journal *journal, const struct jvalue *object, uint32_t slot_count,
+                            struct journal_record *ret, struct why *why)
 {
     uint64_t slot = 0, type = 0;
     if (jvalue_find(object, "through_index") != NULL) {
         enum err err = read_cluster(journal, object, why);
-        return err == OK ? read_mark(object, slot_count, ret, why) : err;
+        if (err == OK)
+            err = read_mark(object, slot_count, ret, why);
+        return err == OK ? take_state(journal, object, ret, why) : err;
     }
-    if (!read_u64(object, "slot", UINT32_MAX, &slot) ||
-        !read_u64(object, "channel_type", UINT8_MAX, &type) ||
+    if (!read_u64(object, "slot", UINT32_MAX, &slot) || !read_u64(object, "channel_type", UINT8_MAX, &type) ||
         !read_u64(object, "log_index", INT64_MAX, &ret->log_index) ||
         !read_u64(object, "after_index", INT64_MAX, &ret->after_index) ||
         !read_u64(object, "deleted_at", INT64_MAX, &ret->deleted_at_ms))
-        return bad(why,
-                   "one of 'slot', 'channel_type', 'log_index', 'after_index', 'deleted_at' is "
-                   "missing or invalid");
-    if (!read_text(journal, object, "channel_id", CHANNEL_ID_MAX_BYTES, &ret->channel.id) ||
-        !read_text(journal, object, "operator", DELETE_TEXT_MAX_BYTES, &ret->operator_name) ||
-        !read_text(journal, object, "reason", DELETE_TEXT_MAX_BYTES, &ret->reason) ||
-        !read_text(journal, object, "request_id", DELETE_TEXT_MAX_BYTES, &ret->request_id))
-        return bad(why, "one of 'channel_id', 'operator', 'reason', 'request_id' is missing or too "
-                        "long");
+        return bad(why, "one of 'slot', 'channel_type', 'log_index', 'after_index', 'deleted_at' is "
+                        "missing or invalid");
+    if (!read_text(journal, object, "channel_id", CHANNEL_ID_MAX_BYTES, &ret->channel.id))
+        return bad(why, "'channel_id' is missing or too long");
+    struct fields origin = delete_origin_texts(&ret->origin);
+    for (uint32_t i = 0; i < origin.count; i++) {
+        const struct field *field = &origin.table[i];
+        if (!read_text(journal, object, field->name, field->max, fields_bytes(origin, i)))
+            return why_set(why, ERR_CORRUPT, "'%s' is missing or too long", field->name);
+    }
     ret->channel.type = (uint8_t)type;
     struct why own;
-    if (channel_check(ret->channel, &own) != OK)
+    bool is_forgotten = ret->channel.id.len == 0 && read_trace(object, &ret->trace);
+    if (!is_forgotten && channel_check(ret->channel, &own) != OK)
         return bad(why, own.text);
-    if (slot >= slot_count || channel_slot(ret->channel, slot_count) != slot)
+    if (slot >= slot_count || (!is_forgotten && channel_slot(ret->channel, slot_count) != slot))
         return bad(why, "the channel belongs to another slot: the journal is from a cluster with "
                         "another number of slots");
     if (ret->log_index == 0 || ret->after_index >= ret->log_index)
         return bad(why, "'after_index' must be below 'log_index'");
+    if (!read_optional(object, "previous_index", ret->log_index - 1, &ret->origin.previous_index) ||
+        !read_optional(object, "first_index", ret->log_index, &ret->origin.first_index))
+        return bad(why, "'previous_index' and 'first_index' must be before 'log_index'");
     if (!read_ranges(journal, object, ret))
         return bad(why, "'ranges' must be 1 to 10000 ascending ranges");
     ret->slot = (uint32_t)slot;
     return OK;
 }
 
-enum err journal_add_line(struct journal *journal, struct bytes line, uint32_t slot_count,
-                          struct why *why)
+enum err journal_add_line(struct journal *journal, struct bytes line, uint32_t slot_count, struct why *why)
 {
     struct journal_record record = {0};
     const struct jvalue *object = NULL;
@@ -156,24 +407,27 @@ enum err journal_add_line(struct journal *journal, struct bytes line, uint32_t s
     enum err err = jvalue_parse(line, 3, &nodes, &object, &own);
     if (err != OK || object->kind != JVALUE_OBJECT)
         err = why_set(why, ERR_CORRUPT, "not a JSON object: %s", own.text);
+    else if (jvalue_find(object, "job_id") != NULL)
+        err = read_job(journal, object, slot_count, why);
+    else if (jvalue_find(object, "backups") != NULL)
+        err = read_catalog(journal, object, slot_count, why);
+    else if (jvalue_find(object, "retry") != NULL)
+        err = read_retry(journal, object, slot_count, why);
+    else if (jvalue_find(object, "max_messages") != NULL)
+        err = read_limits(journal, object, slot_count, why);
     else
         err = read_record(journal, object, slot_count, &record, why);
     arena_done(&nodes);
-    if (err != OK)
+    if (err != OK || (!record.is_mark && record.log_index == 0)) /* a line of the state is no record */
         return err;
-    if (journal->count == journal->capacity) {
-        journal->capacity = journal->capacity == 0 ? 1024 : journal->capacity * 2;
-        journal->records =
-            alloc_resize(journal->records, journal->capacity, sizeof(*journal->records));
-    }
+    journal->records = alloc_grow(journal->records, journal->count, &journal->capacity, sizeof(*journal->records));
     journal->records[journal->count++] = record;
     return OK;
 }
 
 /* ---- files -------------------------------------------------------------------------------------------- */
 
-static enum err read_lines(struct journal *journal, FILE *file, const char *path,
-                           uint32_t slot_count, struct why *why)
+static enum err read_lines(struct journal *journal, FILE *file, const char *path, uint32_t slot_count, struct why *why)
 {
     char *line = alloc_array(JOURNAL_LINE_MAX_BYTES, 1);
     uint64_t number = 0;
@@ -183,8 +437,7 @@ static enum err read_lines(struct journal *journal, FILE *file, const char *path
         number++;
         if (len == 0 || line[len - 1] != '\n') /* too long, or truncated: an export ends every
                                                 * line */
-            err = why_set(why, ERR_CORRUPT,
-                          "the line is too long or incomplete: the file may be truncated");
+            err = why_set(why, ERR_CORRUPT, "the line is too long or incomplete: the file may be truncated");
         else if (len > 1)
             err = journal_add_line(journal, bytes_of(line, len - 1), slot_count, why);
     }
@@ -204,15 +457,13 @@ static void find_cuts(struct journal *journal, uint32_t from, const char *path, 
         journal->cut_files = alloc_array(slot_count, sizeof(*journal->cut_files));
     for (uint32_t i = from; i < journal->count; i++)
         has_mark[journal->records[i].slot] |= journal->records[i].is_mark;
-    for (uint32_t i = 0; i < slot_count; i++) {
+    for (uint32_t i = 0; i < slot_count; i++)
         if (!has_mark[i])
             journal->cut_files[i] = path;
-    }
     free(has_mark);
 }
 
-enum err journal_read(struct journal *journal, const char *path, uint32_t slot_count,
-                      struct why *why)
+enum err journal_read(struct journal *journal, const char *path, uint32_t slot_count, struct why *why)
 {
     int fd;
     uint32_t from = journal->count;
@@ -223,6 +474,7 @@ enum err journal_read(struct journal *journal, const char *path, uint32_t slot_c
     }
     FILE *file = fdopen(fd, "r");
     assert(file != NULL);
+    journal->pending = (struct journal_state){0};
     err = read_lines(journal, file, path, slot_count, why);
     (void)fclose(file);
     if (err == OK)
@@ -242,14 +494,16 @@ static int by_place(const void *left, const void *right)
     if (a->is_mark != b->is_mark)
         return a->is_mark ? 1 : -1;
     /* The one that covers the larger range first: records in between were removed since. */
-    return a->after_index < b->after_index ? -1 : a->after_index > b->after_index;
+    if (a->after_index != b->after_index)
+        return a->after_index < b->after_index ? -1 : 1;
+    return a->trace.number < b->trace.number ? -1 : a->trace.number > b->trace.number;
 }
 
 static bool is_same(const struct journal_record *a, const struct journal_record *b)
 {
     if (a->is_mark)
         return true;
-    return channel_is_equal(a->channel, b->channel) && a->deleted_at_ms == b->deleted_at_ms &&
+    return channel_may_be_equal(a->channel, b->channel) && a->deleted_at_ms == b->deleted_at_ms &&
            a->ranges_count == b->ranges_count &&
            memcmp(a->ranges, b->ranges, a->ranges_count * sizeof(*a->ranges)) == 0;
 }
@@ -272,6 +526,10 @@ enum err journal_sort(struct journal *journal, struct why *why)
                            "the journals have two versions of the delete %u-%" PRIu64
                            ": they are from different clusters",
                            record->slot, record->log_index);
+        if (record->trace.number != 0) { /* the channel was forgotten between the exports */
+            last->channel = record->channel;
+            last->trace = record->trace;
+        }
         /* If both are valid, the first one covers more. Deletes that were removed from the log
          * later are still known. */
     }
@@ -279,8 +537,7 @@ enum err journal_sort(struct journal *journal, struct why *why)
     return OK;
 }
 
-void journal_slot(const struct journal *journal, uint32_t slot, uint32_t *ret_from,
-                  uint32_t *ret_to)
+void journal_slot(const struct journal *journal, uint32_t slot, uint32_t *ret_from, uint32_t *ret_to)
 {
     uint32_t low = 0, high = journal->count;
     while (low < high) {

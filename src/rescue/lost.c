@@ -10,19 +10,17 @@
 
 static bool is_source(const struct rescue_source *sources, uint32_t count, node_id id)
 {
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         if (sources[i].identity.node_id == id)
             return true;
-    }
     return false;
 }
 
 static bool is_in(const node_id *ids, uint32_t count, node_id id)
 {
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         if (ids[i] == id)
             return true;
-    }
     return false;
 }
 
@@ -59,16 +57,16 @@ static void find_members(const struct rescue_source *sources, uint32_t count, st
     }
 }
 
-static bool has_majority(const struct rescue_source *sources, uint32_t count, const node_id *voters,
+static bool has_majority(const struct rescue_source *sources, uint32_t count, uint32_t slot, const node_id *voters,
                          uint8_t voters_count)
 {
     uint32_t found = 0;
-    for (uint8_t i = 0; i < voters_count; i++)
-        found += is_source(sources, count, voters[i]) ? 1 : 0;
+    for (uint32_t i = 0; i < count; i++)
+        found += is_in(voters, voters_count, sources[i].identity.node_id) && !sources[i].slots[slot].has_lost_log;
     return found > voters_count / 2u;
 }
 
-/* Whether the sources are a quorum of the slot, by the newest configuration that any of them knows. */
+/* Whether the sources that can vote are a quorum of the slot, by the newest configuration that any of them knows. */
 static bool has_quorum(const struct rescue_source *sources, uint32_t count, uint32_t number)
 {
     const struct rescue_slot *newest = NULL;
@@ -82,9 +80,9 @@ static bool has_quorum(const struct rescue_source *sources, uint32_t count, uint
     if (newest == NULL)
         return false;
     const struct raft_config *config = &newest->config;
-    return has_majority(sources, count, config->voters, config->voters_count) &&
+    return has_majority(sources, count, number, config->voters, config->voters_count) &&
            (config->voters_old_count == 0 ||
-            has_majority(sources, count, config->voters_old, config->voters_old_count));
+            has_majority(sources, count, number, config->voters_old, config->voters_old_count));
 }
 
 enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count, const node_id *lost,
@@ -94,36 +92,27 @@ enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count, 
     enum err err = rescue_refuse_removed(sources, count, why);
     if (err != OK)
         return err;
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         if (sources[i].is_backup)
-            return why_set(
-                why, ERR_BAD_PARAMETER,
-                "'%s' is a backup, not the data directory of a node: use 'lethed restore'",
-                sources[i].dir);
-    }
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'%s' is a backup, not the data directory of a node: use 'lethed restore'", sources[i].dir);
     find_members(sources, count, &known);
-    for (uint32_t i = 0; i < known.count; i++) {
+    for (uint32_t i = 0; i < known.count; i++)
         if (!is_source(sources, count, known.ids[i]) && !is_in(lost, lost_count, known.ids[i]))
             return why_set(why, ERR_BAD_PARAMETER,
                            "node %" PRIu64 " is a member: name its data directory with --data-dir, "
                            "or the node with --lost",
                            (uint64_t)known.ids[i]);
-    }
     for (uint32_t i = 0; i < lost_count; i++) {
         if (is_source(sources, count, lost[i]))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "node %" PRIu64 " is in --lost, but its data directory is given too",
+            return why_set(why, ERR_BAD_PARAMETER, "node %" PRIu64 " is in --lost, but its data directory is given too",
                            (uint64_t)lost[i]);
         if (!is_in(known.ids, known.count, lost[i]))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "node %" PRIu64 " is in --lost, but it is not a member",
+            return why_set(why, ERR_BAD_PARAMETER, "node %" PRIu64 " is in --lost, but it is not a member",
                            (uint64_t)lost[i]);
     }
-    for (uint32_t slot = 0; slot < sources[0].identity.slot_count; slot++) {
+    for (uint32_t slot = 0; slot < sources[0].identity.slot_count; slot++)
         if (!has_quorum(sources, count, slot))
             return OK;
-    }
-    return why_set(
-        why, ERR_CONFLICT,
-        "these nodes are a majority of every slot: start them, and remove the lost ones");
+    return why_set(why, ERR_CONFLICT, "these nodes are a majority of every slot: start them, and remove the lost ones");
 }

@@ -8,7 +8,7 @@
  *     received a reply for them.
  *   - Applies the deletes of the journal (journal.h).
  *   - Raises the last seq of each channel by a margin, so that no seq is used twice. The skipped seqs do not count as
- *     deleted.
+ *     deleted. Channels that no source knows will begin above the margin too.
  *   - Begins an empty Raft log 2^28 above the highest known index, so that no message id is used twice.
  *
  * The new directory has a new cluster identity, so nodes of the old cluster are refused.
@@ -36,11 +36,11 @@ struct rescue_slot {
     struct row_applied applied;
     uint64_t last_delete;                    /* log index of its newest delete record; 0: none */
     uint64_t log_index, log_term, hard_term; /* end of its log; highest term it knew */
-    const char *state; /* "ok", "empty" (no data), "incomplete" (an install was in progress, or the
+    const char *state;         /* "ok", "empty" (no data), "incomplete" (an install was in progress, or the
                         * replica was quarantined), "suspect" (its log lost acknowledged entries),
                         * "moved" (to other nodes), "removed" (the node was removed from the cluster) */
-    struct raft_config
-        config; /* the newest known configuration; empty if there is none, or "moved" */
+    bool has_lost_log;         /* it cannot vote, because its log has lost something or may have */
+    struct raft_config config; /* the newest known configuration; empty if there is none, or "moved" */
 };
 
 struct rescue_source {
@@ -61,22 +61,20 @@ struct rescue_source {
  * Errors: ERR_BAD_PARAMETER  different clusters or slot counts, or two sources of one node
  *         ERR_LOCKED         a node is running with one of them
  *         ERR_NOT_FOUND, ERR_CORRUPT, ERR_WRONG_FORMAT, ERR_LOG_TOO_SHORT, ERR_DISK_FAILED */
-MUST_USE enum err rescue_open(const char *const *dirs, uint32_t count,
-                              struct rescue_source **ret_sources, struct why *why);
+MUST_USE enum err rescue_open(const char *const *dirs, uint32_t count, struct rescue_source **ret_sources,
+                              struct why *why);
 /* The same for open stores, for tests. rescue_close closes the stores. On failure, they are closed at once. */
-MUST_USE enum err rescue_open_stores(struct store *const *stores, uint32_t count,
-                                     struct rescue_source **ret_sources, struct why *why);
+MUST_USE enum err rescue_open_stores(struct store *const *stores, uint32_t count, struct rescue_source **ret_sources,
+                                     struct why *why);
 void rescue_close(struct rescue_source *sources, uint32_t count);
 /* Returns the source with the highest (term, index) in the slot's log among those with a
  * complete copy, or -1. */
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* The source with the newest member table; NULL if none has one. */
-const struct rescue_source *rescue_newest_table(const struct rescue_source *sources,
-                                                uint32_t count);
+const struct rescue_source *rescue_newest_table(const struct rescue_source *sources, uint32_t count);
 /* ERR_BAD_PARAMETER: a source belongs to a node that was removed from the cluster. It must not
  * be used. */
-MUST_USE enum err rescue_refuse_removed(const struct rescue_source *sources, uint32_t count,
-                                        struct why *why);
+MUST_USE enum err rescue_refuse_removed(const struct rescue_source *sources, uint32_t count, struct why *why);
 
 /* Prints a table as text, or one JSON object. */
 void rescue_print_survey(const struct rescue_source *sources, uint32_t count, struct buf *out);
@@ -87,7 +85,7 @@ void rescue_print_survey_json(const struct rescue_source *sources, uint32_t coun
 struct rescue_options {
     const struct rescue_source *sources; /* borrowed */
     uint32_t sources_count;
-    const char *data_dir; /* the new directory; must not exist, or be empty */
+    const char *data_dir; /* the new directory; must not exist, or be empty except for lost+found */
     node_id node_id;
     /* Addresses of the new node for its member table. The first one is required if a source has a table. */
     const char *address, *http_address;
@@ -109,6 +107,8 @@ struct rescue_slot_report {
     uint64_t applied, entries;         /* copied up to this index; number of log entries applied
                                         * afterwards */
     uint64_t deletes;                  /* deletes of the journal that were applied */
+    uint64_t log_end;                  /* the log of the source is applied up to this index */
+    uint64_t dropped;                  /* messages in intact log entries after that: they are not applied */
     uint64_t channels, base_index;     /* number of raised channels; index before the first entry
                                         * of the new log */
     uint64_t unknown_min, unknown_max; /* number of missing deletes; UINT64_MAX: unknown */
@@ -118,34 +118,36 @@ struct rescue_slot_report {
 struct rescue_report {
     struct rescue_slot_report *slots; /* owned */
     uint32_t slots_count, slots_with_gaps;
-    uint64_t deletes, entries, channels, unknown_min, unknown_max, journal_records;
+    uint64_t deletes, entries, dropped, channels, unknown_min, unknown_max, journal_records;
+    uint32_t backups,
+        unknown_catalogs;     /* of the old cluster that the new node knows; nodes whose backups it does not */
+    uint64_t seq_base;        /* new channels begin above this seq */
     uint64_t journal_last_ms; /* of the newest record; 0: none */
 };
 void rescue_report_done(struct rescue_report *report);
 void rescue_print_report(const struct rescue_options *options, const struct rescue_report *report,
                          struct buf *out); /* one JSON object */
 
-/* Creates the data directory. Removes it on failure. The caller owns *ret_report, also after
+/* Creates or fills the data directory. After a failure it is as before, or why says that it must be emptied.
+ * The caller owns *ret_report, also after
  * ERR_CONFLICT.
  * Errors: ERR_BAD_PARAMETER  invalid ids or directory
  *         ERR_CONFLICT       deletes are missing and would be undone; see accept_resurrection
  *         ERR_CORRUPT        rows of a source, or the journal, are damaged
  *         ERR_UNREADY        no source has a complete copy of a slot that was in use */
-MUST_USE enum err rescue_build(const struct rescue_options *options,
-                               struct rescue_report *ret_report, struct why *why);
+MUST_USE enum err rescue_build(const struct rescue_options *options, struct rescue_report *ret_report, struct why *why);
 /* The main part of rescue_build: fills an empty store. journal is sorted. Errors as above. */
 struct journal;
-MUST_USE enum err rescue_fill(const struct rescue_options *options, const struct journal *journal,
-                              struct store *store, struct rescue_report *ret_report,
-                              struct why *why);
+MUST_USE enum err rescue_fill(const struct rescue_options *options, const struct journal *journal, struct store *store,
+                              struct rescue_report *ret_report, struct why *why);
 
 /* ---- lost majority ----------------------------------------------------------------------------------- */
 
 /* Checks the list of lost nodes before a recovery. Together with the sources, it must name every node of the cluster,
- * and some slot must have lost its majority.
+ * and some slot must have lost its majority. Replicas whose log has lost something do not count, so `lost` may be empty.
  * Errors: ERR_BAD_PARAMETER  a node is missing in `lost`, or is not lost; why names it
  *         ERR_CONFLICT       every slot still has a majority: there is nothing to recover */
-MUST_USE enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count,
-                                    const node_id *lost, uint32_t lost_count, struct why *why);
+MUST_USE enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count, const node_id *lost,
+                                    uint32_t lost_count, struct why *why);
 
 #endif

@@ -40,8 +40,7 @@ static enum err check_unused(const char *dir, struct why *why)
 /* ---- state of a source ------------------------------------------------------------------------------ */
 
 /* Reads the newest configuration, committed or not. */
-static enum err read_config(struct store *store, uint32_t number, struct raft_config *ret,
-                            struct why *why)
+static enum err read_config(struct store *store, uint32_t number, struct raft_config *ret, struct why *why)
 {
     struct store_iter *iter = store_iter_configs(store, number);
     enum err bad = OK;
@@ -60,6 +59,8 @@ static enum err read_slot(struct rescue_source *source, uint32_t number, struct 
     enum err err = backup_read_slot(source->store, number, &row, why);
     if (err == OK && row.state != BACKUP_SLOT_MOVED)
         err = read_config(source->store, number, &slot->config, why);
+    if (err == OK)
+        err = store_get_suspect(source->store, number, &slot->has_lost_log);
     if (err != OK)
         return why_set(why, err, "cannot read slot %u in '%s'", number, source->dir);
     slot->applied = row.applied;
@@ -69,11 +70,13 @@ static enum err read_slot(struct rescue_source *source, uint32_t number, struct 
     slot->hard_term = row.hard_term;
     slot->state = "ok";
     bool has_promises = !source->is_backup && store_promise(source->store) != NULL;
+    bool is_behind = has_promises && store_check_promise(source->store, number, NULL) != OK;
+    slot->has_lost_log |= is_behind;
     if (row.state == BACKUP_SLOT_INCOMPLETE)
         slot->state = "incomplete";
     else if (row.state == BACKUP_SLOT_MOVED)
         slot->state = "moved";
-    else if (has_promises && store_check_promise(source->store, number, NULL) != OK)
+    else if (is_behind)
         slot->state = "suspect";
     else if (row.applied.index == 0 && row.log_index == 0)
         slot->state = "empty";
@@ -103,8 +106,7 @@ static enum err read_tombstone(struct rescue_source *source)
     struct store_value value;
     struct bytes text = BYTES_NONE;
     store_value_init(&value);
-    enum err err =
-        store_get_slot_value(source->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &text);
+    enum err err = store_get_slot_value(source->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &text);
     source->is_removed = err == OK && bytes_is_equal(text, bytes_of_string("removed"));
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
@@ -162,7 +164,7 @@ static enum err read_source(struct rescue_source *source, struct why *why)
     enum err err = OK;
     source->identity = *store_identity(source->store);
     const struct msg_options options = {
-        .store = source->store, .slot_count = source->identity.slot_count, .cache_channels = 1};
+        .store = source->store, .slot_count = source->identity.slot_count, .memory_bytes = 1};
     source->msg = msg_new(&options);
     source->slots = alloc_array(source->identity.slot_count, sizeof(*source->slots));
     for (uint32_t i = 0; err == OK && i < source->identity.slot_count; i++)
@@ -194,8 +196,7 @@ static void find_removed(struct rescue_source *sources, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         struct rescue_source *source = &sources[i];
         for (uint32_t k = 0; k < count && !source->is_backup; k++) {
-            const struct members_row *row =
-                members_find(&sources[k].table, source->identity.node_id);
+            const struct members_row *row = members_find(&sources[k].table, source->identity.node_id);
             source->is_removed |= row != NULL && row->state == MEMBERS_REMOVED;
         }
         for (uint32_t slot = 0; source->is_removed && slot < source->identity.slot_count; slot++)
@@ -205,14 +206,12 @@ static void find_removed(struct rescue_source *sources, uint32_t count)
 
 enum err rescue_refuse_removed(const struct rescue_source *sources, uint32_t count, struct why *why)
 {
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         if (sources[i].is_removed)
-            return why_set(
-                why, ERR_BAD_PARAMETER,
-                "'%s' belongs to node %llu, which was removed from the cluster, and lacks "
-                "all later deletes: do not use it",
-                sources[i].dir, (unsigned long long)sources[i].identity.node_id);
-    }
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'%s' belongs to node %llu, which was removed from the cluster, and lacks "
+                           "all later deletes: do not use it",
+                           sources[i].dir, (unsigned long long)sources[i].identity.node_id);
     return OK;
 }
 
@@ -222,24 +221,20 @@ static enum err check_together(const struct rescue_source *sources, uint32_t cou
         const struct store_identity *a = &sources[0].identity, *b = &sources[i].identity;
         if (strcmp(a->cluster_id, b->cluster_id) != 0 || a->slot_count != b->slot_count)
             return why_set(why, ERR_BAD_PARAMETER,
-                           "'%s' is from cluster '%s' with %u slots, but '%s' from '%s' with %u",
-                           sources[0].dir, a->cluster_id, a->slot_count, sources[i].dir,
-                           b->cluster_id, b->slot_count);
-        bool is_empty = cluster_identity_is_none(&sources[0].cluster) ||
-                        cluster_identity_is_none(&sources[i].cluster);
+                           "'%s' is from cluster '%s' with %u slots, but '%s' from '%s' with %u", sources[0].dir,
+                           a->cluster_id, a->slot_count, sources[i].dir, b->cluster_id, b->slot_count);
+        bool is_empty = cluster_identity_is_none(&sources[0].cluster) || cluster_identity_is_none(&sources[i].cluster);
         if (!is_empty && !cluster_identity_is_same(&sources[0].cluster, &sources[i].cluster))
             return why_set(why, ERR_BAD_PARAMETER,
                            "'%s' and '%s' are of two clusters with the same name: one has the "
                            "identity %s, the "
                            "other %s",
-                           sources[0].dir, sources[i].dir,
-                           cluster_identity_text(&sources[0].cluster).text,
+                           sources[0].dir, sources[i].dir, cluster_identity_text(&sources[0].cluster).text,
                            cluster_identity_text(&sources[i].cluster).text);
-        for (uint32_t k = 0; k < i; k++) {
+        for (uint32_t k = 0; k < i; k++)
             if (sources[k].identity.node_id == b->node_id)
-                return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%s' are both from node %llu",
-                               sources[k].dir, sources[i].dir, (unsigned long long)b->node_id);
-        }
+                return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%s' are both from node %llu", sources[k].dir,
+                               sources[i].dir, (unsigned long long)b->node_id);
     }
     return OK;
 }
@@ -251,8 +246,7 @@ static enum err open_sources(const char *const *dirs, struct store *const *store
     struct rescue_source *sources = alloc_array(count, sizeof(*sources));
     enum err err = OK;
     for (uint32_t i = 0; stores != NULL && i < count; i++)
-        sources[i] =
-            (struct rescue_source){.dir = alloc_string("an open store"), .store = stores[i]};
+        sources[i] = (struct rescue_source){.dir = alloc_string("an open store"), .store = stores[i]};
     for (uint32_t i = 0; err == OK && i < count; i++) {
         err = stores == NULL ? open_dir(&sources[i], dirs[i], why) : OK;
         if (err == OK)
@@ -269,17 +263,16 @@ static enum err open_sources(const char *const *dirs, struct store *const *store
     return OK;
 }
 
-enum err rescue_open(const char *const *dirs, uint32_t count, struct rescue_source **ret_sources,
-                     struct why *why)
+enum err rescue_open(const char *const *dirs, uint32_t count, struct rescue_source **ret_sources, struct why *why)
 {
     if (count == 0 || count > RESCUE_SOURCES_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "%u directories are named, 1 to %d are possible",
-                       count, RESCUE_SOURCES_MAX);
+        return why_set(why, ERR_BAD_PARAMETER, "%u directories are named, 1 to %d are possible", count,
+                       RESCUE_SOURCES_MAX);
     return open_sources(dirs, NULL, count, ret_sources, why);
 }
 
-enum err rescue_open_stores(struct store *const *stores, uint32_t count,
-                            struct rescue_source **ret_sources, struct why *why)
+enum err rescue_open_stores(struct store *const *stores, uint32_t count, struct rescue_source **ret_sources,
+                            struct why *why)
 {
     return open_sources(NULL, stores, count, ret_sources, why);
 }
@@ -303,14 +296,12 @@ static bool is_whole(const struct rescue_slot *slot)
 
 /* A slot that has moved to other nodes leaves its old rows behind until the node has removed them. They lack all
  * later writes and deletes. While slots are moving, any replica may be the newest one. */
-static bool is_left(const struct rescue_source *newest, const struct rescue_source *source,
-                    uint32_t slot)
+static bool is_left(const struct rescue_source *newest, const struct rescue_source *source, uint32_t slot)
 {
     const struct members *table = newest == NULL ? NULL : &newest->table;
     return table != NULL && slot < table->places_count && table->places[slot].count > 0 &&
            table->operation.state != MEMBERS_OPERATION_RUNNING &&
-           !members_has(&table->places[slot], source->identity.node_id) &&
-           !MUTANT(restore_left_rows);
+           !members_has(&table->places[slot], source->identity.node_id) && !MUTANT(restore_left_rows);
 }
 
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t number)

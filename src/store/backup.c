@@ -11,6 +11,8 @@
 #include "store/backup.h"
 
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "base/crc.h"
@@ -67,8 +69,7 @@ void backup_manifest_encode(const struct backup_manifest *manifest, struct buf *
 static bool read_text(struct reader *reader, char *ret, size_t size)
 {
     struct bytes block = reader_block(reader);
-    if (reader->failed || block.len >= size ||
-        (block.len > 0 && memchr(block.data, 0, block.len) != NULL))
+    if (reader->failed || block.len >= size || (block.len > 0 && memchr(block.data, 0, block.len) != NULL))
         return false;
     memcpy(ret, block.len == 0 ? (const uint8_t *)"" : block.data, block.len);
     ret[block.len] = '\0';
@@ -108,9 +109,8 @@ static bool decode_body(struct reader *reader, struct backup_manifest *ret)
     ret->verified_ms = reader_le64(reader);
     ret->bytes = reader_le64(reader);
     is_good = is_good && read_text(reader, ret->damage, sizeof(ret->damage));
-    if (!is_good || reader->failed || ret->identity.slot_count == 0 ||
-        ret->identity.slot_count > SLOTS_MAX || ret->identity.node_id == 0 ||
-        ret->identity.node_id > UINT16_MAX || ret->identity.cluster_id[0] == '\0' ||
+    if (!is_good || reader->failed || ret->identity.slot_count == 0 || ret->identity.slot_count > SLOTS_MAX ||
+        ret->identity.node_id == 0 || ret->identity.node_id > UINT16_MAX || ret->identity.cluster_id[0] == '\0' ||
         backup_check_id(bytes_of_string(ret->id), NULL) != OK)
         return false;
     ret->slots = alloc_array(ret->identity.slot_count, sizeof(*ret->slots));
@@ -154,8 +154,8 @@ enum err backup_manifest_decode(struct bytes bytes, struct backup_manifest *ret,
 
 static bool is_name_char(uint8_t c)
 {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' ||
-           c == '_' || c == '-';
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' || c == '_' ||
+           c == '-';
 }
 
 enum err backup_check_id(struct bytes id, struct why *why)
@@ -179,7 +179,17 @@ static char *path_in(const char *dir, const char *prefix, const char *name)
     return path;
 }
 
-bool backup_is_there(const char *dir, const char *id)
+char *backup_dir_of(const char *data_dir, const char *shared, const struct store_identity *owner)
+{
+    char name[64];
+    if (shared == NULL || shared[0] == '\0')
+        return path_in(data_dir, "", "backups");
+    snprintf(name, sizeof(name), "node-%llu-%016llx", (unsigned long long)owner->node_id,
+             (unsigned long long)owner->incarnation);
+    return path_in(shared, "", name);
+}
+
+static bool backup_is_there(const char *dir, const char *id)
 {
     char *path = path_in(dir, "", id);
     bool is_there = file_is_there(path);
@@ -189,8 +199,7 @@ bool backup_is_there(const char *dir, const char *id)
 
 /* ---- one backup ------------------------------------------------------------------------------------ */
 
-static enum err write_manifest(const char *path, const struct backup_manifest *manifest,
-                               struct why *why)
+static enum err write_manifest(const char *path, const struct backup_manifest *manifest, struct why *why)
 {
     struct buf buf = BUF_INIT;
     char *file = path_in(path, "", "manifest");
@@ -201,8 +210,7 @@ static enum err write_manifest(const char *path, const struct backup_manifest *m
     return err;
 }
 
-enum err backup_write_manifest(const char *dir, const struct backup_manifest *manifest,
-                               struct why *why)
+enum err backup_write_manifest(const char *dir, const struct backup_manifest *manifest, struct why *why)
 {
     char *path = path_in(dir, "", manifest->id);
     enum err err = write_manifest(path, manifest, why);
@@ -223,6 +231,33 @@ enum err backup_read_manifest(const char *path, struct backup_manifest *ret, str
         why_wrap(why, "backup '%s'", path);
     buf_done(&buf);
     free(file);
+    return err;
+}
+
+/* Clusters can have the same id, and so can their nodes. The incarnation differs. */
+static bool is_same_node(const struct store_identity *a, const struct store_identity *b)
+{
+    return MUTANT(removes_foreign_backups) ||
+           (strcmp(a->cluster_id, b->cluster_id) == 0 && a->node_id == b->node_id && a->incarnation == b->incarnation);
+}
+
+enum err backup_read_own(const char *dir, const char *id, const struct store_identity *owner,
+                         struct backup_manifest *ret, struct why *why)
+{
+    char *path = path_in(dir, "", id), *file = path_in(path, "", "manifest");
+    enum err err = backup_check_id(bytes_of_string(id), NULL) == OK && file_is_there(file)
+                       ? backup_read_manifest(path, ret, why)
+                       : ERR_NOT_FOUND;
+    free(path);
+    free(file);
+    if (err == OK && !is_same_node(&ret->identity, owner)) {
+        backup_manifest_done(ret);
+        err = ERR_NOT_FOUND;
+    }
+    if (err == ERR_NOT_FOUND)
+        return why_set(why, err, "node %llu has no backup '%s'", (unsigned long long)owner->node_id, id);
+    if (err == OK) /* requests name a backup by its directory, which may have been renamed */
+        snprintf(ret->id, sizeof(ret->id), "%s", id);
     return err;
 }
 
@@ -249,8 +284,7 @@ static enum err read_last_delete(struct store *store, uint32_t slot, uint64_t *r
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-static enum err read_value_is_there(struct store *store, uint32_t slot, enum store_slot_key key,
-                                    bool *ret)
+static enum err read_value_is_there(struct store *store, uint32_t slot, enum store_slot_key key, bool *ret)
 {
     struct store_value value;
     struct bytes bytes = BYTES_NONE;
@@ -271,14 +305,11 @@ static enum err read_state(struct store *store, uint32_t slot, uint8_t *ret)
         err = read_value_is_there(store, slot, STORE_SLOT_SINK, &has_progress);
     if (err == OK)
         err = read_value_is_there(store, slot, STORE_SLOT_QUARANTINE, &is_quarantined);
-    *ret = is_quarantined || has_progress ? BACKUP_SLOT_INCOMPLETE
-           : has_marker                   ? BACKUP_SLOT_MOVED
-                                          : BACKUP_SLOT_WHOLE;
+    *ret = is_quarantined || has_progress ? BACKUP_SLOT_INCOMPLETE : has_marker ? BACKUP_SLOT_MOVED : BACKUP_SLOT_WHOLE;
     return err;
 }
 
-enum err backup_read_slot(struct store *store, uint32_t slot, struct backup_slot *ret,
-                          struct why *why)
+enum err backup_read_slot(struct store *store, uint32_t slot, struct backup_slot *ret, struct why *why)
 {
     struct raftlog_state hard = {0};
     enum err err = store_get_applied(store, NULL, slot, &ret->applied);
@@ -290,7 +321,7 @@ enum err backup_read_slot(struct store *store, uint32_t slot, struct backup_slot
         err = read_last_delete(store, slot, &ret->last_delete);
     if (err == OK)
         err = read_state(store, slot, &ret->state);
-    ret->hard_term = hard.term > ret->log_term ? hard.term : ret->log_term;
+    ret->hard_term = MAX(hard.term, ret->log_term);
     if (ret->log_index < ret->applied.index) { /* the log was lost, but not the state */
         ret->log_index = ret->applied.index;
         ret->log_term = ret->applied.term;
@@ -375,33 +406,36 @@ static int by_age(const void *left, const void *right)
     return strcmp(a->id, b->id);
 }
 
-static void list_one(const char *dir, const char *name, struct backup_manifest *ret)
+/* Returns false if this is not a backup of the owner. */
+static bool list_one(const char *dir, const char *name, const struct store_identity *owner, struct backup_manifest *ret)
 {
     struct why why = {0};
-    char *path = path_in(dir, "", name);
-    if (backup_read_manifest(path, ret, &why) != OK) {
+    enum err err = backup_read_own(dir, name, owner, ret, &why);
+    if (err == ERR_NOT_FOUND)
+        return false;
+    if (err != OK) {
         *ret = (struct backup_manifest){0};
+        snprintf(ret->id, sizeof(ret->id), "%s", name);
         snprintf(ret->damage, sizeof(ret->damage), "%.*s", BACKUP_DAMAGE_BYTES - 1, why.text);
     }
     free(ret->slots);
     ret->slots = NULL;
-    snprintf(ret->id, sizeof(ret->id), "%s", name); /* requests name a backup by its directory */
-    free(path);
+    return true;
 }
 
-enum err backup_list(const char *dir, struct backup_list *ret, struct why *why)
+enum err backup_list(const char *dir, const struct store_identity *owner, struct backup_list *ret, struct why *why)
 {
     struct file_names names = {0};
     *ret = (struct backup_list){0};
     enum err err = file_list(dir, &names, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
-    ret->items = alloc_array(names.count + 1, sizeof(*ret->items));
+    ret->items = alloc_array(BACKUPS_MAX + 1, sizeof(*ret->items));
     for (size_t i = 0; i < names.count; i++) {
-        if (backup_check_id(bytes_of_string(names.items[i]), NULL) != OK)
+        if (!list_one(dir, names.items[i], owner, &ret->items[ret->count]))
             continue;
         if (ret->count < BACKUPS_MAX)
-            list_one(dir, names.items[i], &ret->items[ret->count++]);
+            ret->count++;
         else
             ret->left_out++;
     }
@@ -416,17 +450,47 @@ void backup_list_done(struct backup_list *list)
     *list = (struct backup_list){0};
 }
 
-enum err backup_remove(const char *dir, const char *id, struct why *why)
+enum err backup_remove(const char *dir, const char *id, const struct store_identity *owner, struct why *why)
 {
-    if (backup_check_id(bytes_of_string(id), NULL) != OK || !backup_is_there(dir, id))
-        return why_set(why, ERR_NOT_FOUND, "there is no backup '%s'", id);
+    struct backup_manifest manifest = {0};
+    enum err err = backup_read_own(dir, id, owner, &manifest, why);
+    backup_manifest_done(&manifest);
+    if (err == ERR_NOT_FOUND)
+        return err;
+    if (err != OK)
+        return why_set(why, ERR_CONFLICT,
+                       "cannot read the manifest of '%s', so it is unknown who made it: remove "
+                       "the folder yourself",
+                       id);
     char *path = path_in(dir, "", id), *gone = path_in(dir, ".gone-", id);
-    enum err err = file_remove_tree(gone, why);
+    err = file_remove_tree(gone, why);
     if (err == OK)
         err = file_rename(path, gone, why);
     if (err == OK)
         err = file_sync_dir(dir, why);
     free(path);
+    free(gone);
+    return err;
+}
+
+bool backup_has_files(const char *dir, const char *id)
+{
+    char *path = path_in(dir, "", id), *gone = path_in(dir, ".gone-", id);
+    bool ret = file_is_there(path) || file_is_there(gone);
+    free(path);
+    free(gone);
+    return ret;
+}
+
+enum err backup_sweep_one(const char *dir, const char *id, struct why *why)
+{
+    char *part = path_in(dir, ".part-", id), *gone = path_in(dir, ".gone-", id);
+    enum err err = file_remove_tree(part, why);
+    if (err == OK)
+        err = file_remove_tree(gone, why);
+    if (err == OK && file_is_there(dir))
+        err = file_sync_dir(dir, why);
+    free(part);
     free(gone);
     return err;
 }
@@ -437,11 +501,12 @@ enum err backup_sweep(const char *dir, struct why *why)
     enum err err = file_list(dir, &names, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
-    for (size_t i = 0; err == OK && i < names.count; i++) {
+    for (size_t i = 0; i < names.count; i++) {
         if (strncmp(names.items[i], ".part-", 6) != 0 && strncmp(names.items[i], ".gone-", 6) != 0)
             continue;
         char *path = path_in(dir, "", names.items[i]);
-        err = file_remove_tree(path, why);
+        enum err own = file_remove_tree(path, err == OK ? why : NULL);
+        err = err == OK ? own : err;
         free(path);
     }
     file_names_done(&names);

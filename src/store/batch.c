@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Batches: adding and removing rows, and writing them. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "store/internal.h"
 #include "sys/failpoint.h"
@@ -51,8 +54,7 @@ bool store_batch_has_rows(const struct store_batch *batch)
     return batch->count > 0;
 }
 
-void store_batch_put(struct store_batch *batch, enum store_family family,
-                     const struct store_key *key)
+void store_batch_put(struct store_batch *batch, enum store_family family, const struct store_key *key)
 {
     struct engine *engine = batch->store->engine;
     engine->ops->batch_put(engine, batch->rows, family, key_bytes(key), buf_bytes(&batch->value));
@@ -60,8 +62,7 @@ void store_batch_put(struct store_batch *batch, enum store_family family,
     batch->count++;
 }
 
-void store_batch_remove(struct store_batch *batch, enum store_family family,
-                        const struct store_key *key)
+void store_batch_remove(struct store_batch *batch, enum store_family family, const struct store_key *key)
 {
     struct engine *engine = batch->store->engine;
     engine->ops->batch_delete(engine, batch->rows, family, key_bytes(key));
@@ -69,8 +70,8 @@ void store_batch_remove(struct store_batch *batch, enum store_family family,
     batch->count++;
 }
 
-void store_batch_remove_range(struct store_batch *batch, enum store_family family,
-                              const struct store_key *start, const struct store_key *end)
+void store_batch_remove_range(struct store_batch *batch, enum store_family family, const struct store_key *start,
+                              const struct store_key *end)
 {
     struct engine *engine = batch->store->engine;
     engine->ops->batch_delete_range(engine, batch->rows, family, key_bytes(start), key_bytes(end));
@@ -86,8 +87,8 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
     key_applied(&key, slot);
     record_applied_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_SLOTS, &key);
-    batch->applied = alloc_grow(batch->applied, batch->applied_count, &batch->applied_capacity,
-                                sizeof(*batch->applied));
+    batch->applied =
+        alloc_grow(batch->applied, batch->applied_count, &batch->applied_capacity, sizeof(*batch->applied));
     batch->applied[batch->applied_count++] = (struct applied){slot, *row};
 }
 
@@ -102,7 +103,8 @@ static void count_tombstones(struct store *store, const struct store_batch *batc
     if (before + batch->tombstones < TOMBSTONES_MAX)
         return;
     atomic_store(&store->tombstones, 0);
-    if (store->engine->ops->flush(store->engine, false, NULL) != OK)
+    enum err err = store->engine->ops->flush(store->engine, false, NULL);
+    if (err != OK && err != ERR_DISK_FULL) /* without space, reads are slower until the next flush */
         atomic_store(&store->flush_failed, true);
 }
 
@@ -117,8 +119,7 @@ static void take_applied(struct store *store, const struct store_batch *batch)
 }
 
 /* Tables up to newest_table have only older rows of the slots that the batch removed. */
-static void note_removed(struct store *store, const struct store_batch *batch,
-                         uint64_t newest_table)
+static void note_removed(struct store *store, const struct store_batch *batch, uint64_t newest_table)
 {
     for (size_t at = 0; at < batch->removed_slots.len; at += sizeof(uint32_t)) {
         uint32_t slot;
@@ -127,12 +128,10 @@ static void note_removed(struct store *store, const struct store_batch *batch,
     }
 }
 
-static enum err write_rows(struct store *store, struct store_batch *batch, enum engine_write how,
-                           struct why *why)
+static enum err write_rows(struct store *store, struct store_batch *batch, enum engine_write how, struct why *why)
 {
-    uint64_t newest_table = batch->removed_slots.len > 0
-                                ? store->engine->ops->newest_table(store->engine)
-                                : 0; /* before the write */
+    uint64_t newest_table =
+        batch->removed_slots.len > 0 ? store->engine->ops->newest_table(store->engine) : 0; /* before the write */
     enum err err = store->engine->ops->write(store->engine, batch->rows, how, why);
     FAILPOINT("store.wrote");
     if (err != OK)
@@ -156,6 +155,14 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
         err = write_rows(store, batch, is_synced ? ENGINE_SYNCED : ENGINE_LOGGED, why);
     if (err == OK && (has_log || sync))
         err = raftlog_write(store->log, &batch->log, sync, why);
+    store_batch_clear(batch);
+    return err;
+}
+
+enum err store_write_rows(struct store *store, struct store_batch *batch, struct why *why)
+{
+    assert(batch->store == store && !store->read_only && batch->log.count == 0);
+    enum err err = write_rows(store, batch, ENGINE_SYNCED, why);
     store_batch_clear(batch);
     return err;
 }
@@ -188,8 +195,8 @@ void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct ro
 }
 
 /* ---- rows of the state machine ------------------------------------------------------------------ */
-void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel,
-                       uint64_t seq, const struct row_message *row)
+void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
+                       const struct row_message *row)
 {
     struct store_key key;
     key_channel_seq(&key, slot, channel, seq);
@@ -197,8 +204,8 @@ void store_put_message(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_put(batch, STORE_MESSAGES, &key);
 }
 
-static void remove_seqs(struct store_batch *batch, enum store_family family, uint32_t slot,
-                        struct channel channel, uint64_t start, uint64_t end)
+static void remove_seqs(struct store_batch *batch, enum store_family family, uint32_t slot, struct channel channel,
+                        uint64_t start, uint64_t end)
 {
     struct store_key key, after;
     key_channel_seq(&key, slot, channel, start);
@@ -207,8 +214,8 @@ static void remove_seqs(struct store_batch *batch, enum store_family family, uin
     store_batch_remove_range(batch, family, &key, &after);
 }
 
-void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel,
-                           uint64_t start, uint64_t end)
+void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
+                           uint64_t end)
 {
     assert(start <= end);
     if (end - start >= POINT_DELETES_MAX - 1) {
@@ -222,8 +229,7 @@ void store_remove_messages(struct store_batch *batch, uint32_t slot, struct chan
     }
 }
 
-void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel channel,
-                       const struct row_channel *row)
+void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_channel *row)
 {
     struct store_key key;
     key_channel(&key, slot, channel);
@@ -231,8 +237,14 @@ void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_put(batch, STORE_CHANNELS, &key);
 }
 
-void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel channel,
-                       const struct row_deleted *row)
+void store_remove_channel(struct store_batch *batch, uint32_t slot, struct channel channel)
+{
+    struct store_key key;
+    key_channel(&key, slot, channel);
+    store_batch_remove(batch, STORE_CHANNELS, &key);
+}
+
+void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_deleted *row)
 {
     struct store_key key;
     key_channel_seq(&key, slot, channel, row->start);
@@ -240,8 +252,8 @@ void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_put(batch, STORE_DELETED, &key);
 }
 
-void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel,
-                          const uint64_t *starts, size_t count)
+void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
+                          size_t count)
 {
     if (count >= POINT_DELETES_MAX) {
         remove_seqs(batch, STORE_DELETED, slot, channel, starts[0], starts[count - 1]);
@@ -254,8 +266,7 @@ void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct chann
     }
 }
 
-void store_put_delete_record(struct store_batch *batch, uint32_t slot,
-                             const struct row_delete_record *row)
+void store_put_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
 {
     struct store_key key;
     key_delete_record(&key, slot, row->log_index);
@@ -266,8 +277,7 @@ void store_put_delete_record(struct store_batch *batch, uint32_t slot,
     store_batch_put(batch, STORE_DELETE_LOG, &key);
 }
 
-void store_remove_delete_record(struct store_batch *batch, uint32_t slot,
-                                const struct row_delete_record *row)
+void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row)
 {
     struct store_key key;
     key_delete_record(&key, slot, row->log_index);
@@ -276,14 +286,21 @@ void store_remove_delete_record(struct store_batch *batch, uint32_t slot,
     store_batch_remove(batch, STORE_DELETE_LOG, &key);
 }
 
-void store_put_dedup(struct store_batch *batch, uint32_t slot, uint64_t generation,
-                     struct channel channel, struct bytes from_uid, struct bytes client_msg_no,
-                     const struct row_dedup *row)
+void store_put_dedup(struct store_batch *batch, uint32_t slot, uint64_t generation, struct channel channel,
+                     struct hash128 id, const struct row_dedup *row)
 {
     struct store_key key;
-    key_dedup(&key, slot, generation, channel, from_uid, client_msg_no);
+    key_dedup(&key, slot, generation, channel, id);
     record_dedup_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_DEDUP, &key);
+}
+
+void store_remove_dedup(struct store_batch *batch, uint32_t slot, uint64_t generation, struct channel channel,
+                        struct hash128 id)
+{
+    struct store_key key;
+    key_dedup(&key, slot, generation, channel, id);
+    store_batch_remove(batch, STORE_DEDUP, &key);
 }
 
 void store_remove_dedup_generation(struct store_batch *batch, uint32_t slot, uint64_t generation)
@@ -295,8 +312,8 @@ void store_remove_dedup_generation(struct store_batch *batch, uint32_t slot, uin
     store_batch_remove_range(batch, STORE_DEDUP, &start, &end);
 }
 
-void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid,
-                            struct channel channel, const struct row_user_channel *row)
+void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel,
+                            const struct row_user_channel *row)
 {
     struct store_key key;
     key_user_channel(&key, slot, from_uid, channel);
@@ -304,16 +321,14 @@ void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct byt
     store_batch_put(batch, STORE_USERS, &key);
 }
 
-void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid,
-                               struct channel channel)
+void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel)
 {
     struct store_key key;
     key_user_channel(&key, slot, from_uid, channel);
     store_batch_remove(batch, STORE_USERS, &key);
 }
 
-void store_put_user_deletion(struct store_batch *batch, uint32_t slot,
-                             const struct row_user_deletion *row)
+void store_put_user_deletion(struct store_batch *batch, uint32_t slot, const struct row_user_deletion *row)
 {
     struct store_key key;
     key_user_deletion(&key, slot, row->log_index);
@@ -343,5 +358,9 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
     store_put_slot_value(batch, slot, STORE_SLOT_STATE, BYTES_NONE);
     store_put_slot_value(batch, slot, STORE_SLOT_MEMBERS, BYTES_NONE);
     store_put_slot_value(batch, slot, STORE_SLOT_ERASE, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_SEQ_BASE, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_FORGOTTEN, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_ANCESTORS, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_CONSUMERS, BYTES_NONE);
     buf_append(&batch->removed_slots, &slot, sizeof(slot));
 }

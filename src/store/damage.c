@@ -4,8 +4,8 @@
 #include "store/internal.h"
 
 /* Reads the first and the last row of [start, end), or all its rows. */
-static enum err read_range(struct store *store, enum store_family family, struct bytes start,
-                           struct bytes end, bool all)
+static enum err read_range(struct store *store, enum store_family family, struct bytes start, struct bytes end,
+                           bool all)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter = ops->iter_new(store->engine, NULL, family, start, end, true);
@@ -26,14 +26,19 @@ static bool is_readable(struct store *store, enum store_family family, uint8_t e
  * a block with others cannot be repaired. There are few. */
 static bool is_repairable(struct store *store)
 {
-    return is_readable(store, STORE_DEFAULT, UINT8_MAX) &&
-           is_readable(store, STORE_SLOTS, KEY_APPLIED_FIRST);
+    return is_readable(store, STORE_DEFAULT, UINT8_MAX) && is_readable(store, STORE_SLOTS, KEY_APPLIED_FIRST);
+}
+
+bool store_has_damage(struct store *store)
+{
+    struct store_damage damage;
+    return store->engine->ops->find_damage(store->engine, &damage);
 }
 
 bool store_find_damage(struct store *store, struct store_damage *ret, bool *ret_is_repairable)
 {
     bool is_found = store->engine->ops->find_damage(store->engine, ret);
-    *ret_is_repairable = is_found && is_repairable(store);
+    *ret_is_repairable = is_found && !ret->is_untested && is_repairable(store);
     return is_found;
 }
 
@@ -55,16 +60,15 @@ static enum err read_slot(struct store *store, uint32_t slot, bool all)
     return err;
 }
 
-/* Whether the slot has channels. Without one it has only an applied position. */
-static bool has_channels(struct store *store, uint32_t slot)
+/* Also true if that cannot be read. */
+static bool has_rows_in(struct store *store, uint32_t slot, enum store_family family)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct store_key start, end;
     key_slot(&start, slot);
     key_slot(&end, slot);
     key_end_of_prefix(&end);
-    struct engine_iter *iter = ops->iter_new(store->engine, NULL, STORE_CHANNELS, key_bytes(&start),
-                                             key_bytes(&end), true);
+    struct engine_iter *iter = ops->iter_new(store->engine, NULL, family, key_bytes(&start), key_bytes(&end), true);
     ops->iter_first(iter);
     bool ret = iter->valid;
     return ops->iter_close(iter) != OK || ret;
@@ -82,7 +86,9 @@ enum err store_damaged_slots(struct store *store, const struct store_damage *dam
         store_last_applied(store, slot, &applied);
         if (store_is_replaced_since(store, damage, slot) || applied.index == 0)
             continue;
-        bool has_rows = has_channels(store, slot);
+        /* All other rows belong to a channel. A forgotten one leaves its last seq among the deleted intervals. */
+        bool has_rows = has_rows_in(store, slot, STORE_CHANNELS) || has_rows_in(store, slot, STORE_USERS) ||
+                        has_rows_in(store, slot, STORE_DELETED);
         err = store_get_applied(store, NULL, slot, &applied);
         if (err == OK && has_rows)
             err = read_slot(store, slot, !is_met);
@@ -95,6 +101,7 @@ enum err store_damaged_slots(struct store *store, const struct store_damage *dam
 enum err store_cut_damage(struct store *store, const struct store_damage *damage, struct why *why)
 {
     struct engine *engine = store->engine;
+    assert(!damage->is_untested);
     /* The removal of the rows must be durable before the block is removed. */
     enum err err = engine->ops->flush(engine, true, why);
     return err == OK ? engine->ops->cut_damage(engine, damage, why) : err;

@@ -3,6 +3,9 @@
  * outside their range. Decoded rows refer to the memory of the engine; nothing is copied or
  * allocated per row. A row with a wrong checksum ends the iteration like an error of the engine.
  * store_iter_done returns the error. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "store/internal.h"
 
@@ -27,13 +30,14 @@ struct store_iter {
     bool descending, is_started, has_ended;
     bool seeks; /* the next step seeks `at` */
     enum err err;
-    struct engine_iter *rows; /* owned */
-    uint64_t to;              /* KIND_ENTRIES */
-    uint64_t at, from; /* KIND_DELETED, KIND_MESSAGES: where to continue, and the requested lower
+    struct engine_iter *rows;              /* owned */
+    uint64_t to;                           /* KIND_ENTRIES */
+    uint64_t at, from;                     /* KIND_DELETED, KIND_MESSAGES: where to continue, and the requested lower
                         * end */
     const struct store_snapshot *snapshot; /* KIND_DELETE_INDEX: for reading the records */
     struct store_snapshot *own_snapshot;   /* owned; may be NULL */
     bool expects_removed;                  /* store_iter_expect_removed; `first` is known */
+    bool skips_damaged, has_skipped;       /* store_iter_skip_damaged */
     bool all_types;                        /* KIND_CHANNELS with a prefix: searches every channel
                                             * type */
 
@@ -41,7 +45,8 @@ struct store_iter {
     uint32_t slot;
     uint64_t seq, term, generation;
     struct channel channel;
-    struct bytes opaque, from_uid, client_msg_no;
+    struct bytes opaque, from_uid;
+    struct hash128 dedup_id;
     union {
         struct raftlog_entry entry;
         struct row_message message;
@@ -78,20 +83,17 @@ static struct store_iter *start(struct store_iter *iter, const struct store_snap
                                 enum store_family family)
 {
     struct engine *engine = iter->store->engine;
-    bool is_scan = iter->kind == KIND_SLOT_MESSAGES || iter->kind == KIND_SLOT_DELETED ||
-                   iter->kind == KIND_DEDUP;
+    bool is_scan = iter->kind == KIND_SLOT_MESSAGES || iter->kind == KIND_SLOT_DELETED || iter->kind == KIND_DEDUP;
     /* An empty range needs no iterator. */
     if (bytes_compare(key_bytes(&iter->lower), key_bytes(&iter->upper)) >= 0)
         iter->has_ended = true;
     else
-        iter->rows =
-            engine->ops->iter_new(engine, store_engine_snapshot(snapshot), family,
-                                  key_bytes(&iter->lower), key_bytes(&iter->upper), is_scan);
+        iter->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), family, key_bytes(&iter->lower),
+                                           key_bytes(&iter->upper), is_scan);
     return iter;
 }
 
-struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64_t from,
-                                      uint64_t to)
+struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64_t from, uint64_t to)
 {
     struct store_iter *iter = iter_new(store, KIND_ENTRIES);
     iter->slot = slot;
@@ -99,7 +101,7 @@ struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64
     if (store->log != NULL)
         raftlog_get_bounds(store->log, slot, &bounds);
     iter->at = from > bounds.base ? from : bounds.base + 1;
-    iter->to = to < bounds.last ? to : bounds.last;
+    iter->to = MIN(to, bounds.last);
     return iter;
 }
 
@@ -113,9 +115,8 @@ struct store_iter *store_iter_configs(struct store *store, uint32_t slot)
     return start(iter, NULL, STORE_SLOTS);
 }
 
-struct store_iter *store_iter_messages(struct store *store, const struct store_snapshot *snapshot,
-                                       uint32_t slot, struct channel channel, uint64_t from,
-                                       uint64_t to, bool descending)
+struct store_iter *store_iter_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                       struct channel channel, uint64_t from, uint64_t to, bool descending)
 {
     struct store_iter *iter = iter_new(store, KIND_MESSAGES);
     iter->descending = descending;
@@ -139,17 +140,15 @@ static void bound_slot(struct store_iter *iter, uint32_t slot)
     key_end_of_prefix(&iter->upper);
 }
 
-struct store_iter *store_iter_slot_messages(struct store *store,
-                                            const struct store_snapshot *snapshot, uint32_t slot)
+struct store_iter *store_iter_slot_messages(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_MESSAGES);
     bound_slot(iter, slot);
     return start(iter, snapshot, STORE_MESSAGES);
 }
 
-struct store_iter *store_iter_channels(struct store *store, const struct store_snapshot *snapshot,
-                                       uint32_t slot, int type, struct bytes prefix,
-                                       struct channel after)
+struct store_iter *store_iter_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                       int type, struct bytes prefix, struct channel after)
 {
     struct store_iter *iter = iter_new(store, KIND_CHANNELS);
     if (prefix.len > CHANNEL_ID_MAX_BYTES) { /* no id has this prefix */
@@ -177,9 +176,8 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
     return start(iter, snapshot, STORE_CHANNELS);
 }
 
-struct store_iter *store_iter_deleted(struct store *store, const struct store_snapshot *snapshot,
-                                      uint32_t slot, struct channel channel, uint64_t from,
-                                      uint64_t to, bool descending)
+struct store_iter *store_iter_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                      struct channel channel, uint64_t from, uint64_t to, bool descending)
 {
     struct store_iter *iter = iter_new(store, KIND_DELETED);
     iter->descending = descending;
@@ -197,20 +195,17 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
     return start(iter, snapshot, STORE_DELETED);
 }
 
-struct store_iter *store_iter_slot_deleted(struct store *store,
-                                           const struct store_snapshot *snapshot, uint32_t slot)
+struct store_iter *store_iter_slot_deleted(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_SLOT_DELETED);
     bound_slot(iter, slot);
     return start(iter, snapshot, STORE_DELETED);
 }
 
-struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot,
-                                         uint32_t slot, const struct channel *channel,
-                                         uint64_t from, uint64_t to)
+struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                         const struct channel *channel, uint64_t from, uint64_t to)
 {
-    struct store_iter *iter =
-        iter_new(store, channel == NULL ? KIND_DELETE_LOG : KIND_DELETE_INDEX);
+    struct store_iter *iter = iter_new(store, channel == NULL ? KIND_DELETE_LOG : KIND_DELETE_INDEX);
     iter->slot = slot;
     if (channel == NULL) {
         key_delete_record(&iter->lower, slot, from);
@@ -227,8 +222,18 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
     return start(iter, snapshot, STORE_DELETE_LOG);
 }
 
-struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot,
-                                    uint32_t slot)
+struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
+{
+    struct store_iter *iter = iter_new(store, KIND_DELETE_INDEX);
+    iter->slot = slot;
+    iter->snapshot = snapshot;
+    bound_slot(iter, slot);
+    key_delete_record(&iter->lower, slot, UINT64_MAX); /* the index follows the records */
+    key_step(&iter->lower);
+    return start(iter, snapshot, STORE_DELETE_LOG);
+}
+
+struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_DEDUP);
     iter->slot = slot;
@@ -236,8 +241,7 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
     return start(iter, snapshot, STORE_DEDUP);
 }
 
-struct store_iter *store_iter_user_channels(struct store *store,
-                                            const struct store_snapshot *snapshot, uint32_t slot,
+struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after)
 {
     struct store_iter *iter = iter_new(store, KIND_USER_CHANNELS);
@@ -251,8 +255,7 @@ struct store_iter *store_iter_user_channels(struct store *store,
     return start(iter, snapshot, STORE_USERS);
 }
 
-struct store_iter *store_iter_user_deletions(struct store *store,
-                                             const struct store_snapshot *snapshot, uint32_t slot)
+struct store_iter *store_iter_user_deletions(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_USER_DELETIONS);
     key_user_deletion(&iter->lower, slot, 0);
@@ -269,8 +272,7 @@ static void key_at(const struct store_iter *iter, uint64_t seq, struct store_key
     struct channel channel;
     uint32_t slot;
     uint64_t bound;
-    bool parsed = key_channel_seq_parse(bytes_of(iter->upper.data, iter->upper.len - 1), &slot,
-                                        &channel, &bound);
+    bool parsed = key_channel_seq_parse(bytes_of(iter->upper.data, iter->upper.len - 1), &slot, &channel, &bound);
     assert(parsed);
     key_channel_seq(ret, slot, channel, seq);
 }
@@ -364,14 +366,14 @@ static enum err decode_index(struct store_iter *iter, struct bytes key, struct b
     if (!key_delete_index_parse(key, &iter->seq))
         return ERR_CORRUPT;
     key_delete_record(&record, iter->slot, iter->seq);
-    err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG,
-                           key_bytes(&record), &iter->raw);
+    err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record),
+                           &iter->raw);
     if (err == ERR_NOT_FOUND)
         return ERR_CORRUPT; /* both are written and removed in the same batch */
     if (err != OK)
         return err;
-    err = record_delete_record_decode(key_bytes(&record), buf_bytes(&iter->raw), &iter->extra,
-                                      &iter->row.delete_record);
+    err =
+        record_delete_record_decode(key_bytes(&record), buf_bytes(&iter->raw), &iter->extra, &iter->row.delete_record);
     iter->channel = iter->row.delete_record.channel;
     return err;
 }
@@ -412,8 +414,7 @@ static enum err decode(struct store_iter *iter)
         break;
     case KIND_DEDUP:
         err = record_dedup_decode(key, value, &iter->row.dedup);
-        parsed = key_dedup_parse(key, &iter->generation, &iter->channel, &iter->from_uid,
-                                 &iter->client_msg_no);
+        parsed = key_dedup_parse(key, &iter->generation, &iter->channel, &iter->dedup_id);
         iter->seq = iter->row.dedup.seq;
         break;
     case KIND_USER_CHANNELS:
@@ -461,12 +462,8 @@ static bool next_entry(struct store_iter *iter)
     return iter->err == OK;
 }
 
-bool store_iter_next(struct store_iter *iter)
+static bool next_row(struct store_iter *iter)
 {
-    if (iter->err != OK || iter->has_ended)
-        return false;
-    if (iter->kind == KIND_ENTRIES)
-        return next_entry(iter);
     move(iter);
     if (iter->has_ended)
         return false;
@@ -483,6 +480,25 @@ bool store_iter_next(struct store_iter *iter)
         return false;
     }
     return true;
+}
+
+void store_iter_skip_damaged(struct store_iter *iter)
+{
+    assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_CHANNELS || iter->kind == KIND_USER_CHANNELS);
+    iter->skips_damaged = true;
+}
+
+bool store_iter_next(struct store_iter *iter)
+{
+    while (iter->err == OK && !iter->has_ended) {
+        if (iter->kind == KIND_ENTRIES ? next_entry(iter) : next_row(iter))
+            return true;
+        if (iter->err != ERR_CORRUPT || !iter->skips_damaged)
+            break;
+        iter->has_skipped = true;
+        iter->err = OK;
+    }
+    return false;
 }
 
 void store_iter_seek(struct store_iter *iter, uint64_t seq)
@@ -540,19 +556,15 @@ struct bytes store_iter_config(struct store_iter *iter, uint64_t *ret_term)
     return iter->opaque;
 }
 
-const struct row_dedup *store_iter_dedup_row(struct store_iter *iter, uint64_t *ret_generation,
-                                             struct bytes *ret_from_uid,
-                                             struct bytes *ret_client_msg_no)
+const struct row_dedup *store_iter_dedup_row(struct store_iter *iter, uint64_t *ret_generation, struct hash128 *ret_id)
 {
     assert(iter->kind == KIND_DEDUP);
     *ret_generation = iter->generation;
-    *ret_from_uid = iter->from_uid;
-    *ret_client_msg_no = iter->client_msg_no;
+    *ret_id = iter->dedup_id;
     return &iter->row.dedup;
 }
 
-const struct row_user_channel *store_iter_user_channel_row(struct store_iter *iter,
-                                                           struct bytes *ret_from_uid)
+const struct row_user_channel *store_iter_user_channel_row(struct store_iter *iter, struct bytes *ret_from_uid)
 {
     assert(iter->kind == KIND_USER_CHANNELS);
     *ret_from_uid = iter->from_uid;
@@ -575,6 +587,8 @@ enum err store_iter_done(struct store_iter *iter)
         if (!MUTANT(blind_iterator) && err == OK)
             err = status;
     }
+    if (err == OK && iter->has_skipped)
+        err = ERR_CORRUPT;
     store_snapshot_free(iter->store, iter->own_snapshot);
     buf_done(&iter->raw);
     buf_done(&iter->extra);

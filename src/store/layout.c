@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/layout.h"
 
+#include <string.h>
+
 #include "base/buf.h"
 
 /* First byte of keys in `slots`, third byte of keys in `delete_log` and `users`. */
@@ -144,8 +146,7 @@ bool key_channel_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret
     return true;
 }
 
-bool key_channel_seq_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel,
-                           uint64_t *ret_seq)
+bool key_channel_seq_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel, uint64_t *ret_seq)
 {
     if (key.len < 8 || !key_channel_parse(bytes_of(key.data, key.len - 8), ret_slot, ret_channel))
         return false;
@@ -165,8 +166,7 @@ bool key_delete_record_parse(struct bytes key, uint64_t *ret_log_index)
     return parse_last_be64(key, 2 + 1 + 8, ret_log_index);
 }
 
-void key_delete_index(struct store_key *ret, uint32_t slot, struct channel channel,
-                      uint64_t log_index)
+void key_delete_index(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t log_index)
 {
     ret->len = 0;
     add_be16(ret, slot);
@@ -177,7 +177,7 @@ void key_delete_index(struct store_key *ret, uint32_t slot, struct channel chann
 
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index)
 {
-    return key.len > 2 + 1 + 2 + 8 && parse_last_be64(key, key.len, ret_log_index);
+    return key.len >= 2 + 1 + 2 + 8 && parse_last_be64(key, key.len, ret_log_index);
 }
 
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation)
@@ -187,19 +187,20 @@ void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generat
     add_be64(ret, generation);
 }
 
-void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel,
-               struct bytes from_uid, struct bytes client_msg_no)
+void key_dedup_channel(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel)
 {
-    assert(from_uid.len + client_msg_no.len <= KEY_NAMES_MAX_BYTES);
     key_dedup_generation(ret, slot, generation);
     add_channel(ret, channel);
-    add_be16(ret, (uint32_t)from_uid.len);
-    add_bytes(ret, from_uid);
-    add_bytes(ret, client_msg_no);
 }
 
-bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel,
-                     struct bytes *ret_from_uid, struct bytes *ret_client_msg_no)
+void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id)
+{
+    key_dedup_channel(ret, slot, generation, channel);
+    add_be64(ret, id.high);
+    add_be64(ret, id.low);
+}
+
+bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id)
 {
     struct reader reader = reader_of(key);
     (void)reader_be16(&reader);
@@ -212,9 +213,9 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
         return false;
     ret_channel->id = reader_bytes(&reader, (size_t)(end - reader.at));
     (void)reader_u8(&reader);
-    *ret_from_uid = reader_bytes(&reader, reader_be16(&reader));
-    *ret_client_msg_no = reader_bytes(&reader, reader_left(&reader));
-    return !reader.failed;
+    ret_id->high = reader_be64(&reader);
+    ret_id->low = reader_be64(&reader);
+    return reader_is_done(&reader);
 }
 
 void key_user_deletion(struct store_key *ret, uint32_t slot, uint64_t log_index)
@@ -227,8 +228,7 @@ void key_user_deletion(struct store_key *ret, uint32_t slot, uint64_t log_index)
 
 bool key_user_deletion_parse(struct bytes key, uint64_t *ret_log_index)
 {
-    return key.len > 2 && key.data[2] == USERS_DELETION &&
-           parse_last_be64(key, 2 + 1 + 8, ret_log_index);
+    return key.len > 2 && key.data[2] == USERS_DELETION && parse_last_be64(key, 2 + 1 + 8, ret_log_index);
 }
 
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid)
@@ -243,16 +243,14 @@ void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid)
     add_bytes(ret, from_uid);
 }
 
-void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid,
-                      struct channel channel)
+void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel)
 {
     assert(from_uid.len > 0);
     key_user(ret, slot, from_uid);
     add_channel(ret, channel);
 }
 
-bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid,
-                            struct channel *ret_channel)
+bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel)
 {
     struct reader reader = reader_of(key);
     (void)reader_be16(&reader);

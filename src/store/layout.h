@@ -6,8 +6,9 @@
 #define STORE_LAYOUT_H
 
 #include "base/channel.h"
+#include "base/hash.h"
 
-enum { KEY_NAMES_MAX_BYTES = 1024 /* from_uid and client_msg_no together */ };
+enum { KEY_NAMES_MAX_BYTES = 1024 /* from_uid */ };
 enum { KEY_MAX_BYTES = 2 + 8 + 1 + CHANNEL_ID_MAX_BYTES + 1 + 2 + KEY_NAMES_MAX_BYTES + 1 };
 
 struct store_key {
@@ -43,32 +44,27 @@ void key_channel_seq(struct store_key *ret, uint32_t slot, struct channel channe
 /* Prefix of the keys of all channels whose ids begin with prefix. */
 void key_channel_prefix(struct store_key *ret, uint32_t slot, uint32_t type, struct bytes prefix);
 bool key_channel_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel);
-bool key_channel_seq_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel,
-                           uint64_t *ret_seq);
+bool key_channel_seq_parse(struct bytes key, uint32_t *ret_slot, struct channel *ret_channel, uint64_t *ret_seq);
 
 /* delete_log */
 void key_delete_record(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_delete_record_parse(struct bytes key, uint64_t *ret_log_index);
-void key_delete_index(struct store_key *ret, uint32_t slot, struct channel channel,
-                      uint64_t log_index);
+void key_delete_index(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t log_index);
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index);
 
 /* dedup */
-void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel,
-               struct bytes from_uid, struct bytes client_msg_no);
+void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id);
+void key_dedup_channel(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel);
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation);
-bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel,
-                     struct bytes *ret_from_uid, struct bytes *ret_client_msg_no);
+bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
 /* users */
 void key_user_deletion(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_user_deletion_parse(struct bytes key, uint64_t *ret_log_index);
-void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid,
-                      struct channel channel);
+void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);
 /* Prefix of the keys of all channels of the user. from_uid empty: of all users. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);
-bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid,
-                            struct channel *ret_channel);
+bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel);
 
 /* Replaces key by the next possible key. */
 void key_step(struct store_key *key);

@@ -3,11 +3,12 @@
  *
  * After a crash the database may lack the last applies, which are repeated from the log. It may also be ahead of the
  * log: rows of an install are durable before the log is reset. So the applied position decides (fit_slot). */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "store/internal.h"
 
-void store_put_hard_state(struct store_batch *batch, uint32_t slot,
-                          const struct raftlog_state *state)
+void store_put_hard_state(struct store_batch *batch, uint32_t slot, const struct raftlog_state *state)
 {
     raftlog_put_state(&batch->log, slot, state);
 }
@@ -22,8 +23,7 @@ void store_truncate_suffix(struct store_batch *batch, uint32_t slot, uint64_t fr
     raftlog_put_cut(&batch->log, slot, from);
 }
 
-void store_compact_prefix(struct store_batch *batch, uint32_t slot, uint64_t through,
-                          uint64_t through_term)
+void store_compact_prefix(struct store_batch *batch, uint32_t slot, uint64_t through, uint64_t through_term)
 {
     raftlog_put_base(&batch->log, slot, through, through_term);
 }
@@ -33,8 +33,7 @@ void store_reset_log(struct store_batch *batch, uint32_t slot, uint64_t index, u
     raftlog_put_reset(&batch->log, slot, index, term);
 }
 
-void store_put_config(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term,
-                      struct bytes config)
+void store_put_config(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term, struct bytes config)
 {
     struct store_key key;
     key_config(&key, slot, index);
@@ -49,8 +48,7 @@ void store_remove_config(struct store_batch *batch, uint32_t slot, uint64_t inde
     store_batch_remove(batch, STORE_SLOTS, &key);
 }
 
-void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key which,
-                          struct bytes value)
+void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key which, struct bytes value)
 {
     struct store_key key;
     key_slot_value(&key, slot, (uint8_t)which);
@@ -74,23 +72,34 @@ enum err store_get_hard_state(struct store *store, uint32_t slot, struct raftlog
     return OK;
 }
 
-enum err store_get_entry(struct store *store, uint32_t slot, uint64_t index,
-                         struct store_value *value, struct raftlog_entry *ret)
+enum err store_get_entry(struct store *store, uint32_t slot, uint64_t index, struct store_value *value,
+                         struct raftlog_entry *ret)
 {
-    return store->log == NULL ? ERR_NOT_FOUND
-                              : raftlog_read(store->log, slot, index, &value->raw, ret);
+    return store->log == NULL ? ERR_NOT_FOUND : raftlog_read(store->log, slot, index, &value->raw, ret);
 }
 
-enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base_index,
-                          uint64_t *ret_base_term, uint64_t *ret_last)
+enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base_index, uint64_t *ret_base_term,
+                          uint64_t *ret_last)
 {
     struct raftlog_bounds bounds = {0};
     if (store->log != NULL)
         raftlog_get_bounds(store->log, slot, &bounds);
     *ret_base_index = bounds.base;
     *ret_base_term = bounds.base_term;
-    *ret_last = bounds.last;
+    mutex_lock(&store->applied_lock);
+    uint64_t applied = store->applied[slot].index;
+    mutex_unlock(&store->applied_lock);
+    uint64_t lost = store->log == NULL ? 0 : raftlog_find_lost(store->log, slot, applied);
+    *ret_last = lost == 0 ? bounds.last : lost - 1;
     return OK;
+}
+
+uint64_t store_log_end(struct store *store, uint32_t slot)
+{
+    struct raftlog_bounds bounds = {0};
+    if (store->log != NULL)
+        raftlog_get_bounds(store->log, slot, &bounds);
+    return bounds.last;
 }
 
 enum err store_log_last(struct store *store, uint32_t slot, uint64_t *ret_index, uint64_t *ret_term)
@@ -131,7 +140,10 @@ void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *re
 
 bool store_has_damaged_log(const struct store *store)
 {
-    return store->log != NULL && raftlog_is_damaged(store->log);
+    struct raftlog_places places = {0};
+    if (store->log != NULL)
+        raftlog_get_places(store->log, &places);
+    return places.damaged_to != 0;
 }
 
 /* ---- opening -------------------------------------------------------------------------------------- */
@@ -139,8 +151,7 @@ enum fit { FITS, BEGINS_AFTER, IS_OTHER };
 
 /* Compares the log with the applied position, which is committed. IS_OTHER: the log ends before it, or has another
  * entry there. */
-static enum err compare(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
-                        enum fit *ret)
+static enum err compare(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds, enum fit *ret)
 {
     const struct row_applied *applied = &store->applied[slot];
     struct store_value value;
@@ -149,36 +160,32 @@ static enum err compare(struct store *store, uint32_t slot, const struct raftlog
     if (applied->index > bounds->last)
         return OK;
     if (applied->index == bounds->base) {
-        *ret = bounds->has_hole                     ? BEGINS_AFTER
-               : bounds->base_term == applied->term ? FITS
-                                                    : IS_OTHER;
+        *ret = bounds->base_term == applied->term ? FITS : IS_OTHER;
         return OK;
     }
+    uint64_t lost = raftlog_find_lost(store->log, slot, 0);
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, applied->index, &value, &entry);
     if (err == ERR_CORRUPT || (err == OK && entry.term == applied->term))
-        *ret = err == OK && !bounds->has_hole ? FITS : BEGINS_AFTER;
+        *ret = err == OK && (lost == 0 || lost > applied->index) ? FITS : BEGINS_AFTER;
     store_value_done(&value);
     return err == ERR_CORRUPT ? OK : err;
 }
 
-static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss,
-                         struct store_batch *batch, struct why *why)
+static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, struct store_batch *batch,
+                         struct why *why)
 {
     const struct row_applied *applied = &store->applied[slot];
     struct raftlog_bounds bounds;
     enum fit fit = FITS;
     raftlog_get_bounds(store->log, slot, &bounds);
+    uint64_t lost = raftlog_find_lost(store->log, slot, applied->index);
+    if (lost != 0 && !accepts_loss)
+        return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %llu of the Raft log is damaged; " STORE_RESYNC, slot,
+                       (unsigned long long)lost);
     if (applied->index < bounds.base || applied->index == 0) {
-        if (!bounds.has_hole) /* the slot is empty, or a full install is in progress */
-            return OK;
-        if (!accepts_loss)
-            return why_set(why, ERR_LOG_TOO_SHORT,
-                           "slot %u: the entries %llu to %llu of the Raft log are "
-                           "damaged; " STORE_RESYNC,
-                           slot, (unsigned long long)applied->index + 1,
-                           (unsigned long long)bounds.base);
-        fit = IS_OTHER;
+        /* The slot is empty, or a full install is in progress, or the base is lost. */
+        fit = bounds.base > 0 && bounds.base_term == 0 ? IS_OTHER : FITS;
     } else {
         enum err err = compare(store, slot, &bounds, &fit);
         if (err != OK)
@@ -191,8 +198,7 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss,
     return OK;
 }
 
-static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_only,
-                          struct why *why)
+static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);
     enum err err = OK;
@@ -221,41 +227,39 @@ enum err store_open_log(struct store *store, const struct store_options *options
 {
     struct engine *engine = store->engine;
     bool creates = store->identity.created || options->accept_short_log;
-    enum err err =
-        raftlog_open(engine->ops->log_files(engine), store->identity.slot_count,
-                     creates && !options->read_only, options->read_only, &store->log, why);
+    enum err err = raftlog_open(engine->ops->log_files(engine), store->identity.slot_count,
+                                creates && !options->read_only, options->read_only, &store->log, why);
     if (err == ERR_NOT_FOUND && options->read_only)
         return OK;
     if (err == ERR_NOT_FOUND)
-        return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC,
-                       engine->name);
+        return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
     if (err == OK && store->identity.created && has_entries(store))
-        return why_set(
-            why, ERR_LOG_TOO_SHORT,
-            "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
-    return err == OK ? fit_slots(store, options->accept_short_log || options->read_only,
-                                 options->read_only, why)
-                     : err;
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
+    return err == OK ? fit_slots(store, options->accept_short_log || options->read_only, options->read_only, why) : err;
 }
 
 /* ---- backups -------------------------------------------------------------------------------------- */
 enum { COPY_BATCH_BYTES = 1 << 20 };
 
-static enum err copy_slot(struct store *store, uint32_t slot, const struct row_applied *applied,
-                          struct raftlog *to, struct raftlog_batch *batch, struct why *why)
+static enum err copy_slot(struct store *store, uint32_t slot, const struct row_applied *applied, struct raftlog *to,
+                          struct raftlog_batch *batch, struct why *why)
 {
     struct store_value value;
     struct raftlog_entry entry;
     struct raftlog_bounds bounds, after;
     struct raftlog_state state;
-    enum err err = OK;
+    uint64_t base, base_term, last;
     raftlog_get_bounds(store->log, slot, &bounds);
+    enum err err = store_log_bounds(store, slot, &base, &base_term, &last);
     raftlog_get_state(store->log, slot, &state);
     if (bounds.has_state)
         raftlog_put_state(batch, slot, &state);
     raftlog_put_reset(batch, slot, applied->index, applied->term);
     store_value_init(&value);
-    for (uint64_t i = applied->index + 1; err == OK && i <= bounds.last; i++) {
+    /* A removed replica has applied nothing, but its log keeps its position. */
+    uint64_t first = (MAX(bounds.base, applied->index)) + 1;
+    for (uint64_t i = first; err == OK && i <= last; i++) {
         err = store_get_entry(store, slot, i, &value, &entry);
         if (err == OK)
             raftlog_put_entry(batch, slot, &entry);

@@ -13,6 +13,7 @@
  *
  *   header, 4096 bytes: "LETHEPRM", le32 version, le32 slot count, le64 node id, le64 incarnation,
  *                       le32 CRC32C of everything before it, zeros
+ *   cover, at 3072: le64 boot id, le64 place in the log, u8 was behind, le32 CRC32C as below
  *   place, 1024 bytes, at 4096 + (page * 3 + place) * 1024:
  *                       le32 magic, le32 page, le64 number, 16 x (le64 term, vote, last index, last
  *                       term), le32 CRC32C of the incarnation and everything before it, zeros
@@ -20,12 +21,15 @@
  * The caller syncs a batch first, then calls promise_write, then sends the promise. If a promise
  * is lower than the previous one, it is written and synced before the batch. So the file never
  * promises more than the log contains. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "base/crc.h"
 #include "store/internal.h"
 #include "sys/failpoint.h"
 
-enum { HEAD_BYTES = 4096, PLACE_BYTES = 1024, PLACES = 3, FILE_VERSION = 1 };
+enum { HEAD_BYTES = 4096, COVER_AT = 3072, COVER_BYTES = 17, PLACE_BYTES = 1024, PLACES = 3, FILE_VERSION = 1 };
 enum { RECORD_USED_BYTES = 16 + PAGE_SLOTS * 32 + 4 };
 #define HEAD_MAGIC "LETHEPRM"
 #define RECORD_MAGIC 0x4d4f5250u
@@ -45,6 +49,7 @@ struct promise {
     struct promise_row *rows; /* owned; by slot; the number is a multiple of 16 */
     struct page *pages;       /* owned */
     bool is_dirty, is_unsynced;
+    struct promise_cover cover;
     struct buf record;
 };
 
@@ -84,8 +89,7 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
 }
 
 /* Returns the number of the record, or 0 if it is invalid. Then rows is unchanged. */
-static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page,
-                              struct promise_row *rows)
+static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
     struct reader reader = reader_of(place);
     struct bytes covered = bytes_of(place.data, RECORD_USED_BYTES - 4);
@@ -139,22 +143,18 @@ static enum err decode_head(struct bytes file, struct head *ret, struct why *why
     struct bytes covered = bytes_of(file.data, (size_t)(reader.at - file.data));
     uint32_t crc = reader_le32(&reader);
     if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, 8)) || crc != crc32c(covered))
-        return why_set(why, ERR_LOG_TOO_SHORT,
-                       "the header of the promise file is damaged; " STORE_RESYNC);
+        return why_set(why, ERR_LOG_TOO_SHORT, "the header of the promise file is damaged; " STORE_RESYNC);
     if (version != FILE_VERSION)
         return why_set(why, ERR_WRONG_FORMAT,
                        "the promise file has format %u, this version knows %d: run the version "
                        "that wrote it",
                        version, FILE_VERSION);
-    if (ret->slot_count == 0 || ret->slot_count > SLOTS_MAX ||
-        file.len < place_offset(pages_of(ret->slot_count), 0))
-        return why_set(why, ERR_LOG_TOO_SHORT,
-                       "the promise file is truncated to %zu bytes; " STORE_RESYNC, file.len);
+    if (ret->slot_count == 0 || ret->slot_count > SLOTS_MAX || file.len < place_offset(pages_of(ret->slot_count), 0))
+        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC, file.len);
     return OK;
 }
 
-static enum err check_head(const struct head *head, const struct store_identity *identity,
-                           struct why *why)
+static enum err check_head(const struct head *head, const struct store_identity *identity, struct why *why)
 {
     if (head->node_id == identity->node_id && head->incarnation == identity->incarnation &&
         head->slot_count == identity->slot_count)
@@ -165,8 +165,7 @@ static enum err check_head(const struct head *head, const struct store_identity 
                    (unsigned long long)head->node_id, (unsigned long long)head->incarnation);
 }
 
-enum err promise_create(struct engine *engine, const struct store_identity *identity,
-                        struct why *why)
+enum err promise_create(struct engine *engine, const struct store_identity *identity, struct why *why)
 {
     struct promise_row rows[PAGE_SLOTS] = {0};
     struct buf file = BUF_INIT;
@@ -180,8 +179,7 @@ enum err promise_create(struct engine *engine, const struct store_identity *iden
     return err;
 }
 
-static enum err load_page(struct promise *promise, struct bytes file, uint32_t number,
-                          struct why *why)
+static enum err load_page(struct promise *promise, struct bytes file, uint32_t number, struct why *why)
 {
     struct page *page = &promise->pages[number];
     for (uint32_t place = 0; place < PLACES; place++) {
@@ -191,13 +189,41 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t n
             page->newest = (uint8_t)place;
     }
     if (page->numbers[page->newest] == 0)
-        return why_set(why, ERR_LOG_TOO_SHORT,
-                       "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
+        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
                        number * PAGE_SLOTS, number * PAGE_SLOTS + PAGE_SLOTS - 1);
-    (void)decode_record(bytes_of(file.data + place_offset(number, page->newest), PLACE_BYTES),
-                        promise->incarnation, number, &promise->rows[number * PAGE_SLOTS]);
+    (void)decode_record(bytes_of(file.data + place_offset(number, page->newest), PLACE_BYTES), promise->incarnation,
+                        number, &promise->rows[number * PAGE_SLOTS]);
     page->synced = page->newest;
     return OK;
+}
+
+static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation)
+{
+    struct promise_cover cover;
+    struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + 4));
+    cover.boot_id = reader_le64(&reader);
+    cover.place = reader_le64(&reader);
+    cover.was_behind = reader_u8(&reader) != 0;
+    uint32_t crc = record_crc(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
+    return reader_le32(&reader) == crc ? cover : (struct promise_cover){0};
+}
+
+struct promise_cover promise_get_cover(const struct promise *promise)
+{
+    return promise->cover;
+}
+
+enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why)
+{
+    struct buf buf = BUF_INIT;
+    buf_put_le64(&buf, cover.boot_id);
+    buf_put_le64(&buf, cover.place);
+    buf_put_u8(&buf, cover.was_behind);
+    buf_put_le32(&buf, record_crc(promise->incarnation, buf_bytes(&buf)));
+    promise->cover = cover;
+    enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&buf), COVER_AT, why);
+    buf_done(&buf);
+    return err;
 }
 
 static void set_up(struct promise *promise, const struct head *head)
@@ -211,8 +237,7 @@ static void set_up(struct promise *promise, const struct head *head)
 
 /* The data may only be in the system's cache, after a kill of the process. So it is synced
  * before a place is overwritten. */
-static enum err load(struct promise *promise, const struct store_identity *identity,
-                     struct why *why)
+static enum err load(struct promise *promise, const struct store_identity *identity, struct why *why)
 {
     enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * PLACES * PLACE_BYTES };
     struct engine *engine = promise->engine;
@@ -223,8 +248,10 @@ static enum err load(struct promise *promise, const struct store_identity *ident
         err = decode_head(buf_bytes(&file), &head, why);
     if (err == OK && identity != NULL)
         err = check_head(&head, identity, why);
-    if (err == OK)
+    if (err == OK) {
         set_up(promise, &head);
+        promise->cover = decode_cover(buf_bytes(&file), head.incarnation);
+    }
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++)
         err = load_page(promise, buf_bytes(&file), i, why);
     if (err == OK)
@@ -233,8 +260,8 @@ static enum err load(struct promise *promise, const struct store_identity *ident
     return err;
 }
 
-enum err promise_open(struct engine *engine, const struct store_identity *identity,
-                      struct promise **ret_promise, struct why *why)
+enum err promise_open(struct engine *engine, const struct store_identity *identity, struct promise **ret_promise,
+                      struct why *why)
 {
     struct promise *promise = alloc_zero(sizeof(*promise));
     mutex_init(&promise->lock);
@@ -312,8 +339,7 @@ static enum err write_page(struct promise *promise, uint32_t number, struct why 
     if (next > RECORD_NUMBER_MAX) /* an invalid record, when it is read again */
         return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC);
     buf_clear(&promise->record);
-    encode_record(&promise->record, promise->incarnation, number, next,
-                  &promise->rows[number * PAGE_SLOTS]);
+    encode_record(&promise->record, promise->incarnation, number, next, &promise->rows[number * PAGE_SLOTS]);
     FAILPOINT("promise.page");
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->record),
                                                        place_offset(number, place), why);
@@ -346,8 +372,7 @@ enum err promise_sync(struct promise *promise, struct why *why)
     mutex_lock(&promise->lock);
     bool has_work = promise->is_unsynced;
     promise->is_unsynced = false;
-    struct page *before =
-        has_work ? alloc_copy(promise->pages, promise->pages_count * sizeof(*before)) : NULL;
+    struct page *before = has_work ? alloc_copy(promise->pages, promise->pages_count * sizeof(*before)) : NULL;
     mutex_unlock(&promise->lock);
     if (!has_work)
         return OK;

@@ -2,6 +2,9 @@
 /* Encoded rows: decoding, encoding, writing, and iterating in key order. */
 #include "store/raw.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "store/internal.h"
 
@@ -14,37 +17,33 @@ static bool key_is(struct bytes key, const struct store_key *made)
 
 static bool is_small(uint64_t which)
 {
-    return which == STORE_SLOT_FLOOR || which == STORE_SLOT_GENERATIONS ||
-           which == STORE_SLOT_STATE || which == STORE_SLOT_MEMBERS || which == STORE_SLOT_ERASE;
+    return which == STORE_SLOT_FLOOR || which == STORE_SLOT_GENERATIONS || which == STORE_SLOT_STATE ||
+           which == STORE_SLOT_MEMBERS || which == STORE_SLOT_ERASE || which == STORE_SLOT_SEQ_BASE ||
+           which == STORE_SLOT_FORGOTTEN || which == STORE_SLOT_ANCESTORS || which == STORE_SLOT_CONSUMERS;
 }
 
 static enum err decode_small(struct bytes key, struct bytes value, struct store_row *ret)
 {
-    if (key.len != SMALL_KEY_BYTES) {
+    if (key.len != SMALL_KEY_BYTES)
         return ERR_CORRUPT;
-    }
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
     ret->number = key.data[3];
     struct store_key made;
     key_slot_value(&made, ret->slot, key.data[3]);
-    if (!key_is(key, &made) || !is_small(ret->number)) {
+    if (!key_is(key, &made) || !is_small(ret->number))
         return ERR_CORRUPT;
-    }
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
 }
 
-static enum err decode_record(struct bytes key, struct bytes value, struct buf *extra,
-                              struct store_row *ret)
+static enum err decode_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
-    if (key.len < 2 || !key_delete_record_parse(key, &ret->number)) {
+    if (key.len < 2 || !key_delete_record_parse(key, &ret->number))
         return ERR_CORRUPT;
-    }
     ret->slot = (uint32_t)key.data[0] << 8 | key.data[1];
     struct store_key made;
     key_delete_record(&made, ret->slot, ret->number);
-    if (!key_is(key, &made)) {
+    if (!key_is(key, &made))
         return ERR_CORRUPT;
-    }
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
     return err;
@@ -53,15 +52,14 @@ static enum err decode_record(struct bytes key, struct bytes value, struct buf *
 static enum err decode_user(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
-    return key_user_deletion_parse(key, &ret->number)
-               ? record_user_deletion_decode(key, value, &ret->user_deletion)
+    return key_user_deletion_parse(key, &ret->number) ? record_user_deletion_decode(key, value, &ret->user_deletion)
            : key_user_channel_parse(key, &ret->from_uid, &ret->channel)
                ? record_user_channel_decode(key, value, &ret->user_channel)
                : ERR_CORRUPT;
 }
 
-enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value,
-                          struct buf *extra, struct store_row *ret)
+enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value, struct buf *extra,
+                          struct store_row *ret)
 {
     struct store_row row = {.family = family};
     bool parsed = true;
@@ -86,7 +84,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         err = decode_record(key, value, extra, &row);
         break;
     case STORE_DEDUP:
-        parsed = key_dedup_parse(key, &row.number, &row.channel, &row.from_uid, &row.client_msg_no);
+        parsed = key_dedup_parse(key, &row.number, &row.channel, &row.dedup_id);
         err = record_dedup_decode(key, value, &row.dedup);
         row.slot = key.len < 2 ? 0 : (uint32_t)key.data[0] << 8 | key.data[1];
         break;
@@ -98,13 +96,11 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     default:
         return ERR_CORRUPT;
     }
-    bool needs_channel = family != STORE_SLOTS && family != STORE_USERS;
-    if (err == OK && (!parsed || (needs_channel && row.channel.id.len == 0))) {
+    bool needs_channel = family != STORE_SLOTS && family != STORE_USERS && family != STORE_DELETE_LOG;
+    if (err == OK && (!parsed || (needs_channel && row.channel.id.len == 0)))
         err = ERR_CORRUPT;
-    }
-    if (err == OK) {
+    if (err == OK)
         *ret = row;
-    }
     return err;
 }
 
@@ -125,14 +121,13 @@ static void make_key(const struct store_row *row, struct store_key *ret)
         key_delete_record(ret, row->slot, row->number);
         break;
     case STORE_DEDUP:
-        key_dedup(ret, row->slot, row->number, row->channel, row->from_uid, row->client_msg_no);
+        key_dedup(ret, row->slot, row->number, row->channel, row->dedup_id);
         break;
     case STORE_USERS:
-        if (row->from_uid.len == 0) {
+        if (row->from_uid.len == 0)
             key_user_deletion(ret, row->slot, row->number);
-        } else {
+        else
             key_user_channel(ret, row->slot, row->from_uid, row->channel);
-        }
         break;
     case STORE_DEFAULT:
     case STORE_FAMILIES:
@@ -168,11 +163,10 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
         record_dedup_encode(value, bytes, &row->dedup);
         break;
     case STORE_USERS:
-        if (row->from_uid.len == 0) {
+        if (row->from_uid.len == 0)
             record_user_deletion_encode(value, bytes, &row->user_deletion);
-        } else {
+        else
             record_user_channel_encode(value, bytes, &row->user_channel);
-        }
         break;
     case STORE_DEFAULT:
     case STORE_FAMILIES:
@@ -195,8 +189,7 @@ bool store_message_key_parse(struct bytes key, struct channel *ret_channel, uint
     return key_channel_seq_parse(key, &slot, ret_channel, ret_seq);
 }
 
-void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key,
-                         struct bytes value)
+void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key, struct bytes value)
 {
     enum { OPERATION_BYTES = 8 };
     struct engine *engine = batch->store->engine;
@@ -219,9 +212,7 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
 {
     if (range->channel != NULL) {
         assert(range->family == STORE_DEDUP);
-        key_dedup(&raw->lower, range->slot, range->generation, *range->channel, BYTES_NONE,
-                  BYTES_NONE);
-        raw->lower.len -= 2; /* without the length of a from_uid */
+        key_dedup_channel(&raw->lower, range->slot, range->generation, *range->channel);
         raw->upper = raw->lower;
         key_end_of_prefix(&raw->upper);
     } else if (range->family == STORE_DELETE_LOG) {
@@ -256,17 +247,16 @@ struct store_raw *store_raw_open(struct store *store, const struct store_snapsho
     atomic_fetch_add(&store->open_iters, 1);
     if (bytes_compare(key_bytes(&raw->lower), key_bytes(&raw->upper)) < 0) {
         struct engine *engine = store->engine;
-        raw->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), raw->family,
-                                          key_bytes(&raw->lower), key_bytes(&raw->upper), true);
+        raw->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), raw->family, key_bytes(&raw->lower),
+                                          key_bytes(&raw->upper), true);
     }
     return raw;
 }
 
 bool store_raw_next(struct store_raw *raw)
 {
-    if (raw->err != OK || raw->rows == NULL) {
+    if (raw->err != OK || raw->rows == NULL)
         return false;
-    }
     const struct engine_ops *ops = raw->store->engine->ops;
     if (!raw->is_started) {
         ops->iter_first(raw->rows);
@@ -274,9 +264,8 @@ bool store_raw_next(struct store_raw *raw)
     } else if (raw->rows->valid) {
         ops->iter_next(raw->rows);
     }
-    if (!raw->rows->valid) {
+    if (!raw->rows->valid)
         return false;
-    }
     struct reader fields;
     raw->err = record_open(raw->family, raw->rows->key, raw->rows->value, &fields);
     return raw->err == OK;
@@ -294,9 +283,8 @@ struct bytes store_raw_value(const struct store_raw *raw)
 
 enum err store_raw_done(struct store_raw *raw)
 {
-    if (raw == NULL) {
+    if (raw == NULL)
         return OK;
-    }
     enum err err = raw->err;
     if (raw->rows != NULL) {
         enum err status = raw->store->engine->ops->iter_close(raw->rows);

@@ -16,7 +16,8 @@ struct store_row {
     struct channel channel; /* not for slot values */
     uint64_t number;        /* messages: seq, deleted: start, delete log: log index, dedup:
                              * generation, slot values: enum store_slot_key */
-    struct bytes from_uid, client_msg_no; /* dedup; users: from_uid, empty: a deletion */
+    struct bytes from_uid;  /* users; empty: a deletion */
+    struct hash128 dedup_id;
     union {
         struct row_message message;
         struct row_channel channel_row;
@@ -31,16 +32,15 @@ struct store_row {
 
 /* extra: memory for the ranges of a delete record.
  * Errors: ERR_CORRUPT (checksum, fields or key), ERR_WRONG_FORMAT */
-MUST_USE enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value,
-                                   struct buf *extra, struct store_row *ret);
+MUST_USE enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value, struct buf *extra,
+                                   struct store_row *ret);
 /* Replaces the contents of key and value. */
 void store_row_encode(const struct store_row *row, struct buf *key, struct buf *value);
 /* The key of a message, which need not exist. Replaces the contents of ret. */
 void store_message_key(uint32_t slot, struct channel channel, uint64_t seq, struct buf *ret);
 /* Returns false if it is not the key of a message. ret_channel refers to key. */
 bool store_message_key_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);
-void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key,
-                         struct bytes value);
+void store_batch_put_raw(struct store_batch *batch, enum store_family family, struct bytes key, struct bytes value);
 
 /* ---- raw iterators -------------------------------------------------------------------------------
  *     while (store_raw_next(raw)) { ... }   err = store_raw_done(raw); */
@@ -49,8 +49,7 @@ struct store_raw;
 struct store_raw_range {
     enum store_family family; /* messages, channels, deleted, delete log, dedup, users */
     uint32_t slot;
-    const struct channel
-        *channel; /* for dedup rows, not NULL: only of this channel and generation */
+    const struct channel *channel; /* for dedup rows, not NULL: only of this channel and generation */
     uint64_t generation;
     struct bytes after; /* exclusive; empty: from the beginning */
 };

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads of single rows. */
+#include <string.h>
+
 #include "store/internal.h"
 
 void store_value_init(struct store_value *value)
@@ -12,6 +14,33 @@ void store_value_done(struct store_value *value)
 {
     buf_done(&value->raw);
     buf_done(&value->extra);
+}
+
+static _Thread_local uint64_t no_wait_section, no_wait_sections;
+static _Thread_local bool would_have_waited;
+
+bool store_forbid_waiting(bool is_forbidden)
+{
+    bool was_forbidden = no_wait_section != 0;
+    no_wait_section = is_forbidden ? ++no_wait_sections : 0;
+    would_have_waited = false;
+    return was_forbidden;
+}
+
+bool store_would_have_waited(void)
+{
+    return would_have_waited;
+}
+
+enum err engine_would_wait(void)
+{
+    would_have_waited = true;
+    return ERR_WOULD_WAIT;
+}
+
+uint64_t engine_no_wait_section(void)
+{
+    return no_wait_section;
 }
 
 struct store_snapshot *store_snapshot_new(struct store *store)
@@ -28,11 +57,10 @@ void store_snapshot_free(struct store *store, struct store_snapshot *snapshot)
     atomic_fetch_sub(&store->open_snapshots, 1);
 }
 
-static enum err get(struct store *store, const struct store_snapshot *snapshot,
-                    enum store_family family, const struct store_key *key, struct buf *ret)
+static enum err get(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
+                    const struct store_key *key, struct buf *ret)
 {
-    return store->engine->ops->get(store->engine, store_engine_snapshot(snapshot), family,
-                                   key_bytes(key), ret);
+    return store->engine->ops->get(store->engine, store_engine_snapshot(snapshot), family, key_bytes(key), ret);
 }
 
 enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *ret)
@@ -47,9 +75,8 @@ enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *
     return err;
 }
 
-enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot,
-                              uint32_t slot, enum store_slot_key which, struct store_value *value,
-                              struct bytes *ret)
+enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                              enum store_slot_key which, struct store_value *value, struct bytes *ret)
 {
     struct store_key key;
     key_slot_value(&key, slot, (uint8_t)which);
@@ -59,8 +86,8 @@ enum err store_get_slot_value(struct store *store, const struct store_snapshot *
     return record_opaque_decode(STORE_SLOTS, key_bytes(&key), buf_bytes(&value->raw), ret);
 }
 
-enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot,
-                           uint32_t slot, struct row_applied *ret)
+enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                           struct row_applied *ret)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
@@ -82,9 +109,8 @@ void store_last_applied(struct store *store, uint32_t slot, struct row_applied *
     mutex_unlock(&store->applied_lock);
 }
 
-enum err store_get_message(struct store *store, const struct store_snapshot *snapshot,
-                           uint32_t slot, struct channel channel, uint64_t seq,
-                           struct store_value *value, struct row_message *ret)
+enum err store_get_message(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                           struct channel channel, uint64_t seq, struct store_value *value, struct row_message *ret)
 {
     struct store_key key;
     key_channel_seq(&key, slot, channel, seq);
@@ -94,9 +120,8 @@ enum err store_get_message(struct store *store, const struct store_snapshot *sna
     return record_message_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
 }
 
-enum err store_get_channel(struct store *store, const struct store_snapshot *snapshot,
-                           uint32_t slot, struct channel channel, struct store_value *value,
-                           struct row_channel *ret)
+enum err store_get_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                           struct channel channel, struct store_value *value, struct row_channel *ret)
 {
     struct store_key key;
     key_channel(&key, slot, channel);
@@ -106,9 +131,8 @@ enum err store_get_channel(struct store *store, const struct store_snapshot *sna
     return record_channel_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
 }
 
-enum err store_get_delete_record(struct store *store, const struct store_snapshot *snapshot,
-                                 uint32_t slot, uint64_t log_index, struct store_value *value,
-                                 struct row_delete_record *ret)
+enum err store_get_delete_record(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                 uint64_t log_index, struct store_value *value, struct row_delete_record *ret)
 {
     struct store_key key;
     key_delete_record(&key, slot, log_index);
@@ -118,13 +142,12 @@ enum err store_get_delete_record(struct store *store, const struct store_snapsho
     return record_delete_record_decode(key_bytes(&key), buf_bytes(&value->raw), &value->extra, ret);
 }
 
-enum err store_get_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                         uint64_t generation, struct channel channel, struct bytes from_uid,
-                         struct bytes client_msg_no, struct row_dedup *ret)
+enum err store_get_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, uint64_t generation,
+                         struct channel channel, struct hash128 id, struct row_dedup *ret)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
-    key_dedup(&key, slot, generation, channel, from_uid, client_msg_no);
+    key_dedup(&key, slot, generation, channel, id);
     enum err err = get(store, snapshot, STORE_DEDUP, &key, &raw);
     if (err == OK)
         err = record_dedup_decode(key_bytes(&key), buf_bytes(&raw), ret);
@@ -132,9 +155,8 @@ enum err store_get_dedup(struct store *store, const struct store_snapshot *snaps
     return err;
 }
 
-enum err store_get_user_channel(struct store *store, const struct store_snapshot *snapshot,
-                                uint32_t slot, struct bytes from_uid, struct channel channel,
-                                struct row_user_channel *ret)
+enum err store_get_user_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                struct bytes from_uid, struct channel channel, struct row_user_channel *ret)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
@@ -146,30 +168,28 @@ enum err store_get_user_channel(struct store *store, const struct store_snapshot
     return err;
 }
 
-enum err store_get_user_deletion(struct store *store, const struct store_snapshot *snapshot,
-                                 uint32_t slot, uint64_t log_index, struct store_value *value,
-                                 struct row_user_deletion *ret)
+enum err store_get_user_deletion(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                 uint64_t log_index, struct store_value *value, struct row_user_deletion *ret)
 {
     struct store_key key;
     key_user_deletion(&key, slot, log_index);
     enum err err = get(store, snapshot, STORE_USERS, &key, &value->raw);
-    return err == OK ? record_user_deletion_decode(key_bytes(&key), buf_bytes(&value->raw), ret)
-                     : err;
+    return err == OK ? record_user_deletion_decode(key_bytes(&key), buf_bytes(&value->raw), ret) : err;
 }
 
 /* Finds the row of the channel with the highest number at or below seq. Copies its value to raw
  * and its key to ret_key. */
-static enum err find_before(struct store *store, const struct store_snapshot *snapshot,
-                            enum store_family family, uint32_t slot, struct channel channel,
-                            uint64_t seq, struct store_key *ret_key, struct buf *raw)
+static enum err find_before(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
+                            uint32_t slot, struct channel channel, uint64_t seq, struct store_key *ret_key,
+                            struct buf *raw)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct store_key lower, upper;
     key_channel_seq(&lower, slot, channel, 0);
     key_channel_seq(&upper, slot, channel, seq);
     key_step(&upper);
-    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family,
-                                             key_bytes(&lower), key_bytes(&upper), false);
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
+                                             key_bytes(&upper), false);
     /* The same as store_iter_expect_removed: rows may have been removed. */
     if (family == STORE_MESSAGES)
         ops->iter_first(iter);
@@ -188,14 +208,12 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
     return status == OK ? err : status;
 }
 
-enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot,
-                                   uint32_t slot, struct channel channel, uint64_t seq,
-                                   struct store_value *value, uint64_t *ret_seq,
+enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct channel channel, uint64_t seq, struct store_value *value, uint64_t *ret_seq,
                                    struct row_message *ret)
 {
     struct store_key key;
-    enum err err =
-        find_before(store, snapshot, STORE_MESSAGES, slot, channel, seq, &key, &value->raw);
+    enum err err = find_before(store, snapshot, STORE_MESSAGES, slot, channel, seq, &key, &value->raw);
     if (err == OK)
         err = record_message_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
     if (err != OK)
@@ -205,9 +223,8 @@ enum err store_find_message_before(struct store *store, const struct store_snaps
     return key_channel_seq_parse(key_bytes(&key), &found_slot, &found, ret_seq) ? OK : ERR_CORRUPT;
 }
 
-enum err store_find_deleted_before(struct store *store, const struct store_snapshot *snapshot,
-                                   uint32_t slot, struct channel channel, uint64_t seq,
-                                   struct row_deleted *ret)
+enum err store_find_deleted_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                   struct channel channel, uint64_t seq, struct row_deleted *ret)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
@@ -218,9 +235,8 @@ enum err store_find_deleted_before(struct store *store, const struct store_snaps
     return err;
 }
 
-enum err store_find_delete_before(struct store *store, const struct store_snapshot *snapshot,
-                                  uint32_t slot, uint64_t above, uint64_t below,
-                                  uint64_t *ret_index)
+enum err store_find_delete_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                  uint64_t above, uint64_t below, uint64_t *ret_index)
 {
     if (below == 0 || above >= below - 1)
         return ERR_NOT_FOUND;
@@ -228,9 +244,8 @@ enum err store_find_delete_before(struct store *store, const struct store_snapsh
     struct store_key lower, upper;
     key_delete_record(&lower, slot, above + 1);
     key_delete_record(&upper, slot, below);
-    struct engine_iter *iter =
-        ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
-                      key_bytes(&lower), key_bytes(&upper), false);
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
+                                             key_bytes(&lower), key_bytes(&upper), false);
     ops->iter_last(iter);
     enum err err = ERR_NOT_FOUND;
     if (iter->valid)

@@ -3,6 +3,8 @@
  * what its key contains, and optional fields of a message take one bit when they are absent. */
 #include "store/record.h"
 
+#include <string.h>
+
 #include "base/codec.h"
 #include "base/crc.h"
 
@@ -15,8 +17,7 @@ static uint32_t row_crc(enum store_family family, struct bytes key, struct bytes
     return crc32c_more(crc, value);
 }
 
-enum err record_open(enum store_family family, struct bytes key, struct bytes value,
-                     struct reader *ret)
+enum err record_open(enum store_family family, struct bytes key, struct bytes value, struct reader *ret)
 {
     if (value.len < 1 + RECORD_CRC_BYTES)
         return ERR_CORRUPT;
@@ -43,8 +44,8 @@ static void begin(struct buf *value)
 
 typedef void record_fields(struct codec *codec, void *row);
 
-static void encode(struct buf *value, enum store_family family, struct bytes key,
-                   record_fields *fields, const void *row)
+static void encode(struct buf *value, enum store_family family, struct bytes key, record_fields *fields,
+                   const void *row)
 {
     begin(value);
     struct codec codec = codec_writer(value);
@@ -53,8 +54,7 @@ static void encode(struct buf *value, enum store_family family, struct bytes key
 }
 
 /* All bytes must have been read. */
-static enum err decode(enum store_family family, struct bytes key, struct bytes value,
-                       record_fields *fields, void *ret)
+static enum err decode(enum store_family family, struct bytes key, struct bytes value, record_fields *fields, void *ret)
 {
     struct codec codec = {0};
     enum err err = record_open(family, key, value, &codec.in);
@@ -96,13 +96,11 @@ static void boot_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
     CODEC_NUMBERS(codec, &identity->boot);
-    struct bytes starts =
-        bytes_of(identity->starts, (size_t)identity->starts_count * STORE_NONCE_BYTES);
+    struct bytes starts = bytes_of(identity->starts, (size_t)identity->starts_count * STORE_NONCE_BYTES);
     codec_rest(codec, &starts);
     if (!codec_is_reading(codec))
         return;
-    codec_check(codec,
-                starts.len % STORE_NONCE_BYTES == 0 && starts.len <= sizeof(identity->starts));
+    codec_check(codec, starts.len % STORE_NONCE_BYTES == 0 && starts.len <= sizeof(identity->starts));
     if (codec->in.failed)
         return;
     identity->starts_count = (uint32_t)(starts.len / STORE_NONCE_BYTES);
@@ -154,16 +152,14 @@ enum err record_applied_decode(struct bytes key, struct bytes value, struct row_
     return decode(STORE_SLOTS, key, value, applied_fields, ret);
 }
 
-void record_opaque_encode(struct buf *value, enum store_family family, struct bytes key,
-                          struct bytes opaque)
+void record_opaque_encode(struct buf *value, enum store_family family, struct bytes key, struct bytes opaque)
 {
     begin(value);
     buf_append_bytes(value, opaque);
     record_seal(value, family, key);
 }
 
-enum err record_opaque_decode(enum store_family family, struct bytes key, struct bytes value,
-                              struct bytes *ret)
+enum err record_opaque_decode(enum store_family family, struct bytes key, struct bytes value, struct bytes *ret)
 {
     struct reader reader;
     enum err err = record_open(family, key, value, &reader);
@@ -189,8 +185,7 @@ void record_config_encode(struct buf *value, struct bytes key, uint64_t term, st
     encode(value, STORE_SLOTS, key, config_fields, &(struct row_config){term, config});
 }
 
-enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *ret_term,
-                              struct bytes *ret_config)
+enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *ret_term, struct bytes *ret_config)
 {
     struct row_config row = {0};
     enum err err = decode(STORE_SLOTS, key, value, config_fields, &row);
@@ -200,60 +195,25 @@ enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *re
 }
 
 /* ---- messages --------------------------------------------------------------------------------- */
-enum message_flag {
-    MESSAGE_FROM_UID = 1,
-    MESSAGE_CLIENT_MSG_NO = 2,
-    MESSAGE_TOPIC = 4,
-    MESSAGE_HEADER = 8, /* header, setting, expire */
-    MESSAGE_ENCODING_SHIFT = 4
-};
-
-static uint8_t message_flags(const struct row_message *row)
-{
-    bool has_header = row->header[0] || row->header[1] || row->header[2] || row->setting != 0 ||
-                      row->expire_s != 0;
-    return (uint8_t)(row->payload_encoding << MESSAGE_ENCODING_SHIFT |
-                     (row->from_uid.len > 0 ? MESSAGE_FROM_UID : 0) |
-                     (row->client_msg_no.len > 0 ? MESSAGE_CLIENT_MSG_NO : 0) |
-                     (row->topic.len > 0 ? MESSAGE_TOPIC : 0) | (has_header ? MESSAGE_HEADER : 0));
-}
-
-static void message_fields(struct codec *codec, void *row)
+static void message_row_fields(struct codec *codec, void *row)
 {
     struct row_message *message = row;
-    uint8_t flags = codec_is_reading(codec) ? 0 : message_flags(message);
-    codec_u8(codec, &flags, UINT8_MAX);
-    message->payload_encoding = flags >> MESSAGE_ENCODING_SHIFT;
     CODEC_NUMBERS(codec, &message->message_id, &message->timestamp_ms);
-    codec_fixed(codec, message->salt, sizeof(message->salt));
     totals_fields(codec, &message->totals);
-    if (flags & MESSAGE_FROM_UID)
-        codec_block(codec, &message->from_uid, SIZE_MAX);
-    if (flags & MESSAGE_CLIENT_MSG_NO)
-        codec_block(codec, &message->client_msg_no, SIZE_MAX);
-    if (flags & MESSAGE_TOPIC)
-        codec_block(codec, &message->topic, SIZE_MAX);
-    if (flags & MESSAGE_HEADER) {
-        codec_fixed(codec, message->header, sizeof(message->header));
-        codec_u8(codec, &message->setting, UINT8_MAX);
-        codec_u32(codec, &message->expire_s, UINT32_MAX);
-    }
-    codec_rest(codec, &message->payload);
+    fields_codec(codec, message_fields(&message->body));
 }
 
-void record_message_encode(struct buf *value, struct bytes key, uint32_t slot,
-                           const struct row_message *row)
+void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, const struct row_message *row)
 {
-    assert(row->payload_encoding < 16);
     struct row_message stored = *row;
     stored.message_id ^= message_id_of(slot, 0, 0); /* the key has the slot */
-    encode(value, STORE_MESSAGES, key, message_fields, &stored);
+    encode(value, STORE_MESSAGES, key, message_row_fields, &stored);
 }
 
 enum err record_message_decode(struct bytes key, struct bytes value, struct row_message *ret)
 {
     *ret = (struct row_message){0};
-    enum err err = decode(STORE_MESSAGES, key, value, message_fields, ret);
+    enum err err = decode(STORE_MESSAGES, key, value, message_row_fields, ret);
     if (err != OK)
         return err;
     if (key.len < 2)
@@ -266,11 +226,9 @@ enum err record_message_decode(struct bytes key, struct bytes value, struct row_
 static void channel_fields(struct codec *codec, void *row)
 {
     struct row_channel *channel = row;
-    CODEC_NUMBERS(codec, &channel->log_index, &channel->created_ms, &channel->last_seq,
-                  &channel->last_timestamp_ms);
+    CODEC_NUMBERS(codec, &channel->log_index, &channel->created_ms, &channel->last_seq, &channel->last_timestamp_ms);
     totals_fields(codec, &channel->totals_at_last);
-    CODEC_NUMBERS(codec, &channel->deleted_count, &channel->deleted_bytes,
-                  &channel->delete_version);
+    CODEC_NUMBERS(codec, &channel->deleted_count, &channel->deleted_bytes, &channel->delete_version, &channel->number);
     codec_block(codec, &channel->skipped, SIZE_MAX);
     codec_rest(codec, &channel->retention);
 }
@@ -341,11 +299,11 @@ static void delete_record_fields(struct codec *codec, void *arg)
     struct row_delete_record *row = &record->row;
     CODEC_NUMBERS(codec, &row->deleted_at_ms);
     codec_u8(codec, &row->channel.type, UINT8_MAX);
-    codec_block(codec, &row->channel.id, SIZE_MAX);
+    codec_block(codec, &row->channel.id, CHANNEL_ID_MAX_BYTES);
+    if (row->channel.id.len == 0)
+        codec_trace(codec, &row->trace);
     CODEC_NUMBERS(codec, &row->deleted_count, &row->already_deleted);
-    codec_block(codec, &row->operator_name, SIZE_MAX);
-    codec_block(codec, &row->reason, SIZE_MAX);
-    codec_block(codec, &row->request_id, SIZE_MAX);
+    fields_codec(codec, delete_origin_fields(&row->origin));
     codec_count(codec, &row->ranges_count, UINT32_MAX);
     struct range *ranges = (struct range *)row->ranges;
     if (codec_is_reading(codec)) {
@@ -357,11 +315,9 @@ static void delete_record_fields(struct codec *codec, void *arg)
         range_fields(codec, &ranges[i], i == 0 ? 0 : ranges[i - 1].end);
 }
 
-void record_delete_record_encode(struct buf *value, struct bytes key,
-                                 const struct row_delete_record *row)
+void record_delete_record_encode(struct buf *value, struct bytes key, const struct row_delete_record *row)
 {
-    encode(value, STORE_DELETE_LOG, key, delete_record_fields,
-           &(struct delete_record){.row = *row});
+    encode(value, STORE_DELETE_LOG, key, delete_record_fields, &(struct delete_record){.row = *row});
 }
 
 enum err record_delete_record_decode(struct bytes key, struct bytes value, struct buf *ranges,
@@ -381,7 +337,6 @@ static void dedup_fields(struct codec *codec, void *row)
     struct row_dedup *dedup = row;
     CODEC_NUMBERS(codec, &dedup->seq, &dedup->log_index, &dedup->timestamp_ms);
     codec_u32(codec, &dedup->position, UINT32_MAX);
-    codec_hash(codec, &dedup->request);
 }
 
 void record_dedup_encode(struct buf *value, struct bytes key, const struct row_dedup *row)
@@ -398,17 +353,15 @@ enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_de
 static void user_channel_fields(struct codec *codec, void *row)
 {
     struct row_user_channel *channel = row;
-    CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq);
+    CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq, &channel->first_index);
 }
 
-void record_user_channel_encode(struct buf *value, struct bytes key,
-                                const struct row_user_channel *row)
+void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row)
 {
     encode(value, STORE_USERS, key, user_channel_fields, row);
 }
 
-enum err record_user_channel_decode(struct bytes key, struct bytes value,
-                                    struct row_user_channel *ret)
+enum err record_user_channel_decode(struct bytes key, struct bytes value, struct row_user_channel *ret)
 {
     return decode(STORE_USERS, key, value, user_channel_fields, ret);
 }
@@ -419,26 +372,21 @@ static void user_deletion_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &deletion->changed_index);
     codec_u8(codec, &deletion->state, USER_DELETION_CANCELLED);
     codec_block(codec, &deletion->job, SIZE_MAX);
-    codec_block(codec, &deletion->from_uid, SIZE_MAX);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->erases);
-    codec_block(codec, &deletion->operator_name, SIZE_MAX);
-    codec_block(codec, &deletion->reason, SIZE_MAX);
-    CODEC_NUMBERS(codec, &deletion->before_ms);
-    codec_u32(codec, &deletion->channel_types, UINT8_MAX + 1);
-    codec_block(codec, &deletion->channel_prefix, SIZE_MAX);
-    CODEC_NUMBERS(codec, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes,
-                  &deletion->messages, &deletion->last_index);
+    fields_codec(codec, selection_fields(&deletion->selection));
+    fields_codec(codec, delete_origin_fields(&deletion->origin));
+    CODEC_NUMBERS(codec, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes, &deletion->messages,
+                  &deletion->last_index);
+    codec_block(codec, &deletion->removed_rows, REMOVED_ROWS_MAX_BYTES);
 }
 
-void record_user_deletion_encode(struct buf *value, struct bytes key,
-                                 const struct row_user_deletion *row)
+void record_user_deletion_encode(struct buf *value, struct bytes key, const struct row_user_deletion *row)
 {
     encode(value, STORE_USERS, key, user_deletion_fields, row);
 }
 
-enum err record_user_deletion_decode(struct bytes key, struct bytes value,
-                                     struct row_user_deletion *ret)
+enum err record_user_deletion_decode(struct bytes key, struct bytes value, struct row_user_deletion *ret)
 {
     struct row_user_deletion row = {0};
     enum err err = decode(STORE_USERS, key, value, user_deletion_fields, &row);

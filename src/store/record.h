@@ -14,56 +14,42 @@
 enum { RECORD_VERSION = 1, RECORD_CRC_BYTES = 4 };
 
 /* ret: reads the fields between version and checksum. */
-MUST_USE enum err record_open(enum store_family family, struct bytes key, struct bytes value,
-                              struct reader *ret);
+MUST_USE enum err record_open(enum store_family family, struct bytes key, struct bytes value, struct reader *ret);
 void record_seal(struct buf *value, enum store_family family, struct bytes key);
 
 void record_identity_encode(struct buf *value, struct bytes key, const struct store_identity *row);
 /* ERR_WRONG_FORMAT: written by another version; only ret->format is valid. */
-MUST_USE enum err record_identity_decode(struct bytes key, struct bytes value,
-                                         struct store_identity *ret);
+MUST_USE enum err record_identity_decode(struct bytes key, struct bytes value, struct store_identity *ret);
 /* The members boot and starts of the identity. */
 void record_boot_encode(struct buf *value, struct bytes key, const struct store_identity *identity);
-MUST_USE enum err record_boot_decode(struct bytes key, struct bytes value,
-                                     struct store_identity *ret);
+MUST_USE enum err record_boot_decode(struct bytes key, struct bytes value, struct store_identity *ret);
 void record_peer_encode(struct buf *value, struct bytes key, const struct row_peer *row);
 MUST_USE enum err record_peer_decode(struct bytes key, struct bytes value, struct row_peer *ret);
 
 void record_applied_encode(struct buf *value, struct bytes key, const struct row_applied *row);
-MUST_USE enum err record_applied_decode(struct bytes key, struct bytes value,
-                                        struct row_applied *ret);
-void record_opaque_encode(struct buf *value, enum store_family family, struct bytes key,
-                          struct bytes opaque);
-MUST_USE enum err record_opaque_decode(enum store_family family, struct bytes key,
-                                       struct bytes value, struct bytes *ret);
+MUST_USE enum err record_applied_decode(struct bytes key, struct bytes value, struct row_applied *ret);
+void record_opaque_encode(struct buf *value, enum store_family family, struct bytes key, struct bytes opaque);
+MUST_USE enum err record_opaque_decode(enum store_family family, struct bytes key, struct bytes value,
+                                       struct bytes *ret);
 void record_config_encode(struct buf *value, struct bytes key, uint64_t term, struct bytes config);
 MUST_USE enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *ret_term,
                                        struct bytes *ret_config);
 
-void record_message_encode(struct buf *value, struct bytes key, uint32_t slot,
-                           const struct row_message *row);
-MUST_USE enum err record_message_decode(struct bytes key, struct bytes value,
-                                        struct row_message *ret);
+void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, const struct row_message *row);
+MUST_USE enum err record_message_decode(struct bytes key, struct bytes value, struct row_message *ret);
 void record_channel_encode(struct buf *value, struct bytes key, const struct row_channel *row);
-MUST_USE enum err record_channel_decode(struct bytes key, struct bytes value,
-                                        struct row_channel *ret);
+MUST_USE enum err record_channel_decode(struct bytes key, struct bytes value, struct row_channel *ret);
 void record_deleted_encode(struct buf *value, struct bytes key, const struct row_deleted *row);
-MUST_USE enum err record_deleted_decode(struct bytes key, struct bytes value,
-                                        struct row_deleted *ret);
-void record_delete_record_encode(struct buf *value, struct bytes key,
-                                 const struct row_delete_record *row);
+MUST_USE enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_deleted *ret);
+void record_delete_record_encode(struct buf *value, struct bytes key, const struct row_delete_record *row);
 /* ranges: memory for ret->ranges. */
-MUST_USE enum err record_delete_record_decode(struct bytes key, struct bytes value,
-                                              struct buf *ranges, struct row_delete_record *ret);
+MUST_USE enum err record_delete_record_decode(struct bytes key, struct bytes value, struct buf *ranges,
+                                              struct row_delete_record *ret);
 void record_dedup_encode(struct buf *value, struct bytes key, const struct row_dedup *row);
 MUST_USE enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_dedup *ret);
-void record_user_channel_encode(struct buf *value, struct bytes key,
-                                const struct row_user_channel *row);
-MUST_USE enum err record_user_channel_decode(struct bytes key, struct bytes value,
-                                             struct row_user_channel *ret);
-void record_user_deletion_encode(struct buf *value, struct bytes key,
-                                 const struct row_user_deletion *row);
-MUST_USE enum err record_user_deletion_decode(struct bytes key, struct bytes value,
-                                              struct row_user_deletion *ret);
+void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row);
+MUST_USE enum err record_user_channel_decode(struct bytes key, struct bytes value, struct row_user_channel *ret);
+void record_user_deletion_encode(struct buf *value, struct bytes key, const struct row_user_deletion *row);
+MUST_USE enum err record_user_deletion_decode(struct bytes key, struct bytes value, struct row_user_deletion *ret);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The storage engine on RocksDB 7.8, through its C API. The API returns errors as text, which
+/* The storage engine on RocksDB 7.8 or later, through its C API. The API returns errors as text, which
  * only this file converts to codes. When opening, `Corruption` means that a log or table is
  * damaged (ERR_LOG_TOO_SHORT: the node must be synced again). In a read it is ERR_CORRUPT. After
  * any error of a write the result is unknown (ERR_DISK_FAILED), because the data may be there
@@ -8,6 +8,9 @@
  * These features must not be used: DeleteFilesInRange (deleted keys can return),
  * WriteBatchWithIndex (ignores range deletes), merge, ingestion, insert hints. */
 #include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -23,6 +26,10 @@ struct rocks_iter {
     uint32_t slot; /* whose rows it reads; STORE_ALL_SLOTS: of several */
     rocksdb_iterator_t *rows;
     rocksdb_readoptions_t *options;
+    /* Makes each move first, in the block cache; NULL: files may be read. Its rows are not used: before RocksDB 8.5.2,
+     * an iterator can lose the error of one table, and continue without the rows of that table. */
+    rocksdb_iterator_t *scout;
+    rocksdb_readoptions_t *scout_options;
     enum err err; /* kept, because a seek would reset it */
 };
 
@@ -31,17 +38,41 @@ static const char *text(struct bytes bytes)
     return (const char *)bytes.data;
 }
 
+enum { PERF_LEVEL_DISABLE = 1, PERF_LEVEL_COUNT = 2, SAMPLE_EVERY = 61 };
+
 /* Disables counters that RocksDB keeps per thread and Lethe does not use. They cost an eighth to
  * a fifth of the time of adding a row. Each thread must do this, because there is no global
  * setting. */
 static void count_nothing(void)
 {
-    enum { PERF_LEVEL_DISABLE = 1 };
     static _Thread_local bool is_set;
     if (!is_set) {
         rocksdb_set_perf_level(PERF_LEVEL_DISABLE);
         is_set = true;
     }
+}
+
+/* Enables the counters for one lookup in SAMPLE_EVERY. NULL: not for this one. */
+static rocksdb_perfcontext_t *sample_begin(void)
+{
+    static _Thread_local unsigned lookups;
+    if (lookups++ % SAMPLE_EVERY != 0)
+        return NULL;
+    rocksdb_perfcontext_t *sample = rocksdb_perfcontext_create();
+    rocksdb_perfcontext_reset(sample);
+    rocksdb_set_perf_level(PERF_LEVEL_COUNT);
+    return sample;
+}
+
+static void sample_end(struct rocks *rocks, rocksdb_perfcontext_t *sample)
+{
+    if (sample == NULL)
+        return;
+    rocksdb_set_perf_level(PERF_LEVEL_DISABLE);
+    atomic_fetch_add(&rocks->block_hits,
+                     SAMPLE_EVERY * rocksdb_perfcontext_metric(sample, rocksdb_block_cache_hit_count));
+    atomic_fetch_add(&rocks->block_misses, SAMPLE_EVERY * rocksdb_perfcontext_metric(sample, rocksdb_block_read_count));
+    rocksdb_perfcontext_destroy(sample);
 }
 
 void rocks_key(struct rocks_key *ret, enum store_family family, struct bytes key)
@@ -65,24 +96,16 @@ static uint32_t slot_of_key(enum store_family family, struct bytes key)
     return has_slot ? (uint32_t)key.data[0] << 8 | key.data[1] : STORE_ALL_SLOTS;
 }
 
-/* With a damaged block, nothing is compacted: a compaction that meets the block stops all writes. */
-static void set_compactions(struct rocks *rocks, bool is_on)
-{
-    const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
-    char *error = NULL;
-    rocksdb_set_options(rocks->db, 1, &name, &value, &error);
-    if (error != NULL) { /* the next write fails as well */
-        atomic_store(&rocks->damage_failed, true);
-        rocksdb_free(error);
-    }
-}
-
 static enum err read_error(struct rocks *rocks, char *error, uint32_t slot)
 {
+    if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0) {
+        rocksdb_free(error);
+        return engine_would_wait();
+    }
     bool is_corrupt = strncmp(error, "Corruption", strlen("Corruption")) == 0;
     enum rocks_noted noted = rocks_damage_note(&rocks->damage, error, slot);
     if (noted == ROCKS_NEW && !rocks->damage.is_read_only)
-        set_compactions(rocks, false);
+        rocks_switch_compactions(rocks);
     if (noted == ROCKS_NOT_SAVED)
         atomic_store(&rocks->damage_failed, true);
     rocksdb_free(error);
@@ -102,8 +125,7 @@ static enum err write_error(struct rocks *rocks, char *error, struct why *why)
 static enum err open_error(char *error, const char *path, struct why *why)
 {
     enum err err = ERR_DISK_FAILED;
-    if (strstr(error, "lock hold by current process") != NULL ||
-        strstr(error, "While lock file") != NULL)
+    if (strstr(error, "lock hold by current process") != NULL || strstr(error, "While lock file") != NULL)
         err = why_set(why, ERR_LOCKED, "another process uses '%s': stop it first", path);
     else if (strstr(error, "Column families not opened") != NULL)
         err = why_set(why, ERR_WRONG_FORMAT,
@@ -111,8 +133,7 @@ static enum err open_error(char *error, const char *path, struct why *why)
                       "that wrote it",
                       path);
     else if (strncmp(error, "Corruption", strlen("Corruption")) == 0)
-        err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC,
-                      error);
+        err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC, error);
     else
         err = why_set(why, ERR_DISK_FAILED, "%s", error);
     rocksdb_free(error);
@@ -141,8 +162,8 @@ static void rocks_batch_clear(struct engine_batch *batch)
     rocksdb_writebatch_clear(rows_of(batch));
 }
 
-static void rocks_batch_put(struct engine *engine, struct engine_batch *batch,
-                            enum store_family family, struct bytes key, struct bytes value)
+static void rocks_batch_put(struct engine *engine, struct engine_batch *batch, enum store_family family,
+                            struct bytes key, struct bytes value)
 {
     struct rocks_key at;
     (void)engine;
@@ -150,8 +171,8 @@ static void rocks_batch_put(struct engine *engine, struct engine_batch *batch,
     rocksdb_writebatch_put(rows_of(batch), chars(&at), at.len, text(value), value.len);
 }
 
-static void rocks_batch_delete(struct engine *engine, struct engine_batch *batch,
-                               enum store_family family, struct bytes key)
+static void rocks_batch_delete(struct engine *engine, struct engine_batch *batch, enum store_family family,
+                               struct bytes key)
 {
     struct rocks_key at;
     (void)engine;
@@ -159,8 +180,8 @@ static void rocks_batch_delete(struct engine *engine, struct engine_batch *batch
     rocksdb_writebatch_delete(rows_of(batch), chars(&at), at.len);
 }
 
-static void rocks_batch_delete_range(struct engine *engine, struct engine_batch *batch,
-                                     enum store_family family, struct bytes start, struct bytes end)
+static void rocks_batch_delete_range(struct engine *engine, struct engine_batch *batch, enum store_family family,
+                                     struct bytes start, struct bytes end)
 {
     struct rocks_key from, to;
     (void)engine;
@@ -169,8 +190,7 @@ static void rocks_batch_delete_range(struct engine *engine, struct engine_batch 
     rocksdb_writebatch_delete_range(rows_of(batch), chars(&from), from.len, chars(&to), to.len);
 }
 
-static enum err rocks_write(struct engine *engine, struct engine_batch *batch,
-                            enum engine_write how, struct why *why)
+static enum err rocks_write(struct engine *engine, struct engine_batch *batch, enum engine_write how, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     char *error = NULL;
@@ -212,9 +232,16 @@ static rocksdb_readoptions_t *scan_options_new(const struct engine_snapshot *sna
     return options;
 }
 
+static rocksdb_readoptions_t *only_cached(rocksdb_readoptions_t *options)
+{
+    enum { BLOCK_CACHE_TIER = 1 };
+    rocksdb_readoptions_set_read_tier(options, BLOCK_CACHE_TIER);
+    return options;
+}
+
 /* As rocks_get, for databases with a cut block. */
-static enum err get_by_iterator(struct rocks *rocks, const struct engine_snapshot *snapshot,
-                                enum store_family family, struct bytes key, struct buf *ret)
+static enum err get_by_iterator(struct rocks *rocks, const struct engine_snapshot *snapshot, enum store_family family,
+                                struct bytes key, struct buf *ret)
 {
     struct rocks_key at;
     rocksdb_readoptions_t *options = scan_options_new(snapshot);
@@ -239,19 +266,24 @@ static enum err get_by_iterator(struct rocks *rocks, const struct engine_snapsho
     return error == NULL ? err : read_error(rocks, error, slot_of_key(family, key));
 }
 
-static enum err rocks_get(struct engine *engine, const struct engine_snapshot *snapshot,
-                          enum store_family family, struct bytes key, struct buf *ret)
+static enum err rocks_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
+                          struct bytes key, struct buf *ret)
 {
     struct rocks *rocks = rocks_of(engine);
     if (atomic_load(&rocks->damage.has_cut))
-        return get_by_iterator(rocks, snapshot, family, key, ret);
-    rocksdb_readoptions_t *own = snapshot == NULL ? NULL : read_options_new(snapshot);
+        return get_by_iterator(rocks, snapshot, family, key, ret); /* it may wait: this is rare */
+    rocksdb_readoptions_t *own = rocks_avoids_files(rocks) ? only_cached(read_options_new(snapshot))
+                                 : snapshot != NULL        ? read_options_new(snapshot)
+                                                           : NULL;
     struct rocks_key at;
     char *error = NULL;
     count_nothing();
     rocks_key(&at, family, key);
-    rocksdb_pinnableslice_t *found = rocksdb_get_pinned(
-        rocks->db, own != NULL ? own : rocks->newest, chars(&at), at.len, &error);
+    rocksdb_perfcontext_t *sample = sample_begin();
+    rocksdb_pinnableslice_t *found =
+        rocksdb_get_pinned(rocks->db, own != NULL ? own : rocks->newest, chars(&at), at.len, &error);
+    sample_end(rocks, sample);
+    rocks_note_read(rocks);
     if (own != NULL)
         rocksdb_readoptions_destroy(own);
     if (error != NULL)
@@ -278,10 +310,19 @@ static uint32_t slot_of_range(enum store_family family, struct bytes lower, stru
     return next == slot || (next == slot + 1 && upper.len == 2) ? slot : STORE_ALL_SLOTS;
 }
 
-static struct engine_iter *rocks_iter_new(struct engine *engine,
-                                          const struct engine_snapshot *snapshot,
-                                          enum store_family family, struct bytes lower,
-                                          struct bytes upper, bool is_scan)
+static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, const struct engine_snapshot *snapshot,
+                                               bool is_scan)
+{
+    rocksdb_readoptions_t *options = scan_options_new(snapshot);
+    rocksdb_readoptions_set_fill_cache(options, !is_scan);
+    rocksdb_readoptions_set_iterate_lower_bound(options, chars(&it->lower), it->lower.len);
+    rocksdb_readoptions_set_iterate_upper_bound(options, chars(&it->upper), it->upper.len);
+    return options;
+}
+
+static struct engine_iter *rocks_iter_new(struct engine *engine, const struct engine_snapshot *snapshot,
+                                          enum store_family family, struct bytes lower, struct bytes upper,
+                                          bool is_scan)
 {
     struct rocks *rocks = rocks_of(engine);
     struct rocks_iter *it = alloc(sizeof(*it));
@@ -292,12 +333,21 @@ static struct engine_iter *rocks_iter_new(struct engine *engine,
     it->slot = slot_of_range(family, lower, upper);
     rocks_key(&it->lower, family, lower);
     rocks_key(&it->upper, family, upper);
-    it->options = scan_options_new(snapshot);
-    rocksdb_readoptions_set_fill_cache(it->options, !is_scan);
-    rocksdb_readoptions_set_iterate_lower_bound(it->options, chars(&it->lower), it->lower.len);
-    rocksdb_readoptions_set_iterate_upper_bound(it->options, chars(&it->upper), it->upper.len);
+    it->options = iter_options_new(it, snapshot, is_scan);
     it->rows = rocksdb_create_iterator(rocks->db, it->options);
+    it->scout = NULL;
+    if (rocks_avoids_files(rocks)) {
+        it->scout_options = only_cached(iter_options_new(it, snapshot, is_scan));
+        it->scout = rocksdb_create_iterator(rocks->db, it->scout_options);
+    }
     return &it->iter;
+}
+
+static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows)
+{
+    char *error = NULL;
+    rocksdb_iter_get_error(rows, &error);
+    return error == NULL ? OK : read_error(it->rocks, error, it->slot);
 }
 
 /* An iterator also ends after an error, so the status is checked at each end. */
@@ -311,53 +361,80 @@ static void settle(struct rocks_iter *it)
         data = rocksdb_iter_value(it->rows, &len);
         it->iter.value = bytes_of(data, len);
     } else if (it->err == OK) {
-        char *error = NULL;
-        rocksdb_iter_get_error(it->rows, &error);
-        if (error != NULL)
-            it->err = read_error(it->rocks, error, it->slot);
+        it->err = iter_error(it, it->rows);
     }
+}
+
+enum move { MOVE_SEEK, MOVE_SEEK_BEFORE, MOVE_FIRST, MOVE_LAST, MOVE_NEXT, MOVE_PREV };
+
+static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct rocks_key *at)
+{
+    if (move == MOVE_SEEK)
+        rocksdb_iter_seek(rows, chars(at), at->len);
+    else if (move == MOVE_SEEK_BEFORE)
+        rocksdb_iter_seek_for_prev(rows, chars(at), at->len);
+    else if (move == MOVE_FIRST)
+        rocksdb_iter_seek_to_first(rows);
+    else if (move == MOVE_LAST)
+        rocksdb_iter_seek_to_last(rows);
+    else if (!rocksdb_iter_valid(rows))
+        return; /* a scout may have other rows */
+    else if (move == MOVE_NEXT)
+        rocksdb_iter_next(rows);
+    else
+        rocksdb_iter_prev(rows);
+}
+
+static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *at)
+{
+    struct rocks_iter *it = iter_of(iter);
+    if (it->err == OK && it->scout != NULL) {
+        move_rows(it->scout, move, at);
+        it->err = iter_error(it, it->scout);
+    } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
+        it->err = engine_would_wait(); /* files have become slow since it was opened */
+    }
+    if (it->err == OK) {
+        rocksdb_perfcontext_t *sample = move < MOVE_NEXT ? sample_begin() : NULL;
+        move_rows(it->rows, move, at);
+        sample_end(it->rocks, sample);
+        rocks_note_read(it->rocks);
+    }
+    settle(it);
 }
 
 static void rocks_iter_seek(struct engine_iter *iter, struct bytes key)
 {
-    struct rocks_iter *it = iter_of(iter);
     struct rocks_key at;
-    rocks_key(&at, (enum store_family)it->lower.data[0], key);
-    rocksdb_iter_seek(it->rows, chars(&at), at.len);
-    settle(it);
+    rocks_key(&at, (enum store_family)iter_of(iter)->lower.data[0], key);
+    iter_move(iter, MOVE_SEEK, &at);
 }
 
 static void rocks_iter_seek_before(struct engine_iter *iter, struct bytes key)
 {
-    struct rocks_iter *it = iter_of(iter);
     struct rocks_key at;
-    rocks_key(&at, (enum store_family)it->lower.data[0], key);
-    rocksdb_iter_seek_for_prev(it->rows, chars(&at), at.len);
-    settle(it);
+    rocks_key(&at, (enum store_family)iter_of(iter)->lower.data[0], key);
+    iter_move(iter, MOVE_SEEK_BEFORE, &at);
 }
 
 static void rocks_iter_first(struct engine_iter *iter)
 {
-    rocksdb_iter_seek_to_first(iter_of(iter)->rows);
-    settle(iter_of(iter));
+    iter_move(iter, MOVE_FIRST, NULL);
 }
 
 static void rocks_iter_last(struct engine_iter *iter)
 {
-    rocksdb_iter_seek_to_last(iter_of(iter)->rows);
-    settle(iter_of(iter));
+    iter_move(iter, MOVE_LAST, NULL);
 }
 
 static void rocks_iter_next(struct engine_iter *iter)
 {
-    rocksdb_iter_next(iter_of(iter)->rows);
-    settle(iter_of(iter));
+    iter_move(iter, MOVE_NEXT, NULL);
 }
 
 static void rocks_iter_prev(struct engine_iter *iter)
 {
-    rocksdb_iter_prev(iter_of(iter)->rows);
-    settle(iter_of(iter));
+    iter_move(iter, MOVE_PREV, NULL);
 }
 
 static enum err rocks_iter_close(struct engine_iter *iter)
@@ -365,6 +442,10 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     struct rocks_iter *it = iter_of(iter);
     settle(it);
     enum err err = it->err;
+    if (it->scout != NULL) {
+        rocksdb_iter_destroy(it->scout);
+        rocksdb_readoptions_destroy(it->scout_options);
+    }
     rocksdb_iter_destroy(it->rows);
     rocksdb_readoptions_destroy(it->options);
     free(it);
@@ -372,9 +453,20 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 }
 
 /* ---- maintenance -------------------------------------------------------------------------------- */
+/* Each open table needs some memory outside the cache, so the cache gets less. It keeps at least half of its size. */
+static void size_cache(struct rocks *rocks)
+{
+    uint64_t tables_bytes = rocks_property(rocks, "rocksdb.estimate-table-readers-mem");
+    rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(tables_bytes, rocks->cache_bytes / 2));
+}
+
 enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
 {
     char *error = NULL;
+    if (!rocks_may_flush(rocks_of(engine)))
+        return rocks_no_room(why);
+    rocks_switch_compactions(rocks_of(engine)); /* the new table can start one, and the disk may just have filled */
+    size_cache(rocks_of(engine));
     rocksdb_flushoptions_t *options = rocksdb_flushoptions_create();
     rocksdb_flushoptions_set_wait(options, wait);
     FAILPOINT("store.flush");
@@ -383,12 +475,32 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     return error == NULL ? OK : write_error(rocks_of(engine), error, why);
 }
 
+/* Whether a checkpoint at path copies the tables to the disk of the database. Hard links do not cross mounts. */
+static bool copies_to_own_disk(const struct rocks *rocks, const char *path)
+{
+    struct stat own, other;
+    char *current = store_path_in(rocks->path, "CURRENT");
+    bool copies = link(current, path) != 0 || unlink(path) != 0;
+    free(current);
+    char *parent = alloc_string(path), *slash = strrchr(parent, '/');
+    if (slash != NULL)
+        slash[1] = '\0';
+    copies = copies && stat(rocks->path, &own) == 0 && stat(parent, &other) == 0 && own.st_dev == other.st_dev;
+    free(parent);
+    return copies;
+}
+
 /* Flushes memtables first (log_size_for_flush 0), so the log of the copy contains only later
  * writes. */
 static enum err rocks_checkpoint(struct engine *engine, const char *path, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     char *error = NULL;
+    uint64_t bytes = rocks_flush_bytes(rocks);
+    if (copies_to_own_disk(rocks, path))
+        bytes = 2 * bytes + rocks_property(rocks, "rocksdb.live-sst-files-size");
+    if (!rocks_has_room(rocks, bytes))
+        return rocks_no_room(why);
     rocksdb_checkpoint_t *checkpoint = rocksdb_checkpoint_object_create(rocks->db, &error);
     if (error == NULL) {
         rocksdb_checkpoint_create(checkpoint, path, 0, &error);
@@ -430,24 +542,27 @@ uint64_t rocks_table_number(const char *name)
 }
 
 /* The keys of a family: from its number to the next one. */
-static void family_keys(enum store_family family, struct rocks_key *ret_start,
-                        struct rocks_key *ret_end)
+static void family_keys(enum store_family family, struct rocks_key *ret_start, struct rocks_key *ret_end)
 {
     rocks_key(ret_start, family, BYTES_NONE);
     rocks_key(ret_end, family + 1, BYTES_NONE);
+}
+
+uint64_t rocks_bytes_between(struct rocks *rocks, struct bytes start, struct bytes end)
+{
+    const char *const from = text(start), *const to = text(end);
+    uint64_t bytes = 0;
+    char *error = NULL;
+    rocksdb_approximate_sizes(rocks->db, 1, &from, &start.len, &to, &end.len, &bytes, &error);
+    rocksdb_free(error); /* 0: unknown, which is no error */
+    return bytes;
 }
 
 static uint64_t rocks_family_bytes(struct engine *engine, enum store_family family)
 {
     struct rocks_key start, end;
     family_keys(family, &start, &end);
-    const char *const from = chars(&start), *const to = chars(&end);
-    uint64_t bytes = 0;
-    char *error = NULL;
-    rocksdb_approximate_sizes(rocks_of(engine)->db, 1, &from, &start.len, &to, &end.len, &bytes,
-                              &error);
-    rocksdb_free(error); /* 0: unknown, which is no error */
-    return bytes;
+    return rocks_bytes_between(rocks_of(engine), bytes_of(start.data, start.len), bytes_of(end.data, end.len));
 }
 
 /* ---- damage ------------------------------------------------------------------------------------ */
@@ -484,14 +599,13 @@ enum err rocks_check_damage(struct rocks *rocks, struct why *why)
                : OK;
 }
 
-static enum err rocks_cut_damage(struct engine *engine, const struct store_damage *damage,
-                                 struct why *why)
+static enum err rocks_cut_damage(struct engine *engine, const struct store_damage *damage, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     struct store_damage next;
     enum err err = rocks_damage_cut(&rocks->damage, damage, why);
     if (err == OK && !rocks_find_damage(engine, &next))
-        set_compactions(rocks, true);
+        rocks_switch_compactions(rocks);
     return err;
 }
 
@@ -501,22 +615,10 @@ uint64_t rocks_newest_table(struct engine *engine)
     uint64_t newest = 0;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
         uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
-        newest = number > newest ? number : newest;
+        newest = MAX(number, newest);
     }
     rocksdb_livefiles_destroy(files);
     return newest;
-}
-
-/* Compacts all tables of the last level, except those written by this compaction. */
-enum { BOTTOMMOST_FORCE_OPTIMIZED = 3 };
-
-void rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end)
-{
-    rocksdb_compactoptions_t *options = rocksdb_compactoptions_create();
-    rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0);
-    rocksdb_compactoptions_set_bottommost_level_compaction(options, BOTTOMMOST_FORCE_OPTIMIZED);
-    rocksdb_compact_range_opt(rocks->db, options, text(start), start.len, text(end), end.len);
-    rocksdb_compactoptions_destroy(options);
 }
 
 /* The C API does not report errors of a compaction. They are counted as background errors. */
@@ -527,15 +629,14 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     uint64_t before = rocks_background_errors(rocks);
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
-        err = rocks_flush(engine, true, why);
+        err = rocks_flush_if_room(rocks, why);
     if (err != OK)
         return err;
     family_keys(family, &start, &end);
-    rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len));
+    err = rocks_compact_keys(rocks, bytes_of(start.data, start.len), bytes_of(end.data, end.len), why);
     if (rocks_background_errors(rocks) > before)
-        return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed",
-                       engine_family_names[family]);
-    return OK;
+        return why_set(why, ERR_DISK_FAILED, "compaction of '%s' failed", engine_family_names[family]);
+    return err;
 }
 
 static void rocks_stop_compacting(struct engine *engine)
@@ -570,7 +671,7 @@ static void rocks_forget_cached(struct engine *engine)
 {
     struct rocks *rocks = rocks_of(engine);
     rocksdb_cache_set_capacity(rocks->options.cache, 0);
-    rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes);
+    size_cache(rocks);
 }
 
 static void rocks_stats(struct engine *engine, struct store_stats *ret)
@@ -579,8 +680,7 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->memtable_bytes = rocks_property(rocks, "rocksdb.cur-size-all-mem-tables");
     ret->table_readers_bytes = rocks_property(rocks, "rocksdb.estimate-table-readers-mem");
     ret->live_sst_bytes = rocks_property(rocks, "rocksdb.live-sst-files-size");
-    ret->pending_compaction_bytes =
-        rocks_property(rocks, "rocksdb.estimate-pending-compaction-bytes");
+    ret->pending_compaction_bytes = rocks_property(rocks, "rocksdb.estimate-pending-compaction-bytes");
     ret->estimated_keys = rocks_property(rocks, "rocksdb.estimate-num-keys");
     ret->live_versions = rocks_property(rocks, "rocksdb.num-live-versions");
     ret->immutable_memtables = rocks_property(rocks, "rocksdb.num-immutable-mem-table");
@@ -592,6 +692,9 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
     ret->background_errors = rocks_background_errors(rocks) + atomic_load(&rocks->damage_failed);
     ret->block_cache_bytes = rocksdb_cache_get_usage(rocks->options.cache);
+    ret->block_cache_limit_bytes = rocks->cache_bytes;
+    ret->block_hits = atomic_load(&rocks->block_hits);
+    ret->block_misses = atomic_load(&rocks->block_misses);
     ret->wal_bytes = log_file_bytes(rocks->path);
     struct file_disk disk;
     if (file_disk_of(rocks->dir, &disk, NULL) == OK) {
@@ -626,8 +729,7 @@ static void close_promise(struct rocks *rocks)
     rocks->promise_fd = -1;
 }
 
-static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, struct buf *ret,
-                                   struct why *why)
+static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, struct buf *ret, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     close_promise(rocks);
@@ -635,8 +737,7 @@ static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, stru
     return err == OK ? file_open(rocks->promise, O_RDWR, 0, &rocks->promise_fd, why) : err;
 }
 
-static enum err rocks_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset,
-                                    struct why *why)
+static enum err rocks_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset, struct why *why)
 {
     return file_pwrite(rocks_of(engine)->promise_fd, bytes, offset, why);
 }
@@ -667,47 +768,39 @@ static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
     return open_error(error, rocks->path, why);
 }
 
-static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create,
-                           struct why *why)
+static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
-    struct store_options sizes = *options;
-    struct store_options defaults;
-    store_options_init(&defaults);
-    if (sizes.block_cache_bytes == 0)
-        sizes.block_cache_bytes = defaults.block_cache_bytes;
-    if (sizes.memtable_bytes == 0)
-        sizes.memtable_bytes = defaults.memtable_bytes;
-    if (sizes.max_background_jobs == 0)
-        sizes.max_background_jobs = defaults.max_background_jobs;
-    rocks->cache_bytes = sizes.block_cache_bytes;
+    rocks->cache_bytes = options->block_cache_bytes;
 
-    enum err err =
-        create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
+    enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
     rocks->damage.is_read_only = options->read_only;
     if (err == OK)
         err = rocks_damage_load(&rocks->damage, why);
-    struct store_damage damaged;
-    bool has_damage = rocks_damage_get(&rocks->damage, &damaged);
+    if (options->is_backup) /* it shares tables with a store, but not the list of their cut blocks */
+        atomic_store(&rocks->damage.has_cut, true);
     if (err == OK)
-        err = rocks_options_init(&rocks->options, &sizes, !has_damage, why);
+        err = rocks_options_init(&rocks->options, options, why);
     if (err != OK)
         return err;
     rocksdb_options_set_create_if_missing(rocks->options.db, create);
     err = open_db(rocks, options->read_only, why);
     if (err != OK)
         return err;
+    rocks_damage_check_version(&rocks->damage);
+    size_cache(rocks);
     for (int i = 0; i < ENGINE_WRITES; i++)
         rocks->writes[i] = rocksdb_writeoptions_create();
     rocksdb_writeoptions_disable_WAL(rocks->writes[ENGINE_UNLOGGED], 1);
     rocksdb_writeoptions_set_sync(rocks->writes[ENGINE_SYNCED], 1);
     rocks->newest = read_options_new(NULL);
-    return OK;
+    return options->read_only ? OK : rocks_space_start(rocks, why);
 }
 
 static void rocks_close(struct engine *engine)
 {
     struct rocks *rocks = rocks_of(engine);
+    rocks_space_stop(&rocks->space);
     if (rocks->db != NULL)
         rocksdb_close(rocks->db);
     for (int i = 0; i < ENGINE_WRITES; i++)
@@ -747,6 +840,7 @@ static const struct engine_ops rocks_ops = {
     .iter_prev = rocks_iter_prev,
     .iter_close = rocks_iter_close,
     .flush = rocks_flush,
+    .has_room = rocks_has_room_for_rows,
     .family_bytes = rocks_family_bytes,
     .compact = rocks_compact,
     .stop_compacting = rocks_stop_compacting,
@@ -773,6 +867,7 @@ struct engine *rocks_new(const char *dir)
     rocks->promise = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
     rocks_damage_init(&rocks->damage, dir, rocks->path);
+    rocks_space_init(&rocks->space);
     rocks->engine = (struct engine){.ops = &rocks_ops, .name = rocks->dir};
     return &rocks->engine;
 }

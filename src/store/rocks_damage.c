@@ -2,11 +2,16 @@
 /* Replaces damaged blocks of tables. A block is its contents, a byte for the compression, and a
  * checksum (XXH3) of both. RocksDB reads contents of zeros as a block without rows, because
  * there is no restart point. So a damaged block can be replaced in place, without changing the
- * table's index and the manifest. If a crash interrupts this, the next read finds the block damaged again. */
+ * table's index and the manifest. If a crash interrupts this, the next read finds the block damaged again.
+ *
+ * RocksDB documents the format of a block, but not that it accepts an empty one. So tables are changed only with the
+ * versions in tested_versions. */
 #include "store/rocks_damage.h"
 
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -18,8 +23,12 @@
 enum {
     TRAILER_BYTES = 5,            /* u8 compression, le32 checksum */
     BLOCK_MAX_BYTES = 256u << 20, /* a row is never split */
-    LIST_MAX_BYTES = 100 * DAMAGED_BLOCKS_MAX
+    LIST_MAX_BYTES = 100 * DAMAGED_BLOCKS_MAX,
+    OPTIONS_MAX_BYTES = 1 << 20
 };
+
+/* Add a version if `make unit T=store/damage` and `make cluster ONLY=damaged_table` pass with it. */
+static const char *const tested_versions[] = {"rocksdb_version=7.8.", "rocksdb_version=9.10."};
 
 void rocks_damage_init(struct rocks_damage *damage, const char *dir, const char *database)
 {
@@ -40,6 +49,30 @@ static void table_path(const struct rocks_damage *damage, uint64_t table, struct
     buf_printf(ret, "%s/%06llu.sst", damage->database, (unsigned long long)table);
 }
 
+/* The C API does not tell the version of the library. But each open writes it to a new file OPTIONS-<number>. If that
+ * file cannot be read, the version is unknown, and so untested. */
+void rocks_damage_check_version(struct rocks_damage *damage)
+{
+    struct file_names names;
+    struct buf path = BUF_INIT, text = BUF_INIT;
+    unsigned long long newest = 0, number;
+    damage->is_untested = true;
+    if (file_list(damage->database, &names, NULL) != OK)
+        return;
+    for (size_t i = 0; i < names.count; i++) {
+        char more; /* a temporary file has a suffix */
+        if (sscanf(names.items[i], "OPTIONS-%llu%c", &number, &more) == 1 && number > newest)
+            newest = number;
+    }
+    file_names_done(&names);
+    buf_printf(&path, "%s/OPTIONS-%06llu", damage->database, newest);
+    if (file_read(buf_string(&path), OPTIONS_MAX_BYTES, &text, NULL) == OK)
+        for (size_t i = 0; i < ARRAY_LEN(tested_versions); i++)
+            damage->is_untested &= strstr(buf_string(&text), tested_versions[i]) == NULL;
+    buf_done(&path);
+    buf_done(&text);
+}
+
 /* ---- the list --------------------------------------------------------------------------------- */
 static enum err save(const struct rocks_damage *damage, struct why *why)
 {
@@ -48,9 +81,8 @@ static enum err save(const struct rocks_damage *damage, struct why *why)
         return OK;
     for (unsigned i = 0; i < damage->count; i++) {
         const struct damaged_block *block = &damage->blocks[i];
-        buf_printf(&text, "%llu %llu %llu %u %u\n", (unsigned long long)block->table,
-                   (unsigned long long)block->offset, (unsigned long long)block->size,
-                   block->met_slot, block->is_cut);
+        buf_printf(&text, "%llu %llu %llu %u %u\n", (unsigned long long)block->table, (unsigned long long)block->offset,
+                   (unsigned long long)block->size, block->met_slot, block->is_cut);
     }
     enum err err = damage->count > 0 ? file_write_atomic(damage->list, buf_bytes(&text), 0600, why)
                                      : file_remove_tree(damage->list, why);
@@ -86,8 +118,7 @@ enum err rocks_damage_load(struct rocks_damage *damage, struct why *why)
         unsigned long long table, offset, size;
         uint32_t slot, is_cut;
         int len = 0;
-        if (sscanf(line, "%llu %llu %llu %u %u\n%n", &table, &offset, &size, &slot, &is_cut, &len) <
-            5)
+        if (sscanf(line, "%llu %llu %llu %u %u\n%n", &table, &offset, &size, &slot, &is_cut, &len) < 5)
             break; /* an unreadable rest: who reads the block next finds it again */
         damage->blocks[count++] = (struct damaged_block){table, offset, size, slot, is_cut != 0};
         line += len;
@@ -105,15 +136,13 @@ static bool parse(const struct rocks_damage *damage, const char *error, struct d
     const char *path = strstr(error, damage->database);
     unsigned long long table, offset, size;
     if (path == NULL || strncmp(error, "Corruption: block checksum mismatch", 35) != 0 ||
-        sscanf(path + strlen(damage->database), "/%llu.sst offset %llu size %llu", &table, &offset,
-               &size) < 3)
+        sscanf(path + strlen(damage->database), "/%llu.sst offset %llu size %llu", &table, &offset, &size) < 3)
         return false;
     *ret = (struct damaged_block){.table = table, .offset = offset, .size = size};
     return true;
 }
 
-static struct damaged_block *find_listed(struct rocks_damage *damage, uint64_t table,
-                                         uint64_t offset)
+static struct damaged_block *find_listed(struct rocks_damage *damage, uint64_t table, uint64_t offset)
 {
     for (unsigned i = 0; i < damage->count; i++)
         if (damage->blocks[i].table == table && damage->blocks[i].offset == offset)
@@ -121,8 +150,7 @@ static struct damaged_block *find_listed(struct rocks_damage *damage, uint64_t t
     return NULL;
 }
 
-enum rocks_noted rocks_damage_note(struct rocks_damage *damage, const char *error,
-                                   uint32_t met_slot)
+enum rocks_noted rocks_damage_note(struct rocks_damage *damage, const char *error, uint32_t met_slot)
 {
     struct damaged_block block;
     if (!parse(damage, error, &block))
@@ -159,8 +187,10 @@ bool rocks_damage_get(struct rocks_damage *damage, struct store_damage *ret)
         const struct damaged_block *block = &damage->blocks[i];
         if (block->is_cut)
             continue;
-        *ret = (struct store_damage){
-            .table = block->table, .offset = block->offset, .met_slot = block->met_slot};
+        *ret = (struct store_damage){.table = block->table,
+                                     .offset = block->offset,
+                                     .met_slot = block->met_slot,
+                                     .is_untested = damage->is_untested};
         is_there = true;
     }
     mutex_unlock(&damage->lock);
@@ -190,8 +220,7 @@ static enum err write_empty(int fd, uint64_t offset, size_t size, struct why *wh
 
 /* Reads the block again, because the error may have been temporary, or from before an earlier cut. *ret_must_cut:
  * it is damaged, or has no restart point already. */
-static enum err look_again(int fd, uint64_t offset, size_t size, bool *ret_must_cut,
-                           struct why *why)
+static enum err look_again(int fd, uint64_t offset, size_t size, bool *ret_must_cut, struct why *why)
 {
     size_t got = 0;
     uint8_t *bytes = alloc(size + TRAILER_BYTES);
@@ -207,8 +236,7 @@ static enum err look_again(int fd, uint64_t offset, size_t size, bool *ret_must_
     return err;
 }
 
-static enum err replace_in_table(struct rocks_damage *damage, struct damaged_block *block,
-                                 struct why *why)
+static enum err replace_in_table(struct rocks_damage *damage, struct damaged_block *block, struct why *why)
 {
     struct buf path = BUF_INIT;
     int fd = -1;
@@ -230,8 +258,7 @@ static enum err replace_in_table(struct rocks_damage *damage, struct damaged_blo
     return err;
 }
 
-enum err rocks_damage_cut(struct rocks_damage *damage, const struct store_damage *block,
-                          struct why *why)
+enum err rocks_damage_cut(struct rocks_damage *damage, const struct store_damage *block, struct why *why)
 {
     enum err err = OK;
     mutex_lock(&damage->lock);

@@ -24,6 +24,7 @@ struct rocks_damage {
     struct mutex lock;
     char *database, *list; /* owned: the folder of the tables, the path of the file */
     bool is_read_only;     /* the file is never written */
+    bool is_untested;      /* as in struct store_damage; constant once the database is open */
     struct damaged_block blocks[DAMAGED_BLOCKS_MAX];
     atomic_uint count; /* written under the lock */
     /* Some block is cut. RocksDB crashes when rocksdb_get reads a block without rows; iterators can read it. */
@@ -34,6 +35,8 @@ void rocks_damage_init(struct rocks_damage *damage, const char *dir, const char 
 void rocks_damage_done(struct rocks_damage *damage);
 /* Reads the list of an earlier run. */
 MUST_USE enum err rocks_damage_load(struct rocks_damage *damage, struct why *why);
+/* Sets is_untested. Call it after the database was opened. */
+void rocks_damage_check_version(struct rocks_damage *damage);
 /* Adds the block that the error of a read or write names.
  * met_slot: the slot whose rows were read, or STORE_ALL_SLOTS. */
 enum rocks_noted {
@@ -42,13 +45,11 @@ enum rocks_noted {
     ROCKS_KNOWN,
     ROCKS_NOT_SAVED /* the list could not be written */
 };
-enum rocks_noted rocks_damage_note(struct rocks_damage *damage, const char *error,
-                                   uint32_t met_slot);
+enum rocks_noted rocks_damage_note(struct rocks_damage *damage, const char *error, uint32_t met_slot);
 /* Returns the first damaged block. False: there is none. */
 bool rocks_damage_get(struct rocks_damage *damage, struct store_damage *ret);
 /* Replaces the block by an empty one, in place. A block that is intact now is left as it is.
  * Errors: ERR_DISK_FAILED */
-MUST_USE enum err rocks_damage_cut(struct rocks_damage *damage, const struct store_damage *block,
-                                   struct why *why);
+MUST_USE enum err rocks_damage_cut(struct rocks_damage *damage, const struct store_damage *block, struct why *why);
 
 #endif

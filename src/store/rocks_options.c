@@ -4,8 +4,18 @@
  * setters.
  *
  * When RocksDB finds a damaged record in its log, it drops this record and all later ones
- * (point-in-time recovery). track_and_verify_wals_in_manifest makes it refuse to open if an older log is truncated or
- * missing.
+ * (point-in-time recovery). track_and_verify_wals_in_manifest must be off: before version 7.9, a new MANIFEST can list
+ * a log that was removed, and then the database cannot be opened. It would only check a log that is being flushed.
+ * README.md says why the loss of a log is safe.
+ *
+ * With allow_fallocate, each new file would take up to 35 MiB at once, also the last free ones. With the default of
+ * delete_obsolete_files_period_micros, the tables of a stopped compaction would stay for six hours.
+ *
+ * The MANIFEST has the first and last key of each table that it has ever listed, and keys have names. With
+ * max_manifest_file_size=1, each flush and compaction begins a new one. It takes about 150 bytes per table.
+ *
+ * With paranoid_file_checks, RocksDB would read each new table through the block cache, which replaces everything else in
+ * it. That read comes from memory, so it finds no error of the disk. Rows have checksums of their own.
  *
  * With bytes_per_sync and wal_bytes_per_sync, files are written to the disk while they grow. Otherwise the sync of a new
  * table writes all of it at once, and syncs of the Raft log wait for that. */
@@ -14,7 +24,7 @@
 /* clang-format off */
 static const char all_options[] =
     "wal_recovery_mode=kPointInTimeRecovery;"
-    "track_and_verify_wals_in_manifest=true;"
+    "track_and_verify_wals_in_manifest=false;"
     "recycle_log_file_num=0;"
     "WAL_ttl_seconds=0;"
     "WAL_size_limit_MB=0;"
@@ -25,6 +35,8 @@ static const char all_options[] =
     "max_bgerror_resume_count=0;"
     "paranoid_checks=true;"
     "max_open_files=-1;"
+    "allow_fallocate=false;"
+    "delete_obsolete_files_period_micros=0;"
     "allow_mmap_reads=false;"
     "allow_mmap_writes=false;"
     "use_direct_reads=false;"
@@ -35,16 +47,17 @@ static const char all_options[] =
     "info_log_level=WARN_LEVEL;"
     "keep_log_file_num=2;"
     "max_log_file_size=1048576;"
-    "max_manifest_file_size=16777216;"
-    "paranoid_file_checks=true;"
+    "max_manifest_file_size=1;"
+    "paranoid_file_checks=false;"
     "force_consistency_checks=true;"
     "memtable_protection_bytes_per_key=8;"
+    "memtable_prefix_bloom_size_ratio=0.02;"
     "periodic_compaction_seconds=604800;"
     "level_compaction_dynamic_level_bytes=true;"
     "max_write_buffer_number=3;";
 /* clang-format on */
 
-enum { XXH3_CHECKSUM = 4, TABLE_FORMAT = 5, BLOOM_BITS = 10, BLOCK_BYTES = 8192 };
+enum { XXH3_CHECKSUM = 4, TABLE_FORMAT = 5, BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
 
 /* LEVEL0_FILES: number of flushed memtables that are merged into the next level together. Every slot writes to
  * all families, so each merge reads and writes nearly the whole next level. With RocksDB's default of 4 this
@@ -58,18 +71,19 @@ enum { LEVEL0_FILES = 8, LEVEL0_SLOW_FILES = 16, LEVEL0_STOP_FILES = 32, LEVELS 
  * files. So this limit must be larger than a level 0 of full memtables. */
 enum { LEVEL_BASE_LEAST_BYTES = 256 << 20 };
 
-enum { TABLE_LEAST_BYTES = 8 << 20 };
+/* A purge moves a table down from each level, and each move rewrites about ten times its size. So the tables of the first
+ * two levels below level 0 are small. Those of each further level are larger by TABLE_FACTOR, which limits their number. */
+enum { TABLE_LEAST_BYTES = 2 << 20, TABLE_FACTOR = 4 };
 
 /* ---- filters -------------------------------------------------------------------------------------- */
 /* Families with many lookups of missing keys have a bloom filter: `dedup` for each send, `channels`
  * and `users` when they are first used. `default` and `slots` have one, so that a lookup does not
  * read old tables. RocksDB can filter by a prefix of some keys only. Here the prefix is the whole
- * key, for these families. */
+ * key, for these families. Memtables have such a filter, too. */
 static unsigned char is_filtered(void *state, const char *key, size_t len)
 {
     (void)state;
-    return len > 0 && key[0] != STORE_MESSAGES && key[0] != STORE_DELETED &&
-           key[0] != STORE_DELETE_LOG;
+    return len > 0 && key[0] != STORE_MESSAGES && key[0] != STORE_DELETED && key[0] != STORE_DELETE_LOG;
 }
 
 static char *whole_key(void *state, const char *key, size_t len, size_t *ret_len)
@@ -90,6 +104,19 @@ static void free_nothing(void *state)
     (void)state;
 }
 
+/* Indexes and filters are in the cache, so they do not grow with the data. They are divided into blocks, so that a miss
+ * reads some kilobytes and not the whole index of a table. The cache drops blocks of rows first. It never drops the list
+ * of these blocks, nor those of level 0, which every lookup needs. */
+static void set_indexes(rocksdb_block_based_table_options_t *table)
+{
+    rocksdb_block_based_options_set_index_type(table, rocksdb_block_based_table_index_type_two_level_index_search);
+    rocksdb_block_based_options_set_partition_filters(table, 1);
+    rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1);
+    rocksdb_block_based_options_set_cache_index_and_filter_blocks_with_high_priority(table, 1);
+    rocksdb_block_based_options_set_pin_top_level_index_and_filter(table, 1);
+    rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
+}
+
 static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
@@ -97,30 +124,30 @@ static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
     rocksdb_block_based_options_set_format_version(table, TABLE_FORMAT);
     rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
     rocksdb_block_based_options_set_block_cache(table, cache);
+    set_indexes(table);
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* owned by the table */
     /* The options own it. */
     rocksdb_options_set_prefix_extractor(
-        options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key, is_filtered,
-                                               is_filtered, filter_name));
+        options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key, is_filtered, is_filtered, filter_name));
     rocksdb_options_set_block_based_table_factory(options, table);
     rocksdb_block_based_options_destroy(table);
 }
 
-/* Creates options from `base` and the options in the string. */
-static enum err parse(const char *string, rocksdb_options_t **ret, struct why *why)
+/* Adds the options in the string to *ret, which an error leaves unchanged. */
+static enum err add_options(const char *string, rocksdb_options_t **ret, struct why *why)
 {
-    rocksdb_options_t *base = rocksdb_options_create(), *options = rocksdb_options_create();
+    rocksdb_options_t *options = rocksdb_options_create();
     char *error = NULL;
-    rocksdb_get_options_from_string(base, string, options, &error);
-    rocksdb_options_destroy(base);
+    rocksdb_get_options_from_string(*ret, string, options, &error);
     if (error != NULL) {
         (void)why_set(why, ERR_DISK_FAILED, "RocksDB refuses its options: %s", error);
         rocksdb_free(error);
         rocksdb_options_destroy(options);
         return ERR_DISK_FAILED;
     }
+    rocksdb_options_destroy(*ret);
     *ret = options;
     return OK;
 }
@@ -136,27 +163,30 @@ static void set_levels(rocksdb_options_t *options, uint64_t write_buffer_bytes)
     /* For levels without a setting, which do not exist. RocksDB shows this value as the
      * compression of the database. */
     rocksdb_options_set_compression(options, levels[LEVELS - 1]);
-    rocksdb_options_set_max_bytes_for_level_base(
-        options, level0_bytes > LEVEL_BASE_LEAST_BYTES ? level0_bytes : LEVEL_BASE_LEAST_BYTES);
+    rocksdb_options_set_max_bytes_for_level_base(options, MAX(level0_bytes, LEVEL_BASE_LEAST_BYTES));
     rocksdb_options_set_level0_file_num_compaction_trigger(options, LEVEL0_FILES);
     rocksdb_options_set_level0_slowdown_writes_trigger(options, LEVEL0_FILES + LEVEL0_SLOW_FILES);
     rocksdb_options_set_level0_stop_writes_trigger(options, LEVEL0_FILES + LEVEL0_STOP_FILES);
     rocksdb_options_set_target_file_size_base(options, TABLE_LEAST_BYTES);
-    rocksdb_options_set_target_file_size_multiplier(options, 2);
+    rocksdb_options_set_target_file_size_multiplier(options, TABLE_FACTOR);
 }
 
-enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options,
-                            bool compacts, struct why *why)
+enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why)
 {
     ret->cache = rocksdb_cache_create_lru(options->block_cache_bytes);
-    enum err err = parse(all_options, &ret->db, why);
+    ret->db = rocksdb_options_create();
+    enum err err = add_options(all_options, &ret->db, why);
     if (err != OK)
         return err;
+    /* A repaired table has fewer rows than its properties say (rocks_damage.c), so this check would fail each
+     * compaction of it. Versions before 8.5 have neither the check nor the option, and refuse it. */
+    enum err refusal = add_options("compaction_verify_record_count=false", &ret->db, NULL);
+    (void)refusal;
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
     rocksdb_options_set_write_buffer_size(ret->db, write_buffer_bytes);
     rocksdb_options_set_max_background_jobs(ret->db, (int)options->max_background_jobs);
-    rocksdb_options_set_disable_auto_compactions(ret->db, !compacts);
+    rocksdb_options_set_disable_auto_compactions(ret->db, 1);
     set_levels(ret->db, write_buffer_bytes);
     set_table(ret->db, ret->cache);
     return OK;

@@ -12,10 +12,9 @@ struct rocks_options {
     rocksdb_options_t *db;  /* owned */
 };
 
-/* compacts: whether RocksDB compacts by itself.
+/* Automatic compactions are off; rocks_space.c switches them on.
  * Errors: ERR_DISK_FAILED  RocksDB refuses an option */
-MUST_USE enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options,
-                                     bool compacts, struct why *why);
+MUST_USE enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why);
 void rocks_options_done(struct rocks_options *options); /* options may be all zero */
 
 #endif

@@ -6,77 +6,92 @@
  *
  *   1. No snapshot may be older than the deletes, because a compaction keeps what a snapshot can see.
  *   2. All memtables are written to tables, so that the write-ahead log can be removed.
- *   3. All tables that may have rows of the slots are compacted into the last level, one range of slots after the
- *      other. The compaction of a range can also write rows of the next one to a new table. So each range has its own
- *      newest table from before its compaction.
- *   4. Then no old table with such rows and no old write-ahead log may exist, as a part of the database or as a
- *      file that an iterator still reads. Files are numbered in the order in which they are created. */
-#include "base/alloc.h"
+ *   3. All tables that may have keys of the ranges are compacted into the last level, one range after the other. The
+ *      compaction of a range can also write rows of the next one to a new table. So each range has its own newest table
+ *      from before its compaction.
+ *   4. RocksDB begins a new MANIFEST, because the old one has the first and last keys of the old tables.
+ *   5. Then no old table with such keys, no old MANIFEST and no old write-ahead log may exist, as a part of the database
+ *      or as a file that an iterator still reads. Files are numbered in the order in which they are created. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/file.h"
 
 static const char kept_by_log[] = "write_ahead_log";
-/* With deleted messages, and with names of users whose messages were deleted. */
-static const enum store_family families[] = {STORE_MESSAGES, STORE_USERS};
 
-struct slot_keys {
-    struct rocks_key start, end;
-};
+/* A compaction rewrites whole tables. So the rows between two ranges cost nothing if they are fewer than a table has. */
+enum { GAP_MAX_BYTES = 16 << 20 };
 
-static struct slot_keys keys_of(enum store_family family, const struct store_purge_range *range)
+static int compare_starts(const void *a, const void *b)
 {
-    struct slot_keys ret;
-    struct store_key start, end;
-    key_slot(&start, range->first_slot);
-    key_slot(&end, range->last_slot);
-    key_end_of_prefix(&end);
-    rocks_key(&ret.start, family, key_bytes(&start));
-    rocks_key(&ret.end, family, key_bytes(&end));
-    return ret;
+    const struct store_purge_range *left = a, *right = b;
+    return bytes_compare(left->start, right->start);
 }
 
-static struct bytes bytes_of_key(const struct rocks_key *key)
+/* Sorts the ranges, and joins those that are close together. Many deletes become whole slots in this way. */
+static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
 {
-    return bytes_of(key->data, key->len);
+    uint32_t count = 1;
+    qsort(purge->ranges, purge->ranges_count, sizeof(*purge->ranges), compare_starts);
+    for (uint32_t i = 1; i < purge->ranges_count; i++) {
+        struct store_purge_range *last = &purge->ranges[count - 1], next = purge->ranges[i];
+        if (bytes_compare(last->end, next.start) < 0 &&
+            rocks_bytes_between(rocks, last->end, next.start) > GAP_MAX_BYTES) {
+            purge->ranges[count++] = next;
+            continue;
+        }
+        bool is_longer = bytes_compare(next.end, last->end) > 0;
+        free((void *)next.start.data);
+        free((void *)(is_longer ? last->end : next.end).data);
+        last->end = is_longer ? next.end : last->end;
+    }
+    purge->ranges_count = count;
 }
 
-/* Is the name that of a file with this suffix, up to this number? */
-static bool is_old(const char *name, const char *suffix, uint64_t newest, uint64_t *ret_number)
+/* Is the name that of a file with this prefix and suffix, up to this number? */
+static bool is_old(const char *name, const char *prefix, const char *suffix, uint64_t newest, uint64_t *ret_number)
 {
     char *end;
+    if (strncmp(name, prefix, strlen(prefix)) != 0)
+        return false;
+    name += strlen(prefix);
     *ret_number = strtoull(name, &end, 10);
     return end != name && strcmp(end, suffix) == 0 && *ret_number <= newest;
 }
 
-static uint64_t newest_log(const struct file_names *names)
+static enum err find_newest(struct rocks *rocks, const char *prefix, const char *suffix, uint64_t *ret, struct why *why)
 {
-    uint64_t newest = 0, number;
-    for (size_t i = 0; i < names->count; i++)
-        if (is_old(names->items[i], ".log", UINT64_MAX, &number) && number > newest)
-            newest = number;
-    return newest;
+    struct file_names names = {0};
+    uint64_t number;
+    enum err err = file_list(rocks->path, &names, why);
+    *ret = 0;
+    for (size_t i = 0; i < names.count; i++)
+        if (is_old(names.items[i], prefix, suffix, UINT64_MAX, &number))
+            *ret = MAX(number, *ret);
+    file_names_done(&names);
+    return err;
 }
 
 /* Is this table a part of the database that should have been rewritten? */
-static bool is_unpurged(const rocksdb_livefiles_t *files, int i, enum store_family family,
-                        const struct store_purge_range *range)
+static bool is_unpurged(const rocksdb_livefiles_t *files, int i, const struct store_purge_range *range)
 {
     size_t first_len, last_len;
     const char *first = rocksdb_livefiles_smallestkey(files, i, &first_len);
     const char *last = rocksdb_livefiles_largestkey(files, i, &last_len);
-    struct slot_keys keys = keys_of(family, range);
     return rocks_table_number(rocksdb_livefiles_name(files, i)) <= range->table &&
-           bytes_compare(bytes_of(last, last_len), bytes_of_key(&keys.start)) >= 0 &&
-           bytes_compare(bytes_of(first, first_len), bytes_of_key(&keys.end)) < 0;
+           bytes_compare(bytes_of(last, last_len), range->start) >= 0 &&
+           bytes_compare(bytes_of(first, first_len), range->end) < 0;
 }
 
-/* RocksDB does not compact a table that has no key of the slots, even if its first and last keys are around them. The keys
+/* RocksDB does not compact a table that has no key of the range, even if its first and last keys are around it. The keys
  * of a table do not tell this, so these tables are rewritten, too: each with its first key, in the order of their
- * numbers. */
-static void rewrite_others(struct rocks *rocks, const struct store_purge_range *range,
-                           enum store_family family)
+ * numbers. While such a table is in the last level, the tables above it keep the keys of removed rows, so they are
+ * compacted into it. */
+static enum err rewrite_others(struct rocks *rocks, const struct store_purge_range *range, struct why *why)
 {
+    enum err err = OK;
     uint64_t last = 0;
     bool is_found;
     do {
@@ -85,7 +100,7 @@ static void rewrite_others(struct rocks *rocks, const struct store_purge_range *
         uint64_t number = UINT64_MAX;
         for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
             uint64_t at = rocks_table_number(rocksdb_livefiles_name(files, i));
-            if (at > last && at < number && is_unpurged(files, i, family, range)) {
+            if (at > last && at < number && is_unpurged(files, i, range)) {
                 next = i;
                 number = at;
             }
@@ -94,36 +109,50 @@ static void rewrite_others(struct rocks *rocks, const struct store_purge_range *
         if (is_found) {
             size_t len;
             const char *first = rocksdb_livefiles_smallestkey(files, next, &len);
-            rocks_compact_keys(rocks, bytes_of(first, len), bytes_of(first, len));
+            bool is_last =
+                rocksdb_livefiles_level(files, next) == rocksdb_options_get_num_levels(rocks->options.db) - 1;
+            err = rocks_compact_keys(rocks, bytes_of(first, len), is_last ? range->end : bytes_of(first, len), why);
             last = number;
         }
         rocksdb_livefiles_destroy(files);
-    } while (is_found);
+    } while (is_found && err == OK);
+    return err;
+}
+
+/* A new MANIFEST begins with the tables from before the change that it was made for. So one more change is needed: the
+ * flush of a delete of a key that no row has. */
+static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
+{
+    const struct engine_ops *ops = rocks->engine.ops;
+    struct engine_batch *batch = ops->batch_new(&rocks->engine);
+    ops->batch_delete(&rocks->engine, batch, STORE_DEFAULT, BYTES_NONE);
+    enum err err = find_newest(rocks, "MANIFEST-", "", &purge->manifest, why);
+    if (err == OK)
+        err = ops->write(&rocks->engine, batch, ENGINE_UNLOGGED, why);
+    ops->batch_free(batch);
+    return err == OK ? rocks_flush_if_room(rocks, why) : err;
 }
 
 static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    struct file_names names = {0};
     uint64_t errors = rocks_background_errors(rocks);
-    enum err err = file_list(rocks->path, &names, why);
-    purge->log = newest_log(&names);
-    file_names_done(&names);
+    enum err err = find_newest(rocks, "", ".log", &purge->log, why);
     if (err == OK)
-        err = rocks_flush(&rocks->engine, true, why);
+        err = rocks_flush_if_room(rocks, why);
     if (err != OK)
         return err;
-    for (uint32_t i = 0; i < purge->ranges_count; i++) {
-        purge->ranges[i].table = rocks_newest_table(&rocks->engine);
-        for (size_t f = 0; f < ARRAY_LEN(families); f++) {
-            struct slot_keys keys = keys_of(families[f], &purge->ranges[i]);
-            rocks_compact_keys(rocks, bytes_of_key(&keys.start), bytes_of_key(&keys.end));
-            rewrite_others(rocks, &purge->ranges[i], families[f]);
-        }
+    merge_ranges(rocks, purge);
+    for (uint32_t i = 0; err == OK && i < purge->ranges_count; i++) {
+        struct store_purge_range *range = &purge->ranges[i];
+        range->table = rocks_newest_table(&rocks->engine);
+        err = rocks_compact_keys(rocks, range->start, range->end, why);
+        if (err == OK)
+            err = rewrite_others(rocks, range, why);
     }
-    purge->is_rewritten = true;
-    return rocks_background_errors(rocks) == errors
-               ? OK
-               : why_set(why, ERR_DISK_FAILED, "a compaction failed");
+    if (err == OK && !MUTANT(purge_keeps_manifest))
+        err = renew_manifest(rocks, purge, why);
+    purge->is_rewritten = err == OK;
+    return rocks_background_errors(rocks) == errors ? err : why_set(why, ERR_DISK_FAILED, "a compaction failed");
 }
 
 static bool is_live(const rocksdb_livefiles_t *files, uint64_t number)
@@ -139,41 +168,39 @@ static bool has_bytes(const struct rocks *rocks, const char *name)
 {
     uint64_t bytes = 0;
     char *path = store_path_in(rocks->path, name);
-    bool ret =
-        file_size(path, &bytes, NULL) == OK && bytes > 0; /* it may have been removed meanwhile */
+    bool ret = file_size(path, &bytes, NULL) == OK && bytes > 0; /* it may have been removed meanwhile */
     free(path);
     return ret;
 }
 
 /* Returns what keeps old files, or NULL. */
-static const char *find_old_files(const struct rocks *rocks, struct store_purge *purge,
-                                  const struct file_names *names)
+static const char *find_old_files(const struct rocks *rocks, struct store_purge *purge, const struct file_names *names)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     const char *kept = NULL;
-    uint64_t number, newest = purge->ranges[purge->ranges_count - 1].table;
+    uint64_t number, newest = 0;
+    for (uint32_t r = 0; r < purge->ranges_count; r++)
+        newest = MAX(purge->ranges[r].table, newest);
     for (int i = 0; i < rocksdb_livefiles_count(files) && kept == NULL; i++) {
         for (uint32_t r = 0; r < purge->ranges_count; r++) {
-            if (is_unpurged(files, i, families[0], &purge->ranges[r]) ||
-                is_unpurged(files, i, families[1], &purge->ranges[r])) {
+            if (is_unpurged(files, i, &purge->ranges[r])) {
                 purge->is_rewritten = false; /* a stopped compaction: again */
                 kept = "compaction";
             }
         }
     }
-    for (size_t i = 0; i < names->count && kept == NULL; i++) {
-        if (is_old(names->items[i], ".sst", newest, &number) && !is_live(files, number))
+    for (size_t i = 0; i < names->count && kept == NULL; i++)
+        if (is_old(names->items[i], "", ".sst", newest, &number) && !is_live(files, number))
             kept = "iterator";
-        else if (is_old(names->items[i], ".log", purge->log, &number) &&
-                 has_bytes(rocks, names->items[i]))
+        else if (is_old(names->items[i], "", ".log", purge->log, &number) && has_bytes(rocks, names->items[i]))
             kept = kept_by_log;
-    }
+        else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
+            kept = "manifest";
     rocksdb_livefiles_destroy(files);
     return kept;
 }
 
-enum err rocks_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept,
-                     struct why *why)
+enum err rocks_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     struct file_names names = {0};
@@ -199,6 +226,6 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     file_names_done(&names);
     /* Rows that were written since the flush may still need the log. */
     if (err == OK && *ret_kept == kept_by_log)
-        err = rocks_flush(engine, true, why);
+        err = rocks_flush_if_room(rocks, why);
     return err;
 }

@@ -5,6 +5,10 @@
  * needs no allocation, and is different for different rows. The kind of row is the key of the
  * hash. The hash of a message includes its salt, so the totals reveal nothing about the text of
  * deleted messages. */
+#define OPENSSL_API_COMPAT 10101 /* SHA256_Init allocates nothing and takes no lock, unlike its successor */
+#include <openssl/sha.h>
+
+#include "base/buf.h"
 #include "base/check.h"
 #include "store/rows.h"
 
@@ -19,7 +23,7 @@
 
 struct run {
     size_t len;
-    uint8_t data[320];
+    uint8_t data[256 + 2 * FIELDS_MAX * 24]; /* some numbers, and two records of slices */
 };
 
 static void add_number(struct run *run, uint64_t value)
@@ -41,6 +45,20 @@ static void add_slice(struct run *run, struct bytes bytes)
     add_hash(run, bytes.len == 0 ? (struct hash128){0, 0} : hash128_of(bytes, KEY_SLICE));
 }
 
+FIELDS_INLINE void add_fields(struct run *run, struct fields fields)
+{
+    uint32_t present = fields_present(fields);
+    add_number(run, present);
+    FIELDS_EACH (i, fields) {
+        if ((present >> i & 1) == 0)
+            continue;
+        if (fields.table[i].type == FIELD_NUMBER)
+            add_number(run, fields_number(fields, i));
+        else
+            add_slice(run, fields_content(fields, i));
+    }
+}
+
 static void add_totals(struct run *run, const struct totals *totals)
 {
     add_number(run, totals->bytes);
@@ -59,8 +77,7 @@ static struct hash128 end(const struct run *run, uint64_t key)
     return hash128_of(bytes_of(run->data, run->len), key);
 }
 
-struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq,
-                                const struct row_message *row)
+struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row)
 {
     struct run run;
     begin(&run, slot, channel);
@@ -69,20 +86,11 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
     add_number(&run, seq);
     add_number(&run, row->message_id);
     add_number(&run, row->timestamp_ms);
-    add_slice(&run, row->from_uid);
-    add_slice(&run, row->client_msg_no);
-    add_slice(&run, row->payload);
-    add_slice(&run, row->topic);
-    add_number(&run, (uint64_t)row->payload_encoding | (uint64_t)row->header[0] << 8 |
-                         (uint64_t)row->header[1] << 16 | (uint64_t)row->header[2] << 24 |
-                         (uint64_t)row->setting << 32);
-    add_number(&run, row->expire_s);
-    add_slice(&run, bytes_of(row->salt, MESSAGE_SALT_BYTES));
+    add_fields(&run, message_fields(&row->body));
     return end(&run, KEY_MESSAGE);
 }
 
-struct hash128 row_channel_hash(uint32_t slot, struct channel channel,
-                                const struct row_channel *row)
+struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row)
 {
     struct run run;
     begin(&run, slot, channel);
@@ -94,13 +102,13 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel,
     add_number(&run, row->deleted_count);
     add_number(&run, row->deleted_bytes);
     add_number(&run, row->delete_version);
+    add_number(&run, row->number);
     add_slice(&run, row->retention);
     add_slice(&run, row->skipped);
     return end(&run, KEY_CHANNEL);
 }
 
-struct hash128 row_deleted_hash(uint32_t slot, struct channel channel,
-                                const struct row_deleted *row)
+struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row)
 {
     struct run run;
     begin(&run, slot, channel);
@@ -123,14 +131,17 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     add_number(&run, row->deleted_at_ms);
     add_number(&run, row->deleted_count);
     add_number(&run, row->already_deleted);
-    add_slice(&run, row->operator_name);
-    add_slice(&run, row->reason);
-    add_slice(&run, row->request_id);
+    add_fields(&run, delete_origin_fields(&row->origin));
     add_number(&run, row->ranges_count);
+    if (row->channel.id.len == 0) {
+        add_number(&run, row->trace.number);
+        add_number(&run, (uint64_t)row->trace.hash << 1 | row->trace.is_last);
+    }
     /* Chains the hashes of the ranges, because their number varies. */
     struct hash128 chain = {0, 0};
     for (uint32_t i = 0; i < row->ranges_count; i++) {
-        struct run link = {0};
+        struct run link;
+        link.len = 0;
         add_hash(&link, chain);
         bool is_left_out = MUTANT(shape_compare) && i > 0 && i < row->ranges_count - 1;
         add_number(&link, is_left_out ? 0 : row->ranges[i].start);
@@ -141,20 +152,36 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     return end(&run, KEY_DELETE_RECORD);
 }
 
-struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel,
-                              struct bytes from_uid, struct bytes client_msg_no,
+/* SHA-256, because XXH3 of a short text can be inverted, and a sender could make it collide with that of another. */
+struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
+{
+    struct run run = {0};
+    add_number(&run, channel.type);
+    add_number(&run, channel.id.len);
+    add_number(&run, from_uid.len);
+    const struct bytes parts[] = {bytes_of(run.data, run.len), channel.id, from_uid, client_msg_no};
+    uint8_t digest[SHA256_DIGEST_LENGTH];
+    SHA256_CTX sha;
+    SHA256_Init(&sha);
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+        SHA256_Update(&sha, parts[i].data, parts[i].len);
+    SHA256_Final(digest, &sha);
+    struct reader reader = reader_of(bytes_of(digest, sizeof(digest)));
+    uint64_t high = reader_be64(&reader);
+    return (struct hash128){.low = reader_be64(&reader), .high = high};
+}
+
+struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id,
                               const struct row_dedup *row)
 {
     struct run run;
     begin(&run, slot, channel);
     add_number(&run, generation);
-    add_slice(&run, from_uid);
-    add_slice(&run, client_msg_no);
+    add_hash(&run, id);
     add_number(&run, row->seq);
     add_number(&run, row->log_index);
     add_number(&run, row->timestamp_ms);
     add_number(&run, row->position);
-    add_hash(&run, row->request);
     return end(&run, KEY_DEDUP);
 }
 
@@ -166,26 +193,25 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_slice(&run, from_uid);
     add_number(&run, row->log_index);
     add_number(&run, row->first_seq);
+    add_number(&run, row->first_index);
     return end(&run, KEY_USER_CHANNEL);
 }
 
 struct hash128 row_user_deletion_hash(uint32_t slot, const struct row_user_deletion *row)
 {
     struct run run;
-    begin(&run, slot, (struct channel){0, row->channel_prefix});
+    begin(&run, slot, (struct channel){0});
     add_number(&run, row->log_index);
     add_number(&run, row->changed_index);
     add_slice(&run, row->job);
-    add_slice(&run, row->from_uid);
-    add_slice(&run, row->operator_name);
-    add_slice(&run, row->reason);
-    add_number(&run, (uint64_t)row->state | (uint64_t)row->blocks << 8 |
-                         (uint64_t)row->erases << 16 | (uint64_t)row->channel_types << 24);
-    add_number(&run, row->before_ms);
+    add_fields(&run, selection_fields(&row->selection));
+    add_fields(&run, delete_origin_fields(&row->origin));
+    add_number(&run, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16);
     add_number(&run, row->began_ms);
     add_number(&run, row->ended_ms);
     add_number(&run, row->deletes);
     add_number(&run, row->messages);
     add_number(&run, row->last_index);
+    add_slice(&run, row->removed_rows);
     return end(&run, KEY_USER_DELETION);
 }

@@ -8,10 +8,13 @@
 #include "store/store.h"
 
 #include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
 #include "store/internal.h"
+#include "sys/clock.h"
 #include "sys/failpoint.h"
 #include "sys/file.h"
 #include "sys/random.h"
@@ -21,13 +24,14 @@ const char *const engine_family_names[STORE_FAMILIES] = {
     [STORE_CHANNELS] = "channels", [STORE_DELETED] = "deleted", [STORE_DELETE_LOG] = "delete_log",
     [STORE_DEDUP] = "dedup",       [STORE_USERS] = "users"};
 
-enum { BLOCK_CACHE_BYTES = 32 << 20, MEMTABLE_BYTES = 128 << 20, BACKGROUND_JOBS = 2 };
+enum { BACKGROUND_JOBS = 2 };
 
 void store_options_init(struct store_options *options)
 {
-    *options = (struct store_options){.block_cache_bytes = BLOCK_CACHE_BYTES,
-                                      .memtable_bytes = MEMTABLE_BYTES,
-                                      .max_background_jobs = BACKGROUND_JOBS};
+    *options = (struct store_options){.block_cache_bytes = STORE_BLOCK_CACHE_BYTES,
+                                      .memtable_bytes = STORE_MEMTABLE_BYTES,
+                                      .max_background_jobs = BACKGROUND_JOBS,
+                                      .boot_id = clock_boot_id()};
 }
 
 static enum err check_options(const struct store_options *options, struct why *why)
@@ -41,14 +45,12 @@ static enum err check_options(const struct store_options *options, struct why *w
         return why_set(why, ERR_BAD_CONFIG, "node id %llu is not within 1 and 65535",
                        (unsigned long long)options->node_id);
     if (options->slot_count == 0 || options->slot_count > SLOTS_MAX)
-        return why_set(why, ERR_BAD_CONFIG, "slot count %u is not within 1 and %d",
-                       options->slot_count, SLOTS_MAX);
+        return why_set(why, ERR_BAD_CONFIG, "slot count %u is not within 1 and %d", options->slot_count, SLOTS_MAX);
     return OK;
 }
 
 /* ---- identity ----------------------------------------------------------------------------------- */
-static enum err read_row(struct store *store, enum store_family family, const struct store_key *key,
-                         struct buf *raw)
+static enum err read_row(struct store *store, enum store_family family, const struct store_key *key, struct buf *raw)
 {
     return store->engine->ops->get(store->engine, NULL, family, key_bytes(key), raw);
 }
@@ -60,11 +62,10 @@ static enum err damaged(struct why *why, enum err err, const char *what)
     if (err == ERR_CORRUPT)
         return why_set(why, ERR_LOG_TOO_SHORT, "%s is damaged; " STORE_RESYNC, what);
     if (err == ERR_WRONG_FORMAT)
-        return why_set(
-            why, err,
-            "%s has a format that this version does not know: run the version that wrote "
-            "it",
-            what);
+        return why_set(why, err,
+                       "%s has a format that this version does not know: run the version that wrote "
+                       "it",
+                       what);
     return why_set(why, err, "%s cannot be read", what);
 }
 
@@ -92,8 +93,7 @@ static enum err read_identity(struct store *store, struct why *why)
     return err;
 }
 
-static enum err check_identity(const struct store_identity *found,
-                               const struct store_options *options, struct why *why)
+static enum err check_identity(const struct store_identity *found, const struct store_options *options, struct why *why)
 {
     if (options->read_only && options->cluster_id == NULL)
         return OK;
@@ -134,8 +134,7 @@ static void begin_start(struct store_identity *identity, const uint8_t nonce[STO
     static const uint8_t none[STORE_NONCE_BYTES];
     if (identity->starts_count < STORE_STARTS_MAX)
         identity->starts_count++;
-    memmove(identity->starts[1], identity->starts[0],
-            (size_t)(identity->starts_count - 1) * STORE_NONCE_BYTES);
+    memmove(identity->starts[1], identity->starts[0], (size_t)(identity->starts_count - 1) * STORE_NONCE_BYTES);
     memcpy(identity->starts[0], nonce, STORE_NONCE_BYTES);
     if (memcmp(nonce, none, sizeof(none)) == 0)
         random_fill(identity->starts[0], STORE_NONCE_BYTES);
@@ -144,8 +143,7 @@ static void begin_start(struct store_identity *identity, const uint8_t nonce[STO
 
 /* Writes the next boot number with the nonce of this start. The first time, also writes the
  * identity. */
-static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES],
-                           struct why *why)
+static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_BYTES], struct why *why)
 {
     struct store_key key;
     struct store_batch *batch = store_batch_new(store);
@@ -171,8 +169,8 @@ static bool is_zero(const struct promise_row *row)
 
 /* Compares like Raft: first the term of the last entry, then its index. Term and vote must not
  * be lost, because the node could vote twice. */
-static bool is_behind(const struct promise_row *promised, const struct raftlog_state *state,
-                      uint64_t last_index, uint64_t last_term)
+static bool is_behind(const struct promise_row *promised, const struct raftlog_state *state, uint64_t last_index,
+                      uint64_t last_term)
 {
     if (state->term < promised->term)
         return true;
@@ -202,8 +200,7 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
                        "%llu). Writes were lost; " STORE_RESYNC,
                        slot, (unsigned long long)state.term, (unsigned long long)last_index,
                        (unsigned long long)last_term, (unsigned long long)promised.term,
-                       (unsigned long long)promised.last_index,
-                       (unsigned long long)promised.last_term);
+                       (unsigned long long)promised.last_index, (unsigned long long)promised.last_term);
     return OK;
 }
 
@@ -213,6 +210,113 @@ static enum err check_promises(struct store *store, struct why *why)
     for (uint32_t slot = 0; err == OK && slot < store->identity.slot_count; slot++)
         err = store_check_promise(store, slot, why);
     return err;
+}
+
+/* Whether the log of a slot is behind its promise. A failed read says nothing about that. */
+static enum err find_behind(struct store *store, bool *ret, struct why *why)
+{
+    struct why own = {0};
+    enum err err = check_promises(store, &own);
+    *ret = err != OK;
+    return err == ERR_DISK_FAILED ? why_set(why, err, "%s", own.text) : OK;
+}
+
+/* The promise file shows which slots have lost something, but only if it has all promises of the lost part. A power cut
+ * can remove its last second. */
+static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
+{
+    struct raftlog_places places = {0};
+    *ret = store->promise == NULL || store->log == NULL;
+    if (*ret)
+        return OK;
+    struct promise_cover cover = promise_get_cover(store->promise);
+    if ((boot_id != 0 && cover.boot_id == boot_id) || cover.place == UINT64_MAX || MUTANT(trusts_old_promises))
+        return OK;
+    raftlog_get_places(store->log, &places);
+    *ret = places.damaged_to > cover.place || places.end < cover.place;
+    return *ret || cover.was_behind ? OK : find_behind(store, ret, why);
+}
+
+enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
+{
+    struct store_value value;
+    struct bytes bytes;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
+    store_value_done(&value);
+    *ret = err == OK || (store->read_only && store->is_suspect);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static enum err write_suspect(struct store *store, struct why *why)
+{
+    static const uint8_t mark = 1;
+    struct store_batch *batch = store_batch_new(store);
+    for (uint32_t slot = 0; slot < store->identity.slot_count; slot++)
+        store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, bytes_of(&mark, 1));
+    enum err err = store_write(store, batch, true, why);
+    store_batch_free(batch);
+    return err == OK ? store_secure(store, why) : err;
+}
+
+/* Adds what the log has to the promise, including its entries after a lost one. */
+static enum err raise_promise(struct store *store, uint32_t slot, struct why *why)
+{
+    struct promise_row row;
+    struct raftlog_state state;
+    struct raftlog_entry last;
+    struct store_value value;
+    promise_get(store->promise, slot, &row);
+    raftlog_get_state(store->log, slot, &state);
+    if (state.term > row.term || (state.term == row.term && row.vote == 0)) {
+        row.term = state.term;
+        row.vote = state.vote;
+    }
+    store_value_init(&value);
+    enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
+    store_value_done(&value);
+    if (err == OK && (last.term > row.last_term || (last.term == row.last_term && last.index > row.last_index))) {
+        row.last_term = last.term;
+        row.last_index = last.index;
+    }
+    promise_set(store->promise, slot, &row);
+    return err == ERR_DISK_FAILED ? why_set(why, err, "cannot read the Raft log of slot %u", slot) : OK;
+}
+
+/* Makes the promise file cover the whole log, which is synced. */
+static enum err cover_log(struct store *store, const struct store_options *options, struct why *why)
+{
+    struct raftlog_places places;
+    enum err err = OK;
+    for (uint32_t slot = 0; err == OK && slot < store->identity.slot_count; slot++)
+        err = raise_promise(store, slot, why);
+    if (err == OK)
+        err = promise_write(store->promise, why);
+    if (err == OK)
+        err = promise_sync(store->promise, why);
+    if (err != OK)
+        return err;
+    raftlog_get_places(store->log, &places);
+    struct promise_cover cover = {options->boot_id, places.synced, false};
+    if (options->accept_short_log)
+        err = find_behind(store, &cover.was_behind, why);
+    if (err == OK)
+        err = promise_write_cover(store->promise, cover, why);
+    return err == OK ? store->engine->ops->sync_promise(store->engine, why) : err;
+}
+
+enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
+{
+    struct raftlog_places places;
+    struct promise_cover cover = promise_get_cover(store->promise);
+    raftlog_get_places(store->log, &places);
+    uint64_t place = is_last ? UINT64_MAX : places.synced;
+    enum err err = promise_sync(store->promise, why);
+    if (err != OK || place == cover.place)
+        return err;
+    cover.place = place;
+    err = promise_write_cover(store->promise, cover, why);
+    return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
 
 /* ---- open --------------------------------------------------------------------------------------- */
@@ -241,8 +345,7 @@ static bool has_any_row(struct store *store)
     static const uint8_t last[] = {0xff, 0xff, 0xff};
     const struct engine_ops *ops = store->engine->ops;
     struct engine_iter *iter =
-        ops->iter_new(store->engine, NULL, STORE_DEFAULT, bytes_of_string(""),
-                      bytes_of(last, sizeof(last)), false);
+        ops->iter_new(store->engine, NULL, STORE_DEFAULT, bytes_of_string(""), bytes_of(last, sizeof(last)), false);
     ops->iter_first(iter);
     bool has = iter->valid;
     return ops->iter_close(iter) != OK || has;
@@ -289,8 +392,7 @@ static enum err make(struct store *store, const struct store_options *options, s
     return err;
 }
 
-static enum err check_whose(struct store *store, const struct store_options *options,
-                            struct why *why)
+static enum err check_whose(struct store *store, struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
     enum err err = read_identity(store, why);
@@ -300,37 +402,38 @@ static enum err check_whose(struct store *store, const struct store_options *opt
         err = check_identity(&store->identity, options, why);
     if (err == OK)
         err = read_boot(store, why);
+    if (err == OK && options->has_peers != NULL)
+        options->accept_short_log = options->has_peers(store, options->accept_short_log);
     bool is_copy = options->read_only && options->is_backup;
     if (err != OK || is_copy || engine->ops->has_promise(engine))
         return err;
     if (!options->accept_short_log)
-        return why_set(why, ERR_LOG_TOO_SHORT,
-                       "the promise file of '%s' is missing: restore it, or " STORE_RESYNC,
+        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: restore it, or " STORE_RESYNC,
                        engine->name);
-    return promise_create(store->engine, &store->identity, why);
+    return OK; /* open_all creates it when the loss is stored */
 }
 
-static enum err open_engine(struct engine *engine, const struct store_options *options,
-                            struct why *why)
+static enum err open_engine(struct engine *engine, const struct store_options *options, struct why *why)
 {
     bool is_there = engine->ops->has_database(engine);
     if (!is_there && engine->ops->has_promise(engine))
-        return why_set(
-            why, ERR_LOG_TOO_SHORT,
-            "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC);
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC);
     if (!is_there && (!options->create || options->read_only))
         return why_set(why, ERR_NOT_FOUND, "there is no database in '%s'", engine->name);
     return engine->ops->open(engine, options, !is_there, why);
 }
 
-static enum err open_all(struct store *store, const struct store_options *options, struct why *why)
+static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
+    struct store_options copy = *given, *options = &copy;
     enum err err = check_options(options, why);
     if (err == OK)
         err = open_engine(store->engine, options, why);
     if (err == OK)
         err = check_whose(store, options, why);
-    if (err == OK && !(options->read_only && options->is_backup))
+    bool is_copy = options->read_only && options->is_backup;
+    if (err == OK && !is_copy && store->engine->ops->has_promise(store->engine))
         err = promise_open(store->engine, &store->identity, &store->promise, why);
     if (err == OK)
         err = load_applied(store, why);
@@ -338,6 +441,15 @@ static enum err open_all(struct store *store, const struct store_options *option
         err = store_open_log(store, options, why);
     if (err == OK && !options->read_only && !options->accept_short_log)
         err = check_promises(store, why);
+    if (err == OK && !is_copy && !store->identity.created)
+        err = find_suspect(store, options->boot_id, &store->is_suspect, why);
+    if (err == OK && !options->read_only && options->accept_short_log && store->is_suspect)
+        err = write_suspect(store, why);
+    if (err == OK && !options->read_only && store->promise == NULL) {
+        err = promise_create(store->engine, &store->identity, why);
+        if (err == OK)
+            err = promise_open(store->engine, &store->identity, &store->promise, why);
+    }
     if (err == OK && !options->read_only)
         err = raftlog_sweep(store->log, why);
     if (err == OK && !options->read_only) {
@@ -345,6 +457,8 @@ static enum err open_all(struct store *store, const struct store_options *option
         err = write_boot(store, options->start_nonce, why);
         FAILPOINT("store.booted");
     }
+    if (err == OK && !options->read_only)
+        err = cover_log(store, options, why);
     return err;
 }
 
@@ -352,11 +466,19 @@ enum err store_open(const struct store_options *options, struct store **ret_stor
 {
     if (options->dir == NULL)
         return why_set(why, ERR_BAD_CONFIG, "no data directory is configured");
+    char *path = store_path_in(options->dir, STORE_UNFINISHED);
+    bool is_unfinished = file_is_there(path);
+    free(path);
+    if (is_unfinished && !MUTANT(unfinished_opens))
+        return why_set(why, ERR_BAD_CONFIG,
+                       "a restore or recovery into '%s' has not ended. If it was interrupted, "
+                       "empty the directory and run it again",
+                       options->dir);
     return store_open_on(rocks_new(options->dir), options, ret_store, why);
 }
 
-enum err store_open_on(struct engine *engine, const struct store_options *options,
-                       struct store **ret_store, struct why *why)
+enum err store_open_on(struct engine *engine, const struct store_options *options, struct store **ret_store,
+                       struct why *why)
 {
     struct store *store = alloc_zero(sizeof(*store));
     mutex_init(&store->applied_lock);
@@ -364,9 +486,7 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     enum err err = open_all(store, options, why);
     store->read_only = options->read_only;
     /* RocksDB writes the rows to a table itself when they need a quarter of this memory. */
-    uint64_t memtable_bytes =
-        options->memtable_bytes == 0 ? MEMTABLE_BYTES : options->memtable_bytes;
-    store->flush_bytes = memtable_bytes / 16 * 3;
+    store->flush_bytes = options->memtable_bytes / 16 * 3;
     if (err != OK) {
         store_close(store);
         return err;
@@ -406,6 +526,11 @@ void store_forget_cached(struct store *store)
     store->engine->ops->forget_cached(store->engine);
 }
 
+void store_keep_free(struct store *store, uint64_t bytes)
+{
+    atomic_store(&store->engine->reserve_bytes, bytes);
+}
+
 void store_stats(struct store *store, struct store_stats *ret)
 {
     *ret = (struct store_stats){0};
@@ -429,8 +554,7 @@ uint64_t store_family_bytes(struct store *store, enum store_family family)
     return store->engine->ops->family_bytes(store->engine, family);
 }
 
-enum err store_compact(struct store *store, enum store_family family, bool *ret_is_cut_short,
-                       struct why *why)
+enum err store_compact(struct store *store, enum store_family family, bool *ret_is_cut_short, struct why *why)
 {
     enum err err = OK;
     if (!atomic_load(&store->is_compacting_over))
@@ -443,9 +567,9 @@ enum err store_compact(struct store *store, enum store_family family, bool *ret_
     return err;
 }
 
-enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept,
-                     struct why *why)
+enum err store_purge(struct store *store, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
+    assert(purge->ranges_count > 0);
     *ret_kept = "compaction";
     if (atomic_load(&store->is_compacting_over))
         return OK;
@@ -468,6 +592,17 @@ enum err store_flush(struct store *store, struct why *why)
     atomic_store(&store->flushed_bytes, atomic_load(&store->written_bytes));
     atomic_store(&store->tombstones, 0);
     return store->engine->ops->flush(store->engine, true, why);
+}
+
+enum err store_secure(struct store *store, struct why *why)
+{
+    enum err err = store_flush(store, why);
+    return err == ERR_DISK_FULL ? OK : err;
+}
+
+bool store_has_room(struct store *store, uint64_t bytes)
+{
+    return store->engine->ops->has_room(store->engine, bytes);
 }
 
 bool store_is_flush_due(const struct store *store)

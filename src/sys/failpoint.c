@@ -32,28 +32,22 @@ extern struct failpoint *const __stop_lethe_failpoints[] __attribute__((weak));
 
 static struct failpoint *failpoint_find(const char *name)
 {
-    for (struct failpoint *const *at = __start_lethe_failpoints; at < __stop_lethe_failpoints;
-         at++) {
-        if (strcmp((*at)->name, name) == 0) {
+    for (struct failpoint *const *at = __start_lethe_failpoints; at < __stop_lethe_failpoints; at++)
+        if (strcmp((*at)->name, name) == 0)
             return *at;
-        }
-    }
     return NULL;
 }
 
 static void failpoint_list(void)
 {
-    for (struct failpoint *const *at = __start_lethe_failpoints; at < __stop_lethe_failpoints;
-         at++) {
+    for (struct failpoint *const *at = __start_lethe_failpoints; at < __stop_lethe_failpoints; at++)
         printf("%s%s\n", (*at)->name, (*at)->can_fail ? " error" : "");
-    }
     exit(fflush(stdout) == 0 ? 0 : EXIT_WRONG);
 }
 
 static _Noreturn void failpoint_wrong(const char *text, const char *what)
 {
-    (void)fprintf(stderr, "LETHE_FAIL: '%s': %s; LETHE_FAIL=list prints all failpoints\n", text,
-                  what);
+    (void)fprintf(stderr, "LETHE_FAIL: '%s': %s; LETHE_FAIL=list prints all failpoints\n", text, what);
     _exit(EXIT_WRONG);
 }
 
@@ -74,9 +68,8 @@ static void failpoint_action_of(const char *text, const char *word, struct selec
         item->action = FAIL_ERROR;
     } else if (strncmp(word, "sleep", 5) == 0) {
         item->action = FAIL_SLEEP;
-        if (word[5] != '\0' && (word[5] != '=' || !failpoint_number(word + 6, &item->sleep_ms))) {
+        if (word[5] != '\0' && (word[5] != '=' || !failpoint_number(word + 6, &item->sleep_ms)))
             failpoint_wrong(text, "sleep=ms takes 1 to 10000000");
-        }
     } else {
         failpoint_wrong(text, "the action must be abort, sleep or error");
     }
@@ -87,24 +80,20 @@ static void failpoint_select(const char *text)
 {
     char copy[128];
     char *rest = copy;
-    if (selected_count == ACTIONS_MAX || strlen(text) >= sizeof(copy)) {
+    if (selected_count == ACTIONS_MAX || strlen(text) >= sizeof(copy))
         failpoint_wrong(text, "too many or too long");
-    }
     memcpy(copy, text, strlen(text) + 1);
     struct selected *item = &selected[selected_count];
     const char *name = strsep(&rest, ":"), *action = strsep(&rest, ":");
     item->nth = 1;
-    if (action == NULL || (rest != NULL && !failpoint_number(rest, &item->nth))) {
+    if (action == NULL || (rest != NULL && !failpoint_number(rest, &item->nth)))
         failpoint_wrong(text, "must have the form name:action[:n]");
-    }
     failpoint_action_of(text, action, item);
     const struct failpoint *point = failpoint_find(name);
-    if (point == NULL) {
+    if (point == NULL)
         failpoint_wrong(text, "no such failpoint");
-    }
-    if (item->action == FAIL_ERROR && !point->can_fail) {
+    if (item->action == FAIL_ERROR && !point->can_fail)
         failpoint_wrong(text, "this failpoint cannot fail");
-    }
     (void)snprintf(item->name, sizeof(item->name), "%s", name);
     selected_count++;
 }
@@ -113,16 +102,13 @@ void failpoint_start(void)
 {
     const char *value = getenv("LETHE_FAIL");
     selected_count = 0;
-    if (value == NULL || value[0] == '\0') {
+    if (value == NULL || value[0] == '\0')
         return;
-    }
-    if (strcmp(value, "list") == 0) {
+    if (strcmp(value, "list") == 0)
         failpoint_list();
-    }
     char *copy = strdup(value), *rest = copy;
-    for (const char *text = strsep(&rest, ","); text != NULL; text = strsep(&rest, ",")) {
+    for (const char *text = strsep(&rest, ","); text != NULL; text = strsep(&rest, ","))
         failpoint_select(text);
-    }
     free(copy);
     (void)unsetenv("LETHE_FAIL"); /* the configuration refuses unknown LETHE_ variables */
 }
@@ -131,22 +117,19 @@ static void failpoint_report(const struct selected *item, const char *action)
 {
     char line[128];
     int len = snprintf(line, sizeof(line), "failpoint name=%s action=%s\n", item->name, action);
-    if (write(STDERR_FILENO, line, (size_t)len) != len) {
+    if (write(STDERR_FILENO, line, (size_t)len) != len)
         abort(); /* a test must know why the process fails */
-    }
 }
 
 static bool failpoint_act(const struct selected *item, unsigned passed)
 {
     if (item->action == FAIL_ERROR) {
-        if (passed == item->nth) {
+        if (passed == item->nth)
             failpoint_report(item, "error");
-        }
         return true;
     }
-    if (passed != item->nth) {
+    if (passed != item->nth)
         return false;
-    }
     if (item->action == FAIL_ABORT) {
         failpoint_report(item, "abort");
         (void)raise(SIGKILL); /* without handlers, core dump and buffered output */
@@ -160,11 +143,9 @@ static bool failpoint_act(const struct selected *item, unsigned passed)
 bool failpoint_pass(struct failpoint *point)
 {
     unsigned passed = atomic_fetch_add(&point->passed, 1) + 1;
-    for (size_t i = 0; i < selected_count; i++) {
-        if (passed >= selected[i].nth && strcmp(selected[i].name, point->name) == 0) {
+    for (size_t i = 0; i < selected_count; i++)
+        if (passed >= selected[i].nth && strcmp(selected[i].name, point->name) == 0)
             return failpoint_act(&selected[i], passed);
-        }
-    }
     return false;
 }
 

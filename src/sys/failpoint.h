@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Failpoints: places in the code where a test build (`make FAILPOINTS=1`) can crash, wait or fail. Other
- * builds contain no trace of them (scripts/check-failpoints). The environment variable LETHE_FAIL selects
+ * builds contain no trace of them (scripts/lint/check-failpoints). The environment variable LETHE_FAIL selects
  * what happens:
  *
  *   LETHE_FAIL=name:action[:n][,...]    when execution reaches the failpoint for the n-th time (default 1)
@@ -31,19 +31,18 @@ void failpoint_start(void);
 /* Returns whether to fail now. */
 bool failpoint_pass(struct failpoint *point);
 
-#define FAILPOINT_MADE(text, fallible)                                                             \
-    static struct failpoint here_ = {.name = (text), .can_fail = (fallible)};                      \
-    static struct failpoint *const listed_ __attribute__((section("lethe_failpoints"), used)) =    \
-        &here_
-#define FAILPOINT(text)                                                                            \
-    do {                                                                                           \
-        FAILPOINT_MADE(text, false);                                                               \
-        (void)failpoint_pass(&here_);                                                              \
+#define FAILPOINT_MADE(text, fallible)                                                                                 \
+    static struct failpoint here_ = {.name = (text), .can_fail = (fallible)};                                          \
+    static struct failpoint *const listed_ __attribute__((section("lethe_failpoints"), used)) = &here_
+#define FAILPOINT(text)                                                                                                \
+    do {                                                                                                               \
+        FAILPOINT_MADE(text, false);                                                                                   \
+        (void)failpoint_pass(&here_);                                                                                  \
     } while (0)
-#define FAILPOINT_FAILS(text)                                                                      \
-    ({                                                                                             \
-        FAILPOINT_MADE(text, true);                                                                \
-        failpoint_pass(&here_);                                                                    \
+#define FAILPOINT_FAILS(text)                                                                                          \
+    ({                                                                                                                 \
+        FAILPOINT_MADE(text, true);                                                                                    \
+        failpoint_pass(&here_);                                                                                        \
     })
 
 #else

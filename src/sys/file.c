@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -66,8 +67,7 @@ enum err file_check_dir(const char *path, struct why *why)
         struct stat status;
         struct buf inner = BUF_INIT;
         buf_printf(&inner, "%s/%s", path, names.items[i]);
-        if (stat(buf_string(&inner), &status) == 0 && !S_ISREG(status.st_mode) &&
-            !S_ISDIR(status.st_mode))
+        if (stat(buf_string(&inner), &status) == 0 && !S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
             err = refuse_type(why, buf_string(&inner));
         buf_done(&inner);
     }
@@ -76,8 +76,7 @@ enum err file_check_dir(const char *path, struct why *why)
 }
 
 /* Does not use the size that stat(2) reports, which is 0 for files in /proc. */
-static enum err read_to_end(int fd, const char *path, size_t max_bytes, struct buf *buf,
-                            struct why *why)
+static enum err read_to_end(int fd, const char *path, size_t max_bytes, struct buf *buf, struct why *why)
 {
     size_t total = 0;
     for (;;) {
@@ -294,8 +293,7 @@ enum err file_remove_tree(const char *path, struct why *why)
     return remove_entry(AT_FDCWD, path, path, why);
 }
 
-enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len,
-                    struct why *why)
+enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len, struct why *why)
 {
     uint8_t *data = ret_data;
     size_t done = 0;
@@ -304,8 +302,8 @@ enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t 
         if (got < 0 && errno == EINTR)
             continue;
         if (got < 0)
-            return why_set(why, err_of(errno), "cannot read at offset %llu: %s",
-                           (unsigned long long)(offset + done), strerror(errno));
+            return why_set(why, err_of(errno), "cannot read at offset %llu: %s", (unsigned long long)(offset + done),
+                           strerror(errno));
         if (got == 0)
             break;
         done += (size_t)got;
@@ -338,8 +336,8 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
         return OK;
     if (number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* frees what it got */
         number = errno;
-    return why_set(why, number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO,
-                   "cannot allocate %llu bytes: %s", (unsigned long long)bytes, strerror(number));
+    return why_set(why, number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO, "cannot allocate %llu bytes: %s",
+                   (unsigned long long)bytes, strerror(number));
 }
 
 enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
@@ -381,7 +379,7 @@ enum err file_list(const char *path, struct file_names *ret_names, struct why *w
     if (dir == NULL)
         return fail(why, errno, "list", path);
     struct file_names names = {NULL, 0};
-    size_t capacity = 0;
+    uint32_t capacity = 0;
     enum err err = OK;
     for (;;) {
         errno = 0;
@@ -393,10 +391,7 @@ enum err file_list(const char *path, struct file_names *ret_names, struct why *w
         }
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
             continue;
-        if (names.count == capacity) {
-            capacity = capacity == 0 ? 16 : capacity * 2;
-            names.items = alloc_resize(names.items, capacity, sizeof(char *));
-        }
+        names.items = alloc_grow(names.items, names.count, &capacity, sizeof(char *));
         names.items[names.count++] = alloc_string(entry->d_name);
     }
     closedir(dir);

@@ -22,8 +22,7 @@ MUST_USE enum err file_read(const char *path, size_t max_bytes, struct buf *buf,
 /* Creates or replaces the file atomically: after a crash it has either the old or the new content. Writes and
  * syncs `path.tmp`, renames it and syncs the directory. After ERR_DISK_FAILED the file may be the old or the
  * new one; after other errors it is the old one. Only one thread at a time may write the same path. */
-MUST_USE enum err file_write_atomic(const char *path, struct bytes bytes, mode_t mode,
-                                    struct why *why);
+MUST_USE enum err file_write_atomic(const char *path, struct bytes bytes, mode_t mode, struct why *why);
 
 bool file_is_there(const char *path);          /* also true for a dangling symbolic link */
 bool file_is_open_to_others(const char *path); /* whether other users have any access to it */
@@ -40,8 +39,7 @@ MUST_USE enum err file_remove_tree(const char *path, struct why *why);
 /* Like open(2), with O_CLOEXEC. For reading, opens only regular files. The caller closes *ret_fd. */
 MUST_USE enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct why *why);
 /* Reads len bytes, or fewer at the end of the file; *ret_len is the number read. */
-MUST_USE enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len,
-                             struct why *why);
+MUST_USE enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len, struct why *why);
 /* Errors: ERR_DISK_FAILED  some of the bytes may be written */
 MUST_USE enum err file_pwrite(int fd, struct bytes bytes, uint64_t offset, struct why *why);
 /* fdatasync(2). Errors: ERR_DISK_FAILED  do not retry: the kernel drops data that it could not write */

@@ -113,17 +113,14 @@ bool log_is_on(enum log_level level, const char *module)
     }
     if ((int)level <= atomic_load_explicit(&general_level, memory_order_relaxed))
         return true;
-    return level <= LOG_LEVEL_INFO &&
-           (strcmp(module, "audit") == 0 || strcmp(module, "access") == 0);
+    return level <= LOG_LEVEL_INFO && (strcmp(module, "audit") == 0 || strcmp(module, "access") == 0);
 }
 
 static _Atomic(struct log_gate *) gates; /* those that left out lines, newest first */
 
-void log_gate_list(struct log_gate *gate, enum log_level level, const char *module,
-                   const char *sentence)
+void log_gate_list(struct log_gate *gate, enum log_level level, const char *module, const char *sentence)
 {
-    if (atomic_load_explicit(&gate->is_listed, memory_order_relaxed) ||
-        atomic_exchange(&gate->is_listed, true))
+    if (atomic_load_explicit(&gate->is_listed, memory_order_relaxed) || atomic_exchange(&gate->is_listed, true))
         return;
     gate->level = level;
     gate->module = module;
@@ -141,8 +138,8 @@ void log_report_repeats(bool at_exit)
             continue;
         uint64_t times = atomic_exchange(&gate->suppressed, 0);
         if (times > 0)
-            log_write(gate->level, gate->module, 0, "a line was repeated",
-                      " sentence=%s times=%" PRIu64, LOG_QUOTED(gate->sentence), times);
+            log_write(gate->level, gate->module, 0, "a line was repeated", " sentence=%s times=%" PRIu64,
+                      LOG_QUOTED(gate->sentence), times);
     }
 }
 
@@ -156,10 +153,9 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
     uint64_t interval_ms = every_ms;
     if (next_ms != 0 && now_ms < next_ms + max_ms) { /* the lines keep coming */
         interval_ms = 2 * atomic_load(&gate->interval_ms);
-        interval_ms = interval_ms < max_ms ? interval_ms : max_ms;
+        interval_ms = MIN(interval_ms, max_ms);
     }
-    if (now_ms < next_ms ||
-        !atomic_compare_exchange_strong(&gate->next_ms, &next_ms, now_ms + interval_ms)) {
+    if (now_ms < next_ms || !atomic_compare_exchange_strong(&gate->next_ms, &next_ms, now_ms + interval_ms)) {
         atomic_fetch_add(&gate->suppressed, 1);
         return false;
     }
@@ -245,10 +241,9 @@ static bool needs_quotes(struct bytes text)
 {
     if (text.len == 0 || !utf8_is_valid(text) || utf8_has_control(text))
         return true;
-    for (size_t i = 0; i < text.len; i++) {
+    for (size_t i = 0; i < text.len; i++)
         if (strchr(" \"\\=", text.data[i]) != NULL)
             return true;
-    }
     return false;
 }
 
@@ -308,19 +303,17 @@ static bool is_reserved(const char *key, size_t len)
 }
 
 /* Appends one member, or nothing if it does not fit. */
-static void line_member(struct line *line, const char *key, size_t key_len, const char *value,
-                        size_t value_len)
+static void line_member(struct line *line, const char *key, size_t key_len, const char *value, size_t value_len)
 {
     struct line undo = *line;
-    bool is_plain = value[0] == '"' || is_number(value, value_len) ||
-                    is_word(value, value_len, "true") || is_word(value, value_len, "false");
-    bool fits = line_text(line, is_reserved(key, key_len) ? ",\"field_" : ",\"") &&
-                line_put(line, key, key_len) && line_text(line, "\":");
+    bool is_plain = value[0] == '"' || is_number(value, value_len) || is_word(value, value_len, "true") ||
+                    is_word(value, value_len, "false");
+    bool fits = line_text(line, is_reserved(key, key_len) ? ",\"field_" : ",\"") && line_put(line, key, key_len) &&
+                line_text(line, "\":");
     if (fits && is_plain)
         fits = line_put(line, value, value_len);
     else if (fits)
-        fits =
-            line_text(line, "\"") && line_escaped(line, value, value_len) && line_text(line, "\"");
+        fits = line_text(line, "\"") && line_escaped(line, value, value_len) && line_text(line, "\"");
     if (!fits)
         *line = undo;
 }
@@ -440,13 +433,12 @@ static void report_dropped(const char *time)
         return;
     char fields[48];
     snprintf(fields, sizeof(fields), " lines=%" PRIu64, now - reported);
-    struct event event = {time, "warn", "sys", "log lines were dropped because stderr is blocked",
-                          fields};
+    struct event event = {time, "warn", "sys", "log lines were dropped because stderr is blocked", fields};
     write_event(&event);
 }
 
-void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence,
-               const char *format, ...)
+void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,
+               ...)
 {
     int number = errno; /* callers may check errno after logging */
     char fields[FIELDS_MAX + SUPPRESSED_MAX];

@@ -32,16 +32,16 @@ enum { LOG_LINE_MAX = 4096, LOG_QUOTE_SIZE = 512 };
 /* Writes at most one line per `ms` milliseconds and place in the code. While lines keep coming, the interval
  * doubles, up to 60 times `ms`. The next line has the field suppressed=N if N lines were left out;
  * log_report_repeats reports the rest. level, module and sentence must be constants. */
-#define log_every(ms, level, module, sentence, ...)                                                \
-    do {                                                                                           \
-        static struct log_gate log_gate_;                                                          \
-        uint64_t log_suppressed_ = 0;                                                              \
-        if (!log_is_on((level), (module)))                                                         \
-            break;                                                                                 \
-        if (log_gate_pass(&log_gate_, (ms), &log_suppressed_))                                     \
-            log_write((level), (module), log_suppressed_, (sentence), " " __VA_ARGS__);            \
-        else                                                                                       \
-            log_gate_list(&log_gate_, (level), (module), (sentence));                              \
+#define log_every(ms, level, module, sentence, ...)                                                                    \
+    do {                                                                                                               \
+        static struct log_gate log_gate_;                                                                              \
+        uint64_t log_suppressed_ = 0;                                                                                  \
+        if (!log_is_on((level), (module)))                                                                             \
+            break;                                                                                                     \
+        if (log_gate_pass(&log_gate_, (ms), &log_suppressed_))                                                         \
+            log_write((level), (module), log_suppressed_, (sentence), " " __VA_ARGS__);                                \
+        else                                                                                                           \
+            log_gate_list(&log_gate_, (level), (module), (sentence));                                                  \
     } while (0)
 
 /* Quotes and escapes text if necessary, and cuts it to LOG_QUOTE_SIZE. The result is valid until the end of the
@@ -68,10 +68,10 @@ bool log_format_parse(const char *text, enum log_format *ret_format);
 
 /* ---- used by the macros ---- */
 
-#define LOG_AT(level, module, sentence, ...)                                                       \
-    do {                                                                                           \
-        if (log_is_on((level), (module)))                                                          \
-            log_write((level), (module), 0, (sentence), " " __VA_ARGS__);                          \
+#define LOG_AT(level, module, sentence, ...)                                                                           \
+    do {                                                                                                               \
+        if (log_is_on((level), (module)))                                                                              \
+            log_write((level), (module), 0, (sentence), " " __VA_ARGS__);                                              \
     } while (0)
 
 struct log_gate {
@@ -88,7 +88,7 @@ void log_gate_list(struct log_gate *gate, enum log_level level, const char *modu
                    const char *sentence); /* all with static storage */
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed);
 const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text);
-void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence,
-               const char *format, ...) PRINTF_LIKE(5, 6);
+void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,
+               ...) PRINTF_LIKE(5, 6);
 
 #endif

@@ -35,18 +35,15 @@ enum err notify_send(const char *text, struct why *why)
     struct sockaddr_un address;
     socklen_t address_len = parse_address(name, &address);
     if (address_len == 0)
-        return why_set(why, ERR_IO,
-                       "NOTIFY_SOCKET '%.80s' must be a path or @name of 2 to %zu bytes", name,
+        return why_set(why, ERR_IO, "NOTIFY_SOCKET '%.80s' must be a path or @name of 2 to %zu bytes", name,
                        sizeof(address.sun_path) - 1);
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
         return why_set(why, ERR_IO, "cannot create a socket: %s", strerror(errno));
-    ssize_t sent = sendto(fd, text, strlen(text), MSG_NOSIGNAL, (const struct sockaddr *)&address,
-                          address_len);
+    ssize_t sent = sendto(fd, text, strlen(text), MSG_NOSIGNAL, (const struct sockaddr *)&address, address_len);
     int failed = sent < 0 ? errno : 0;
     close(fd);
     if (failed != 0)
-        return why_set(why, ERR_IO, "cannot send to NOTIFY_SOCKET '%s': %s", name,
-                       strerror(failed));
+        return why_set(why, ERR_IO, "cannot send to NOTIFY_SOCKET '%s': %s", name, strerror(failed));
     return OK;
 }

@@ -4,13 +4,13 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/buf.h"
 #include "sys/clock.h"
 
 /* Reads the beginning of a file of /proc as a string. Returns its length, 0 on failure. */
@@ -96,4 +96,59 @@ void process_get_metrics(struct process_metrics *ret)
     if (getrusage(RUSAGE_SELF, &usage) == 0)
         ret->cpu_us = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000000 +
                       (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
+}
+
+/* A file that is missing or says "max" sets no limit. */
+static void lower_to_file(const char *path, uint64_t *limit)
+{
+    char text[32], *end;
+    if (read_text(path, text, sizeof(text)) == 0)
+        return;
+    uint64_t bytes = strtoull(text, &end, 10);
+    if (end != text && bytes < *limit)
+        *limit = bytes;
+}
+
+/* Reads the file of the group and of all groups above it. A container may see only the top one, which is its own. */
+static void lower_to_groups(const char *root, const char *mount, const char *group, const char *file, uint64_t *limit)
+{
+    struct buf path = BUF_INIT;
+    for (size_t len = 0; len <= strlen(group); len++) {
+        if (group[len] != '/' && group[len] != '\0')
+            continue;
+        buf_clear(&path);
+        buf_printf(&path, "%s%s%.*s/%s", root, mount, (int)len, group, file);
+        lower_to_file(buf_string(&path), limit);
+    }
+    buf_done(&path);
+}
+
+uint64_t process_memory_limit(const char *root)
+{
+    long pages = sysconf(_SC_PHYS_PAGES), page_bytes = sysconf(_SC_PAGESIZE);
+    uint64_t limit = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
+    char text[8192] = "", *rest;
+    struct buf path = BUF_INIT;
+    buf_printf(&path, "%s/proc/self/cgroup", root);
+    (void)read_text(buf_string(&path), text, sizeof(text));
+    buf_done(&path);
+    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
+        const char *v1 = strstr(line, ":memory:");
+        if (strncmp(line, "0::", 3) == 0) {
+            lower_to_groups(root, "/sys/fs/cgroup", line + 3, "memory.max", &limit);
+            lower_to_groups(root, "/sys/fs/cgroup", line + 3, "memory.high", &limit);
+        } else if (v1 != NULL) {
+            lower_to_groups(root, "/sys/fs/cgroup/memory", v1 + strlen(":memory:"), "memory.limit_in_bytes", &limit);
+        }
+    }
+    return limit;
+}
+
+uint64_t process_raise_file_limit(void)
+{
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return UINT64_MAX;
+    return setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) == 0 ? limit.rlim_max
+                                                                                           : limit.rlim_cur;
 }

@@ -3,6 +3,8 @@
  * caller. So the lock is held for a few instructions only. */
 #include "sys/queue.h"
 
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "sys/thread.h"
 
@@ -50,10 +52,7 @@ static enum err admit(const struct queue *queue, size_t bytes)
 static void add(struct queue *queue, void *item, size_t bytes)
 {
     struct queue_batch *inside = &queue->inside;
-    if (inside->count == inside->capacity) {
-        inside->capacity = inside->capacity == 0 ? 64 : inside->capacity * 2;
-        inside->items = alloc_resize(inside->items, inside->capacity, sizeof(void *));
-    }
+    inside->items = alloc_grow(inside->items, inside->count, &inside->capacity, sizeof(void *));
     inside->items[inside->count++] = item;
     queue->bytes += bytes;
 }

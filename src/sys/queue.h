@@ -26,7 +26,7 @@ struct queue_options {
  * allocations. */
 struct queue_batch {
     void **items; /* owned array of the items */
-    size_t count, capacity;
+    uint32_t count, capacity;
 };
 
 struct queue *queue_new(const struct queue_options *options);

@@ -5,6 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/check.h"
+
 /* The limit of getentropy(3). */
 enum { ENTROPY_MAX = 256 };
 
@@ -12,7 +14,7 @@ void random_fill(void *ret, size_t len)
 {
     uint8_t *at = ret;
     while (len > 0) {
-        size_t part = len < ENTROPY_MAX ? len : ENTROPY_MAX;
+        size_t part = MIN(len, ENTROPY_MAX);
         if (getentropy(at, part) != 0)
             abort();
         at += part;

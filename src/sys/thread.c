@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <time.h>
 
 static void *run_thread(void *arg)
 {
@@ -63,6 +64,12 @@ static uintptr_t self(void)
 {
     static _Thread_local char here;
     return (uintptr_t)&here;
+}
+
+uint64_t thread_sleeps(void)
+{
+    struct rusage usage;
+    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_nvcsw : 0;
 }
 
 void thread_claim(struct thread_owner *owner)

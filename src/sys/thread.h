@@ -24,8 +24,7 @@ struct thread {
 
 /* Runs run(arg) in a new thread. Tools such as top show its name, cut to 15 bytes. The struct must not move
  * before thread_join. Errors: ERR_IO  the system refused to create a thread */
-MUST_USE enum err thread_start(struct thread *thread, const char *name, void (*run)(void *arg),
-                               void *arg);
+MUST_USE enum err thread_start(struct thread *thread, const char *name, void (*run)(void *arg), void *arg);
 /* Waits until run has returned. Does nothing if the thread was never started, or was joined before. */
 void thread_join(struct thread *thread);
 /* Lowers the priority of the calling thread to this nice value, unless it is as low already: in a process with a low
@@ -37,6 +36,8 @@ void thread_lower_priority(int nice);
 void thread_never_preempt(void);
 /* The number of processors on which the calling thread may run, at most 1,024. */
 unsigned thread_count_processors(void);
+/* How often the calling thread has slept, for example for the disk. Being preempted does not count. A system call. */
+uint64_t thread_sleeps(void);
 
 /* The thread that owns something. Zeroed: no owner, any thread may use it. */
 struct thread_owner {

@@ -2,9 +2,9 @@
 #include "text/base64.h"
 
 #include <pthread.h>
+#include <string.h>
 
-static const char standard_digits[] =
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+static const char standard_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 static const char url_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 enum { NOT_A_DIGIT = 0x80 };
@@ -59,8 +59,7 @@ void base64_append(struct buf *buf, struct bytes bytes)
 /* Decodes four characters at a time. An invalid character sets the top bit of its value; this is
  * checked once at the end. In a last group of two or three characters, the unused bits must be
  * zero. */
-static bool decode(struct bytes text, const uint8_t values[256], struct arena *arena,
-                   struct bytes *ret)
+static bool decode(struct bytes text, const uint8_t values[256], struct arena *arena, struct bytes *ret)
 {
     size_t rest = text.len % 4;
     if (rest == 1)
@@ -108,12 +107,11 @@ void base64url_append(struct buf *buf, struct bytes bytes)
     base64_append(buf, bytes);
     while (buf->len > start && buf->data[buf->len - 1] == '=')
         buf->len--;
-    for (size_t i = start; i < buf->len; i++) {
+    for (size_t i = start; i < buf->len; i++)
         if (buf->data[i] == '+')
             buf->data[i] = '-';
         else if (buf->data[i] == '/')
             buf->data[i] = '_';
-    }
 }
 
 bool base64url_decode(struct bytes text, struct arena *arena, struct bytes *ret)

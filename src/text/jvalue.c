@@ -5,16 +5,18 @@
 #include "text/jvalue.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "base/utf8.h"
+#include "text/number.h"
 
 struct parser {
     const uint8_t *start, *at, *end;
     struct arena *arena;
     uint32_t node_depth, values;
     struct bytes *keys; /* owned; keys of all open objects, innermost last */
-    size_t keys_count, keys_capacity;
+    uint32_t keys_count, keys_capacity;
     struct why *why;
 };
 
@@ -34,22 +36,13 @@ static enum err fault(struct parser *p, const uint8_t *where, const char *what)
             line_start = at + 1;
         }
     }
-    return why_set(p->why, ERR_BAD_JSON, "%s at line %zu column %zu", what, line,
-                   (size_t)(where - line_start) + 1);
+    return why_set(p->why, ERR_BAD_JSON, "%s at line %zu column %zu", what, line, (size_t)(where - line_start) + 1);
 }
 
 static void skip_space(struct parser *p)
 {
     while (p->at < p->end && (*p->at == ' ' || *p->at == '\n' || *p->at == '\r' || *p->at == '\t'))
         p->at++;
-}
-
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
 /* Returns the value of four hex digits at `at`, or -1 if there are none. */
@@ -59,7 +52,7 @@ static int32_t read_hex4(const struct parser *p, const uint8_t *at)
         return -1;
     int32_t ret = 0;
     for (int i = 0; i < 4; i++) {
-        int digit = hex_digit(at[i]);
+        int digit = number_hex_digit(at[i]);
         if (digit < 0)
             return -1;
         ret = ret << 4 | digit;
@@ -163,8 +156,7 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
 {
     const uint8_t *first = ++p->at;
     skip_plain(p);
-    if (p->at < p->end &&
-        *p->at == '"') { /* the usual case: no escapes, so the string is borrowed from the text */
+    if (p->at < p->end && *p->at == '"') { /* the usual case: no escapes, so the string is borrowed from the text */
         if (ret != NULL)
             *ret = bytes_of(first, (size_t)(p->at - first));
         p->at++;
@@ -218,11 +210,10 @@ static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *en
     bool is_negative = *at == '-';
     at += is_negative;
     uint64_t value = 0, limit = (uint64_t)INT64_MAX + is_negative;
-    for (; at < end; at++) {
-        if (__builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value) || value > limit)
+    for (; at < end; at++)
+        if (__builtin_mul_overflow(value, 10, &value) || __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value) ||
+            value > limit)
             return;
-    }
     ret->is_integer = true;
     ret->integer = is_negative ? (int64_t)(0 - value) : (int64_t)value;
 }
@@ -279,16 +270,15 @@ static enum err parse_word(struct parser *p, struct jvalue *ret)
 }
 
 /* Parses one child of a container. The child becomes a node if the container has nodes. */
-static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key,
-                            struct jvalue *parent, struct jvalue **last)
+static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
+                            struct jvalue **last)
 {
     if (parent != NULL)
         parent->count++;
     if (depth > p->node_depth)
         return parse_value(p, depth, NULL);
     if (++p->values > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
-        return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values",
-                       JVALUE_MAX_VALUES);
+        return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values", JVALUE_MAX_VALUES);
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
     child->key = key;
     if (*last == NULL)
@@ -337,36 +327,29 @@ static bool has_duplicate(struct bytes *keys, size_t count)
 {
     if (count <= KEYS_COMPARED_IN_PAIRS) {
         for (size_t i = 1; i < count; i++) {
-            for (size_t j = 0; j < i; j++) {
+            for (size_t j = 0; j < i; j++)
                 if (bytes_is_equal(keys[i], keys[j]))
                     return true;
-            }
         }
         return false;
     }
     qsort(keys, count, sizeof(*keys), compare_keys);
-    for (size_t i = 1; i < count; i++) {
+    for (size_t i = 1; i < count; i++)
         if (bytes_is_equal(keys[i - 1], keys[i]))
             return true;
-    }
     return false;
 }
 
 static enum err push_key(struct parser *p, struct bytes key)
 {
-    if (p->keys_count == JVALUE_MAX_MEMBERS)
-        return why_set(p->why, ERR_TOO_LARGE, "an object in the body has more than %d members",
-                       JVALUE_MAX_MEMBERS);
-    if (p->keys_count == p->keys_capacity) {
-        p->keys_capacity = p->keys_capacity == 0 ? 64 : p->keys_capacity * 2;
-        p->keys = alloc_resize(p->keys, p->keys_capacity, sizeof(*p->keys));
-    }
+    if (p->keys_count == JVALUE_MAX_MEMBERS * (p->node_depth > JVALUE_MAX_DEPTH ? 2u : 1u))
+        return why_set(p->why, ERR_TOO_LARGE, "an object in the body has more than %d members", JVALUE_MAX_MEMBERS);
+    p->keys = alloc_grow(p->keys, p->keys_count, &p->keys_capacity, sizeof(*p->keys));
     p->keys[p->keys_count++] = key;
     return OK;
 }
 
-static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *ret,
-                             struct jvalue **last)
+static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *ret, struct jvalue **last)
 {
     skip_space(p);
     if (p->at >= p->end || *p->at != '"')
@@ -419,9 +402,8 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    if (depth > JVALUE_MAX_DEPTH)
-        return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels",
-                       JVALUE_MAX_DEPTH);
+    if (depth > JVALUE_MAX_DEPTH && depth > p->node_depth)
+        return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);
     skip_space(p);
     if (p->at >= p->end)
         return fault(p, p->at, "a value is missing");
@@ -445,8 +427,8 @@ static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret
     return err;
 }
 
-enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena,
-                      const struct jvalue **ret, struct why *why)
+enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena, const struct jvalue **ret,
+                      struct why *why)
 {
     struct parser parser = {.start = text.data,
                             .at = text.data,
@@ -474,10 +456,9 @@ enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *aren
 const struct jvalue *jvalue_find(const struct jvalue *object, const char *key)
 {
     size_t len = strlen(key);
-    for (const struct jvalue *child = object->first; child != NULL; child = child->next) {
+    for (const struct jvalue *child = object->first; child != NULL; child = child->next)
         if (child->key.len == len && memcmp(child->key.data, key, len) == 0)
             return child;
-    }
     return NULL;
 }
 

@@ -15,20 +15,13 @@
 
 enum {
     JVALUE_MAX_DEPTH = 64,
+    JVALUE_REPLY_DEPTH = 80,               /* a reply has a payload deeper than its request had */
     JVALUE_MAX_VALUES = 65536,             /* nodes per document */
     JVALUE_MAX_MEMBERS = 65536,            /* keys of all open objects together */
     JVALUE_PRETTY_MAX_BYTES = 1024 * 1024, /* see jvalue_append_pretty */
 };
 
-enum jvalue_kind {
-    JVALUE_NULL,
-    JVALUE_FALSE,
-    JVALUE_TRUE,
-    JVALUE_NUMBER,
-    JVALUE_STRING,
-    JVALUE_ARRAY,
-    JVALUE_OBJECT
-};
+enum jvalue_kind { JVALUE_NULL, JVALUE_FALSE, JVALUE_TRUE, JVALUE_NUMBER, JVALUE_STRING, JVALUE_ARRAY, JVALUE_OBJECT };
 
 struct jvalue {
     enum jvalue_kind kind;
@@ -44,11 +37,12 @@ struct jvalue {
 /* Parses text, which must be a single value. Containers below node_depth (0: the outermost value)
  * are checked but get no child nodes; use their raw text. Nodes are in arena. Strings are in arena
  * or borrowed from text. With JVALUE_MAX_DEPTH all values have nodes and JVALUE_MAX_VALUES does not
- * apply; use that only for text from a trusted source.
+ * apply; use that only for text from a trusted source. JVALUE_REPLY_DEPTH also allows that depth,
+ * and twice JVALUE_MAX_MEMBERS.
  * Errors: ERR_BAD_JSON   invalid JSON; why has the line and column
  *         ERR_TOO_LARGE  nested too deeply, or too many values */
-MUST_USE enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena,
-                               const struct jvalue **ret, struct why *why);
+MUST_USE enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena, const struct jvalue **ret,
+                               struct why *why);
 /* Returns a member of an object, or NULL. */
 const struct jvalue *jvalue_find(const struct jvalue *object, const char *key);
 /* Returns raw without white space between tokens, in arena. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "text/jwrite.h"
 
+#include <string.h>
+
 #include "base/utf8.h"
 
 static const char hex_digits[] = "0123456789abcdef";
@@ -135,27 +137,26 @@ void jwrite_member_string(struct buf *buf, const char *name, struct bytes text)
     jwrite_string(buf, text);
 }
 
-/* Error messages may quote a request cut in the middle of a character. Replaces every byte that is
- * not ASCII with '?'. */
-static void put_quoted(struct buf *buf, struct bytes text)
-{
-    struct buf shown = BUF_INIT;
-    for (size_t i = 0; i < text.len; i++) {
-        buf_put_u8(&shown, text.data[i] < 0x80 ? text.data[i] : '?');
-    }
-    jwrite_string(buf, buf_bytes(&shown));
-    buf_done(&shown);
-}
-
+/* Error messages may quote a request cut in the middle of a character. */
 void jwrite_member_text(struct buf *buf, const char *name, const char *text)
 {
+    size_t start = buf->len;
     struct bytes bytes = bytes_of_string(text);
-    if (utf8_is_valid(bytes)) {
-        jwrite_member_string(buf, name, bytes);
-        return;
-    }
+    jwrite_member_string(buf, name, bytes);
+    if (!utf8_is_valid(bytes))
+        utf8_repair(buf->data + start, buf->len - start);
+}
+
+void jwrite_member_bytes(struct buf *buf, const char *name, struct bytes bytes)
+{
     jwrite_key(buf, name);
-    put_quoted(buf, bytes);
+    buf_put_u8(buf, '"');
+    for (size_t i = 0; i < bytes.len; i++)
+        if (bytes.data[i] < 0x80 && is_plain(bytes.data[i]))
+            buf_put_u8(buf, bytes.data[i]);
+        else
+            put_escape(buf, bytes.data[i]);
+    buf_put_u8(buf, '"');
 }
 
 void jwrite_member_u64(struct buf *buf, const char *name, uint64_t value)
@@ -190,4 +191,24 @@ void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value)
     buf_put_u8(buf, '"');
     jwrite_u64(buf, value);
     buf_put_u8(buf, '"');
+}
+
+void jwrite_fields(struct buf *buf, struct fields fields)
+{
+    buf_put_u8(buf, '{');
+    for (uint32_t i = 0; i < fields.count; i++) {
+        if (fields_number(fields, i) == 0)
+            continue;
+        if (fields.table[i].type == FIELD_NUMBER)
+            jwrite_member_u64(buf, fields.table[i].name, fields_number(fields, i));
+        else
+            jwrite_member_string(buf, fields.table[i].name, *fields_bytes(fields, i));
+    }
+    buf_put_u8(buf, '}');
+}
+
+void jwrite_texts(struct buf *buf, struct fields fields)
+{
+    for (uint32_t i = 0; i < fields.count; i++)
+        jwrite_member_string(buf, fields.table[i].name, *fields_bytes(fields, i));
 }

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes JSON into a buffer. Commas are added where needed. Strings must be UTF-8, except those
- * passed to jwrite_member_text. Thread: any. */
+ * passed to jwrite_member_text and jwrite_member_bytes. Thread: any. */
 #ifndef TEXT_JWRITE_H
 #define TEXT_JWRITE_H
 
+#include <string.h>
+
 #include "base/buf.h"
+#include "base/fields.h"
 
 enum { DIGITS_SIZE = 21 };
 
@@ -15,8 +18,7 @@ const char *digits_of(uint64_t value, char buffer[DIGITS_SIZE]);
  * DIGITS_SIZE bytes. */
 uint8_t *digits_put(uint8_t *to, uint64_t value);
 /* Copies a literal to a place with enough room and returns the position after it. */
-#define LITERAL_PUT(to, literal)                                                                   \
-    ((uint8_t *)memcpy((to), (literal), sizeof(literal) - 1) + sizeof(literal) - 1)
+#define LITERAL_PUT(to, literal) ((uint8_t *)memcpy((to), (literal), sizeof(literal) - 1) + sizeof(literal) - 1)
 
 void jwrite_string(struct buf *buf, struct bytes text); /* including quotes */
 void jwrite_u64(struct buf *buf, uint64_t value);
@@ -24,12 +26,18 @@ void jwrite_u64(struct buf *buf, uint64_t value);
 void jwrite_key(struct buf *buf, const char *name);
 void jwrite_member_string(struct buf *buf, const char *name, struct bytes text);
 void jwrite_member_text(struct buf *buf, const char *name, const char *text);
+/* Any bytes, as the code points 0 to 255. The result is ASCII. */
+void jwrite_member_bytes(struct buf *buf, const char *name, struct bytes bytes);
 void jwrite_member_u64(struct buf *buf, const char *name, uint64_t value);
 void jwrite_member_bool(struct buf *buf, const char *name, bool value);
 void jwrite_member_null(struct buf *buf, const char *name);
 /* null if the value is not known */
 void jwrite_member_known(struct buf *buf, const char *name, bool is_known, uint64_t value);
 void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value); /* as a string */
+/* Appends a member for each field of a record that has only texts. */
+void jwrite_texts(struct buf *buf, struct fields fields);
+/* Appends an object with the fields that are not empty or zero. The record has only texts and numbers. */
+void jwrite_fields(struct buf *buf, struct fields fields);
 /* Appends a comma, unless the buffer is empty or ends with an opening brace or bracket, a colon or
  * a newline. */
 void jwrite_comma(struct buf *buf);

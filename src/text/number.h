@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads decimal numbers. Thread: any. */
+/* Reads numbers. Thread: any. */
 #ifndef TEXT_NUMBER_H
 #define TEXT_NUMBER_H
 
@@ -8,5 +8,14 @@
 /* Parses a decimal number without sign or leading zeros. Returns false, and leaves *ret unchanged,
  * if text is anything else or the number is larger than max. */
 bool number_parse(struct bytes text, uint64_t max, uint64_t *ret);
+
+/* The value of a hexadecimal digit in either case; -1 for another byte. */
+static inline int number_hex_digit(uint8_t c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    c |= 0x20;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
 
 #endif

@@ -40,8 +40,7 @@ static int64_t days_of(uint32_t year, uint32_t month, uint32_t day)
     int64_t y = (int64_t)year - (month <= 2);
     int64_t era = y / 400, year_of_era = y - era * 400;
     int64_t day_of_year = (153 * ((int64_t)month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
-    return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year -
-           719468;
+    return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719468;
 }
 
 /* Reads an optional fraction of a second at *at. Digits after the third are ignored. */
@@ -85,21 +84,20 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
     uint32_t year, month, day, hour, minute, second, ms;
     int64_t offset_ms;
     if (!digits(text, 0, 4, &year) || !digits(text, 5, 2, &month) || !digits(text, 8, 2, &day) ||
-        !digits(text, 11, 2, &hour) || !digits(text, 14, 2, &minute) ||
-        !digits(text, 17, 2, &second))
+        !digits(text, 11, 2, &hour) || !digits(text, 14, 2, &minute) || !digits(text, 17, 2, &second))
         return false;
     uint8_t between = text.data[10] | 0x20;
-    if (text.data[4] != '-' || text.data[7] != '-' || (between != 't' && between != ' ') ||
-        text.data[13] != ':' || text.data[16] != ':')
+    if (text.data[4] != '-' || text.data[7] != '-' || (between != 't' && between != ' ') || text.data[13] != ':' ||
+        text.data[16] != ':')
         return false;
-    if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month) || hour > 23 ||
-        minute > 59 || second > 60)
+    if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month) || hour > 23 || minute > 59 ||
+        second > 60)
         return false;
     size_t at = 19;
     if (!fraction(text, &at, &ms) || at >= text.len || !offset(text, at, &offset_ms))
         return false;
-    int64_t value = ((days_of(year, month, day) * 24 + hour) * 60 + minute) * 60000 +
-                    (int64_t)second * 1000 + ms - offset_ms;
+    int64_t value =
+        ((days_of(year, month, day) * 24 + hour) * 60 + minute) * 60000 + (int64_t)second * 1000 + ms - offset_ms;
     if (value < 0 || (uint64_t)value > LAST_MS)
         return false;
     *ret_ms = (uint64_t)value;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "text/words.h"
 
+#include <string.h>
+
 #include "base/check.h"
 
 /* Returns the first name of *words, and moves *words behind it. */
@@ -14,10 +16,9 @@ static struct bytes next_word(const char **words)
 
 bool words_has(const char *words, struct bytes word)
 {
-    while (*words != '\0') {
+    while (*words != '\0')
         if (bytes_is_equal(next_word(&words), word))
             return true;
-    }
     return false;
 }
 

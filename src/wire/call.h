@@ -49,7 +49,6 @@ size_t call_max_body_bytes(void);
  * ERR_OUTCOME_UNKNOWN, because the call may have taken effect.
  * Errors: ERR_BAD_FORMAT  the caller must close the connection */
 MUST_USE enum err call_decode_request(struct bytes body, struct call_request *ret, struct why *why);
-MUST_USE enum err call_decode_response(struct bytes body, struct call_response *ret,
-                                       struct why *why);
+MUST_USE enum err call_decode_response(struct bytes body, struct call_response *ret, struct why *why);
 
 #endif

@@ -128,8 +128,7 @@ void chunk_encode(struct buf *buf, const struct chunk *chunk)
 
 /* ---- building -------------------------------------------------------------------------------- */
 
-void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term,
-                    uint64_t number)
+void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term, uint64_t number)
 {
     *out = (struct chunk_out){.rows = BUF_INIT};
     out->head.kind = CHUNK_ROWS;
@@ -143,8 +142,8 @@ bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row)
 {
     assert(row->key.len <= WIRE_ROW_KEY_MAX_BYTES && row->value.len <= chunk_max_value_bytes());
     size_t size = 1 + 10 + row->key.len + 10 + row->value.len;
-    if (out->head.rows.count > 0 && (out->head.rows.count == WIRE_CHUNK_ROWS_MAX ||
-                                     out->rows.len + size > WIRE_CHUNK_SOFT_BYTES))
+    if (out->head.rows.count > 0 &&
+        (out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + size > WIRE_CHUNK_SOFT_BYTES))
         return false;
     struct codec codec = codec_writer(&out->rows);
     row_fields(&codec, (struct chunk_row *)row);

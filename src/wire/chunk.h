@@ -77,8 +77,7 @@ struct chunk_out {
     struct buf rows; /* owned */
 };
 
-void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term,
-                    uint64_t number);
+void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term, uint64_t number);
 /* Returns false if the chunk is full (WIRE_CHUNK_SOFT_BYTES, WIRE_CHUNK_ROWS_MAX): end it, then add the row to the
  * next one. The first row always fits. Asserts WIRE_ROW_KEY_MAX_BYTES and chunk_max_value_bytes(). */
 MUST_USE bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row);

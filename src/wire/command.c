@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The body of a command consists of varints and blocks. Each message begins with a byte of flags for its optional
- * fields.
+/* The body of a command consists of varints and blocks.
  *
  * The checksum covers the body first, then the rest of the header. A CRC is linear, so command_set_time can update it
  * from the old and the new header, without reading the body.
  */
 #include "wire/command.h"
+
+#include <string.h>
 
 #include "base/codec.h"
 #include "base/crc.h"
@@ -13,18 +14,6 @@
 #include "wire/members.h"
 
 enum { OFFSET_VERSION = 0, OFFSET_KIND = 1, OFFSET_FLAGS = 2, OFFSET_CRC = 4, OFFSET_TIME = 8 };
-
-enum message_field {
-    MESSAGE_ENCODING_MASK = 3,
-    MESSAGE_FROM_UID = 4,
-    MESSAGE_CLIENT_MSG_NO = 8,
-    MESSAGE_TOPIC = 16,
-    MESSAGE_WUKONG = 32, /* header and setting */
-    MESSAGE_EXPIRE = 64,
-    MESSAGE_UNUSED = 128
-};
-
-enum { PAYLOAD_ENCODING_MAX = 2 }; /* PAYLOAD_JSON in store/rows.h */
 
 /* ---- the checksum --------------------------------------------------------------------------- */
 
@@ -44,8 +33,7 @@ static struct header header_of(const uint8_t *encoded)
 static uint32_t checksum_of(struct bytes encoded)
 {
     struct header header = header_of(encoded.data);
-    uint32_t crc =
-        crc32c(bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES));
+    uint32_t crc = crc32c(bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES));
     return crc32c_more(crc, bytes_of(header.bytes, sizeof(header.bytes)));
 }
 
@@ -78,44 +66,18 @@ static uint16_t flags_of_kind(uint8_t kind)
 {
     return kind == COMMAND_APPEND   ? COMMAND_ATOMIC
            : kind == COMMAND_DELETE ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
+           : kind == COMMAND_FORGET ? COMMAND_ERASE
                                     : 0;
-}
-
-static enum err check_text(const char *name, struct bytes text, size_t max, struct why *why)
-{
-    if (text.len > max)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' of %zu bytes is longer than %zu", name,
-                       text.len, max);
-    return OK;
-}
-
-static enum err check_message(const struct command_message *message, struct why *why)
-{
-    enum err err = check_text("from_uid", message->from_uid, COMMAND_FROM_UID_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("client_msg_no", message->client_msg_no, COMMAND_CLIENT_MSG_NO_MAX_BYTES,
-                         why);
-    if (err == OK)
-        err = check_text("topic", message->topic, COMMAND_TOPIC_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("payload", message->payload, COMMAND_MAX_BYTES, why);
-    if (err != OK)
-        return err;
-    if (message->payload_encoding > PAYLOAD_ENCODING_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown payload encoding %u",
-                       message->payload_encoding);
-    return OK;
 }
 
 static enum err check_append(const struct command *command, struct why *why)
 {
     const struct command_append *append = &command->append;
     if (append->parts_count == 0 || append->parts_count > ENTRY_MESSAGES_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "an append has %u parts: must be 1 to %d",
-                       append->parts_count, ENTRY_MESSAGES_MAX);
+        return why_set(why, ERR_BAD_PARAMETER, "an append has %u parts: must be 1 to %d", append->parts_count,
+                       ENTRY_MESSAGES_MAX);
     if ((command->flags & COMMAND_ATOMIC) && append->parts_count != 1)
-        return why_set(why, ERR_BAD_PARAMETER, "an atomic append has %u parts: must be 1",
-                       append->parts_count);
+        return why_set(why, ERR_BAD_PARAMETER, "an atomic append has %u parts: must be 1", append->parts_count);
     uint64_t messages = 0;
     for (uint32_t i = 0; i < append->parts_count; i++) {
         const struct command_part *part = &append->parts[i];
@@ -127,7 +89,7 @@ static enum err check_append(const struct command *command, struct why *why)
             return why_set(why, ERR_BAD_PARAMETER, "an append has %llu messages: must be 1 to %d",
                            (unsigned long long)messages, ENTRY_MESSAGES_MAX);
         for (uint32_t k = 0; k < part->messages_count && err == OK; k++)
-            err = check_message(&part->messages[k], why);
+            err = fields_check(message_fields(&part->messages[k]), why);
         if (err != OK)
             return err;
     }
@@ -137,16 +99,13 @@ static enum err check_append(const struct command *command, struct why *why)
 static enum err check_ranges(const struct range *ranges, uint32_t count, struct why *why)
 {
     if (count == 0 || count > DELETE_RANGES_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "a delete has %u ranges: must be 1 to %d", count,
-                       DELETE_RANGES_MAX);
+        return why_set(why, ERR_BAD_PARAMETER, "a delete has %u ranges: must be 1 to %d", count, DELETE_RANGES_MAX);
     for (uint32_t i = 0; i < count; i++) {
         if (ranges[i].start == 0 || ranges[i].end < ranges[i].start)
-            return why_set(why, ERR_BAD_PARAMETER, "invalid range %llu-%llu",
-                           (unsigned long long)ranges[i].start, (unsigned long long)ranges[i].end);
-        if (i > 0 &&
-            (ranges[i].start <= ranges[i - 1].end || ranges[i].start - ranges[i - 1].end < 2))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "range %llu-%llu is not in order, or not merged with the one before",
+            return why_set(why, ERR_BAD_PARAMETER, "invalid range %llu-%llu", (unsigned long long)ranges[i].start,
+                           (unsigned long long)ranges[i].end);
+        if (i > 0 && (ranges[i].start <= ranges[i - 1].end || ranges[i].start - ranges[i - 1].end < 2))
+            return why_set(why, ERR_BAD_PARAMETER, "range %llu-%llu is not in order, or not merged with the one before",
                            (unsigned long long)ranges[i].start, (unsigned long long)ranges[i].end);
     }
     return OK;
@@ -158,11 +117,7 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
     if (err == OK)
         err = check_ranges(delete_->ranges, delete_->ranges_count, why);
     if (err == OK)
-        err = check_text("operator", delete_->operator_name, COMMAND_TEXT_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("reason", delete_->reason, COMMAND_TEXT_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("request_id", delete_->request_id, COMMAND_TEXT_MAX_BYTES, why);
+        err = fields_check(delete_origin_fields(&delete_->origin), why);
     return err;
 }
 
@@ -177,33 +132,34 @@ static enum err check_members(const struct command_members *command, struct why 
 
 static enum err check_user_deletion(const struct command_user_deletion *deletion, struct why *why)
 {
-    bool has_user =
-        deletion->step == USER_DELETION_BEGIN || deletion->step == USER_DELETION_UNBLOCK;
+    bool is_unblock = deletion->step == USER_DELETION_UNBLOCK;
     if (deletion->step < USER_DELETION_BEGIN || deletion->step > USER_DELETION_STEP_LAST)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a user deletion",
-                       deletion->step);
-    if ((deletion->job.len == 0) != (deletion->step == USER_DELETION_UNBLOCK) ||
-        (deletion->from_uid.len > 0) != has_user)
-        return why_set(why, ERR_BAD_PARAMETER, "a user deletion lacks its job or 'from_uid'");
-    enum err err = check_text("job", deletion->job, COMMAND_TEXT_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("from_uid", deletion->from_uid, COMMAND_FROM_UID_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("operator", deletion->operator_name, COMMAND_TEXT_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("reason", deletion->reason, COMMAND_TEXT_MAX_BYTES, why);
-    if (err == OK)
-        err = check_text("channel_prefix", deletion->channel_prefix, CHANNEL_ID_MAX_BYTES, why);
-    if (err == OK && deletion->channel_types > UINT8_MAX + 1)
-        err = why_set(why, ERR_BAD_PARAMETER, "a channel type is above %d", UINT8_MAX);
-    return err;
+        return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a user deletion", deletion->step);
+    if ((deletion->job.len == 0) != is_unblock || deletion->job.len > DELETE_TEXT_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", deletion->job.len);
+    if ((is_unblock || (deletion->step == USER_DELETION_BEGIN && deletion->blocks)) &&
+        selection_count_users(&deletion->selection) != 1)
+        return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
+    enum err err = selection_check(&deletion->selection, why);
+    return err == OK ? fields_check(delete_origin_fields(&deletion->origin), why) : err;
+}
+
+static enum err check_forget(const struct command_forget *forget, struct why *why)
+{
+    if (forget->users_count > FORGET_USERS_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "a command lists %u users: at most %d are allowed", forget->users_count,
+                       FORGET_USERS_MAX);
+    for (uint32_t i = 0; i < forget->users_count; i++)
+        if (forget->users[i].len == 0 || forget->users[i].len > MESSAGE_FROM_UID_MAX_BYTES)
+            return why_set(why, ERR_BAD_PARAMETER, "a 'from_uid' has %zu bytes", forget->users[i].len);
+    enum err err = channel_check(forget->channel, why);
+    return err == OK ? fields_check(delete_origin_fields(&forget->origin), why) : err;
 }
 
 static enum err check_form(const struct command *command, struct why *why)
 {
     if ((command->flags & ~flags_of_kind(command->kind)) != 0)
-        return why_set(why, ERR_BAD_PARAMETER, "invalid flags %#x for command %u", command->flags,
-                       command->kind);
+        return why_set(why, ERR_BAD_PARAMETER, "invalid flags %#x for command %u", command->flags, command->kind);
     switch (command->kind) {
     case COMMAND_APPEND:
         return check_append(command, why);
@@ -219,6 +175,10 @@ static enum err check_form(const struct command *command, struct why *why)
         return check_members(&command->members, why);
     case COMMAND_USER_DELETION:
         return check_user_deletion(&command->user_deletion, why);
+    case COMMAND_FORGET:
+        return check_forget(&command->forget, why);
+    case COMMAND_CONSUMER:
+        return consumer_check(&command->consumer.stated, why);
     default:
         return why_set(why, ERR_BAD_PARAMETER, "unknown command kind %u", command->kind);
     }
@@ -226,41 +186,12 @@ static enum err check_form(const struct command *command, struct why *why)
 
 /* ---- the body ------------------------------------------------------------------------------- */
 
-static uint8_t fields_of(const struct command_message *message)
+static void one_message(struct codec *codec, struct message_body *message)
 {
-    uint8_t ret = message->payload_encoding;
-    ret |= message->from_uid.len > 0 ? MESSAGE_FROM_UID : 0;
-    ret |= message->client_msg_no.len > 0 ? MESSAGE_CLIENT_MSG_NO : 0;
-    ret |= message->topic.len > 0 ? MESSAGE_TOPIC : 0;
-    ret |= message->expire_s > 0 ? MESSAGE_EXPIRE : 0;
-    bool has_wukong =
-        (message->header[0] | message->header[1] | message->header[2] | message->setting) != 0;
-    return ret | (has_wukong ? MESSAGE_WUKONG : 0);
+    fields_codec(codec, message_fields(message));
 }
 
-static void message_fields(struct codec *codec, struct command_message *message)
-{
-    uint8_t fields = codec_is_reading(codec) ? 0 : fields_of(message);
-    codec_u8(codec, &fields, MESSAGE_UNUSED - 1);
-    if (codec_is_reading(codec))
-        message->payload_encoding = fields & MESSAGE_ENCODING_MASK;
-    if (fields & MESSAGE_FROM_UID)
-        codec_block(codec, &message->from_uid, COMMAND_FROM_UID_MAX_BYTES);
-    if (fields & MESSAGE_CLIENT_MSG_NO)
-        codec_block(codec, &message->client_msg_no, COMMAND_CLIENT_MSG_NO_MAX_BYTES);
-    if (fields & MESSAGE_TOPIC)
-        codec_block(codec, &message->topic, COMMAND_TOPIC_MAX_BYTES);
-    if (fields & MESSAGE_WUKONG) {
-        codec_fixed(codec, message->header, sizeof(message->header));
-        codec_u8(codec, &message->setting, UINT8_MAX);
-    }
-    if (fields & MESSAGE_EXPIRE)
-        codec_u32(codec, &message->expire_s, UINT32_MAX);
-    codec_fixed(codec, message->salt, sizeof(message->salt));
-    codec_block(codec, &message->payload, COMMAND_MAX_BYTES);
-}
-
-static void part_fields(struct codec *codec, struct command_part *part)
+static void part_fields(struct codec *codec, struct command_part *part, uint32_t messages_max)
 {
     codec_channel(codec, &part->channel, false);
     codec_bool(codec, &part->has_expected_last_seq);
@@ -269,35 +200,56 @@ static void part_fields(struct codec *codec, struct command_part *part)
     codec_bool(codec, &part->has_expected_delete_version);
     if (part->has_expected_delete_version)
         CODEC_NUMBERS(codec, &part->expected_delete_version);
-    CODEC_ARRAY(codec, part->messages, part->messages_count, ENTRY_MESSAGES_MAX, message_fields);
+    CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, one_message);
+}
+
+/* The limit of messages is for all parts together, so that a short command cannot take much memory. */
+static void append_fields(struct codec *codec, struct command_append *append)
+{
+    uint32_t left = ENTRY_MESSAGES_MAX;
+    codec_count(codec, &append->parts_count, ENTRY_MESSAGES_MAX);
+    if (codec_is_reading(codec))
+        append->parts = arena_zero(codec->arena, append->parts_count * sizeof(*append->parts));
+    for (uint32_t i = 0; i < append->parts_count && !codec->in.failed; i++) {
+        part_fields(codec, (struct command_part *)&append->parts[i], left);
+        left -= append->parts[i].messages_count;
+    }
 }
 
 static void delete_fields(struct codec *codec, struct command_delete *delete_, bool is_planned)
 {
     codec_channel(codec, &delete_->channel, false);
     codec_ranges(codec, &delete_->ranges, &delete_->ranges_count, DELETE_RANGES_MAX);
-    codec_block(codec, &delete_->operator_name, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &delete_->reason, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &delete_->request_id, COMMAND_TEXT_MAX_BYTES);
+    fields_codec(codec, delete_origin_fields(&delete_->origin));
     struct command_limits *limits = &delete_->planned_for;
     if (is_planned)
-        CODEC_NUMBERS(codec, &limits->delete_version, &limits->max_age_ms, &limits->max_messages,
+        CODEC_NUMBERS(codec, &limits->messages, &limits->bytes, &limits->max_age_ms, &limits->max_messages,
                       &limits->max_bytes);
 }
 
 static void user_deletion_fields(struct codec *codec, struct command_user_deletion *deletion)
 {
     codec_u8(codec, &deletion->step, USER_DELETION_STEP_LAST);
-    codec_block(codec, &deletion->job, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &deletion->from_uid, COMMAND_FROM_UID_MAX_BYTES);
+    codec_block(codec, &deletion->job, DELETE_TEXT_MAX_BYTES);
     codec_bool(codec, &deletion->blocks);
     codec_bool(codec, &deletion->erases);
-    codec_block(codec, &deletion->operator_name, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &deletion->reason, COMMAND_TEXT_MAX_BYTES);
-    codec_u32(codec, &deletion->channel_types, UINT8_MAX + 1);
-    codec_block(codec, &deletion->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &deletion->before_ms, &deletion->deletes, &deletion->messages,
-                  &deletion->last_index);
+    fields_codec(codec, selection_fields(&deletion->selection));
+    fields_codec(codec, delete_origin_fields(&deletion->origin));
+    CODEC_NUMBERS(codec, &deletion->deletes, &deletion->messages, &deletion->last_index);
+}
+
+static void forgotten_user(struct codec *codec, struct bytes *from_uid)
+{
+    codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
+}
+
+static void forget_fields(struct codec *codec, struct command_forget *forget)
+{
+    codec_channel(codec, &forget->channel, false);
+    CODEC_NUMBERS(codec, &forget->planned_at);
+    CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, forgotten_user);
+    codec_bool(codec, &forget->has_more_users);
+    fields_codec(codec, delete_origin_fields(&forget->origin));
 }
 
 static void body_fields(struct codec *codec, struct command *command)
@@ -305,8 +257,7 @@ static void body_fields(struct codec *codec, struct command *command)
     struct command_set_retention *limits = &command->set_retention;
     switch (command->kind) {
     case COMMAND_APPEND:
-        CODEC_ARRAY(codec, command->append.parts, command->append.parts_count, ENTRY_MESSAGES_MAX,
-                    part_fields);
+        append_fields(codec, &command->append);
         break;
     case COMMAND_DELETE:
         delete_fields(codec, &command->delete_, (command->flags & COMMAND_PLANNED) != 0);
@@ -331,6 +282,13 @@ static void body_fields(struct codec *codec, struct command *command)
         break;
     case COMMAND_USER_DELETION:
         user_deletion_fields(codec, &command->user_deletion);
+        break;
+    case COMMAND_FORGET:
+        forget_fields(codec, &command->forget);
+        break;
+    case COMMAND_CONSUMER:
+        consumer_fields(codec, &command->consumer.stated);
+        codec_bool(codec, &command->consumer.removes);
         break;
     default:
         assert(!"a command kind without a body");
@@ -362,8 +320,7 @@ enum err command_check(const struct command *command, struct why *why)
         return err;
     size_t size = command_size(command);
     if (size > COMMAND_MAX_BYTES)
-        return why_set(why, ERR_TOO_LARGE, "a command has %zu bytes: at most %d are allowed", size,
-                       COMMAND_MAX_BYTES);
+        return why_set(why, ERR_TOO_LARGE, "a command has %zu bytes: at most %d are allowed", size, COMMAND_MAX_BYTES);
     return OK;
 }
 
@@ -400,31 +357,27 @@ void command_set_time(struct blob *encoded, uint64_t time_ms)
 static enum err check_header(struct bytes encoded, struct why *why)
 {
     if (encoded.len < COMMAND_HEADER_BYTES || encoded.len > COMMAND_MAX_BYTES)
-        return why_set(why, ERR_BAD_FORMAT, "a command has %zu bytes: must be %d to %d",
-                       encoded.len, COMMAND_HEADER_BYTES, COMMAND_MAX_BYTES);
+        return why_set(why, ERR_BAD_FORMAT, "a command has %zu bytes: must be %d to %d", encoded.len,
+                       COMMAND_HEADER_BYTES, COMMAND_MAX_BYTES);
     /* The version first: other versions may have another checksum. */
     uint8_t version = encoded.data[OFFSET_VERSION];
     if (version != COMMAND_VERSION)
-        return why_set(why, ERR_WRONG_FORMAT,
-                       "a command has version %u, this build knows %d: upgrade this node", version,
-                       COMMAND_VERSION);
+        return why_set(why, ERR_WRONG_FORMAT, "a command has version %u, this build knows %d: upgrade this node",
+                       version, COMMAND_VERSION);
     if (get_number(encoded.data + OFFSET_CRC, 4) != checksum_of(encoded))
         return why_set(why, ERR_BAD_FORMAT, "a command fails its checksum");
     uint8_t kind = encoded.data[OFFSET_KIND];
     if (kind < COMMAND_APPEND || kind > COMMAND_KIND_LAST)
-        return why_set(why, ERR_WRONG_FORMAT,
-                       "a command of kind %u, which this build does not know: upgrade this node",
+        return why_set(why, ERR_WRONG_FORMAT, "a command of kind %u, which this build does not know: upgrade this node",
                        kind);
     uint16_t flags = (uint16_t)get_number(encoded.data + OFFSET_FLAGS, 2);
     if ((flags & ~flags_of_kind(kind)) != 0)
-        return why_set(why, ERR_WRONG_FORMAT,
-                       "a command of kind %u with unknown flags %#x: upgrade this node", kind,
+        return why_set(why, ERR_WRONG_FORMAT, "a command of kind %u with unknown flags %#x: upgrade this node", kind,
                        flags);
     return OK;
 }
 
-enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret,
-                        struct why *why)
+enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret, struct why *why)
 {
     enum err err = check_header(encoded, why);
     if (err != OK)
@@ -432,12 +385,11 @@ enum err command_decode(struct bytes encoded, struct arena *arena, struct comman
     struct command command = {.kind = encoded.data[OFFSET_KIND]};
     command.flags = (uint16_t)get_number(encoded.data + OFFSET_FLAGS, 2);
     command.time_ms = get_number(encoded.data + OFFSET_TIME, 8);
-    struct codec codec = codec_reader(
-        bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES), arena);
+    struct codec codec =
+        codec_reader(bytes_of(encoded.data + COMMAND_HEADER_BYTES, encoded.len - COMMAND_HEADER_BYTES), arena);
     body_fields(&codec, &command);
     if (!codec_is_done(&codec))
-        return why_set(why, ERR_BAD_FORMAT, "a command of kind %u has an invalid body",
-                       command.kind);
+        return why_set(why, ERR_BAD_FORMAT, "a command of kind %u has an invalid body", command.kind);
     if (check_form(&command, why) != OK) {
         if (why != NULL)
             why->err = ERR_BAD_FORMAT;

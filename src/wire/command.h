@@ -15,11 +15,15 @@
 #include "base/arena.h"
 #include "base/blob.h"
 #include "base/channel.h"
+#include "base/consumer.h"
+#include "base/delete_origin.h"
 #include "base/hash.h"
+#include "base/message.h"
 #include "base/ranges.h"
+#include "base/selection.h"
 #include "base/why.h"
 
-enum { COMMAND_VERSION = 1, COMMAND_HEADER_BYTES = 16, COMMAND_SALT_BYTES = 16 };
+enum { COMMAND_VERSION = 1, COMMAND_HEADER_BYTES = 16 };
 
 enum command_kind {
     COMMAND_APPEND = 1,
@@ -30,24 +34,16 @@ enum command_kind {
     COMMAND_SET_RETENTION = 6,
     COMMAND_MEMBERS = 7,       /* replaces the member table (members.h); only in slot 0 */
     COMMAND_USER_DELETION = 8, /* a step of a job that deletes the messages of one user */
-    COMMAND_KIND_LAST = COMMAND_USER_DELETION
+    COMMAND_FORGET = 9,        /* removes a channel that has no messages, and its name */
+    COMMAND_CONSUMER = 10,     /* creates a consumer, moves its cursor, or removes it */
+    COMMAND_KIND_LAST = COMMAND_CONSUMER
 };
 
 enum command_flag {
-    COMMAND_ATOMIC = 1, /* APPEND: all messages or none; one part only */
-    COMMAND_CLAMP = 2,  /* DELETE: cut ranges at last_seq instead of refusing them */
-    COMMAND_PLANNED =
-        4,            /* DELETE: deletes nothing if the channel no longer is as planned_for says */
-    COMMAND_ERASE = 8 /* DELETE: every node purges its files of the messages now */
-};
-
-struct command_message {
-    struct bytes from_uid, client_msg_no, payload, topic;
-    uint8_t payload_encoding; /* enum payload_encoding of store/rows.h */
-    uint8_t header[3];
-    uint8_t setting;
-    uint32_t expire_s;
-    uint8_t salt[COMMAND_SALT_BYTES];
+    COMMAND_ATOMIC = 1,  /* APPEND: all messages or none; one part only */
+    COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
+    COMMAND_PLANNED = 4, /* DELETE: deletes nothing if the channel no longer is as planned_for says */
+    COMMAND_ERASE = 8    /* DELETE, FORGET: every node purges its files of the messages now */
 };
 
 /* Messages of one channel, in order. */
@@ -56,19 +52,18 @@ struct command_part {
     /* The messages are stored only if the channel has this last seq, and had this number of deletes. */
     bool has_expected_last_seq, has_expected_delete_version;
     uint64_t expected_last_seq, expected_delete_version;
-    const struct command_message *messages;
+    const struct message_body *messages;
     uint32_t messages_count;
 };
 
 struct command_append {
-    const struct command_part
-        *parts; /* all of one slot, 1 to ENTRY_MESSAGES_MAX messages in total */
+    const struct command_part *parts; /* all of one slot, 1 to ENTRY_MESSAGES_MAX messages in total */
     uint32_t parts_count;
 };
 
 /* What a delete by the limits of a channel was planned for. */
 struct command_limits {
-    uint64_t delete_version; /* number of deletes before it */
+    uint64_t messages, bytes; /* the channel must still have at least as many */
     uint64_t max_age_ms, max_messages, max_bytes;
 };
 
@@ -76,7 +71,7 @@ struct command_delete {
     struct channel channel;
     const struct range *ranges; /* ascending, merged; 1 to DELETE_RANGES_MAX */
     uint32_t ranges_count;
-    struct bytes operator_name, reason, request_id;
+    struct delete_origin origin;
     struct command_limits planned_for; /* with COMMAND_PLANNED */
 };
 
@@ -113,16 +108,30 @@ enum user_deletion_step {
 };
 
 struct command_user_deletion {
-    uint8_t step;          /* enum user_deletion_step */
-    struct bytes job;      /* names the job in all slots; UNBLOCK: empty */
-    struct bytes from_uid; /* BEGIN, UNBLOCK */
-    /* BEGIN: as in struct row_user_deletion (store/rows.h) */
-    bool blocks, erases;
-    struct bytes operator_name, reason;
-    uint64_t before_ms;
-    uint32_t channel_types;
-    struct bytes channel_prefix;
+    uint8_t step;                           /* enum user_deletion_step */
+    struct bytes job;                       /* names the job in all slots; UNBLOCK: empty */
+    struct selection selection;             /* BEGIN; UNBLOCK: only from_uid */
+    struct delete_origin origin;            /* BEGIN */
+    bool blocks, erases;                    /* BEGIN: as in struct row_user_deletion (store/rows.h) */
     uint64_t deletes, messages, last_index; /* END: likewise */
+};
+
+enum { FORGET_USERS_MAX = 1000 };
+
+/* Changes nothing if the channel has messages, or if it had a delete or new limits after planned_at. */
+struct command_forget {
+    struct channel channel;
+    uint64_t planned_at;       /* log index at which `users` were read */
+    const struct bytes *users; /* those who have a row for the channel; no one twice */
+    uint32_t users_count;      /* at most FORGET_USERS_MAX */
+    bool has_more_users;       /* the list is not complete, so the channel stays */
+    struct delete_origin origin;
+};
+
+/* Changes nothing if the consumer exists and fails consumer_check_same. */
+struct command_consumer {
+    struct consumer stated;
+    bool removes;
 };
 
 struct command {
@@ -137,6 +146,8 @@ struct command {
         struct command_check check;
         struct command_set_retention set_retention;
         struct command_members members;
+        struct command_forget forget;
+        struct command_consumer consumer;
         struct command_user_deletion user_deletion;
     };
 };
@@ -153,8 +164,7 @@ void command_set_time(struct blob *encoded, uint64_t time_ms);
 /* Arrays are allocated in arena, strings borrow from encoded. The result passes command_check.
  * Errors: ERR_BAD_FORMAT    damaged or invalid data
  *         ERR_WRONG_FORMAT  unknown version, kind or flags: written by a newer build */
-MUST_USE enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret,
-                                 struct why *why);
+MUST_USE enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret, struct why *why);
 /* Returns the kind without decoding the body; 0 if encoded is not a command. */
 uint8_t command_kind_of(struct bytes encoded);
 

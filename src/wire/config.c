@@ -28,7 +28,7 @@ bool wire_config_is_valid(const struct raft_config *config)
            is_list_valid(config->learners_next, config->learners_next_count);
 }
 
-static void list_fields(struct codec *codec, node_id *ids, uint8_t *count)
+void wire_ids_fields(struct codec *codec, node_id *ids, uint8_t *count)
 {
     codec_u8(codec, count, RAFT_MEMBERS_MAX);
     for (uint8_t i = 0; i < *count; i++)
@@ -37,10 +37,10 @@ static void list_fields(struct codec *codec, node_id *ids, uint8_t *count)
 
 static void config_fields(struct codec *codec, struct raft_config *config)
 {
-    list_fields(codec, config->voters, &config->voters_count);
-    list_fields(codec, config->voters_old, &config->voters_old_count);
-    list_fields(codec, config->learners, &config->learners_count);
-    list_fields(codec, config->learners_next, &config->learners_next_count);
+    wire_ids_fields(codec, config->voters, &config->voters_count);
+    wire_ids_fields(codec, config->voters_old, &config->voters_old_count);
+    wire_ids_fields(codec, config->learners, &config->learners_count);
+    wire_ids_fields(codec, config->learners_next, &config->learners_next_count);
 }
 
 void wire_config_encode(struct buf *buf, const struct raft_config *config)
@@ -72,8 +72,8 @@ enum err wire_config_decode(struct bytes bytes, struct raft_config *ret, struct 
     if (reader.failed)
         return why_set(why, ERR_BAD_FORMAT, "a configuration of %zu bytes is too short", bytes.len);
     if (version != WIRE_CONFIG_VERSION)
-        return why_set(why, ERR_WRONG_FORMAT, "a configuration has version %u, this build knows %d",
-                       version, WIRE_CONFIG_VERSION);
+        return why_set(why, ERR_WRONG_FORMAT, "a configuration has version %u, this build knows %d", version,
+                       WIRE_CONFIG_VERSION);
     if (crc != crc32c(bytes_of(reader.at, reader_left(&reader))))
         return why_set(why, ERR_BAD_FORMAT, "a configuration fails its checksum");
     struct raft_config config = {0};
@@ -83,4 +83,12 @@ enum err wire_config_decode(struct bytes bytes, struct raft_config *ret, struct 
         return why_set(why, ERR_BAD_FORMAT, "a configuration has invalid lists");
     *ret = config;
     return OK;
+}
+
+bool wire_ids_have(const node_id *ids, uint8_t count, node_id id)
+{
+    for (uint8_t i = 0; i < count; i++)
+        if (ids[i] == id)
+            return true;
+    return false;
 }

@@ -12,6 +12,7 @@
 
 #include "base/blob.h"
 #include "base/buf.h"
+#include "base/codec.h"
 #include "base/why.h"
 #include "raft/types.h"
 
@@ -27,5 +28,10 @@ MUST_USE enum err wire_config_decode(struct bytes bytes, struct raft_config *ret
 
 /* Whether each list is ascending, with at most 7 ids from 1 to 65535. */
 bool wire_config_is_valid(const struct raft_config *config);
+
+/* Whether id is in a list, such as one of a configuration. */
+bool wire_ids_have(const node_id *ids, uint8_t count, node_id id);
+/* Writes or reads such a list, as base/codec.h describes. */
+void wire_ids_fields(struct codec *codec, node_id *ids, uint8_t *count);
 
 #endif

@@ -27,8 +27,8 @@ void digest_encode(struct buf *buf, const struct wire_digest *digests, uint32_t 
     frame_end(buf, begin);
 }
 
-enum err digest_decode(struct bytes body, struct arena *arena,
-                       const struct wire_digest **ret_digests, uint32_t *ret_count, struct why *why)
+enum err digest_decode(struct bytes body, struct arena *arena, const struct wire_digest **ret_digests,
+                       uint32_t *ret_count, struct why *why)
 {
     struct codec codec = codec_reader(body, arena);
     const struct wire_digest *digests = NULL;

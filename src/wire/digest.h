@@ -32,8 +32,7 @@ enum { DIGESTS_MAX = 8192 };
 void digest_encode(struct buf *buf, const struct wire_digest *digests, uint32_t count);
 /* Decodes the body of a DIGESTS frame. The array is allocated in arena.
  * Errors: ERR_BAD_FORMAT  invalid data: close the connection */
-MUST_USE enum err digest_decode(struct bytes body, struct arena *arena,
-                                const struct wire_digest **ret_digests, uint32_t *ret_count,
-                                struct why *why);
+MUST_USE enum err digest_decode(struct bytes body, struct arena *arena, const struct wire_digest **ret_digests,
+                                uint32_t *ret_count, struct why *why);
 
 #endif

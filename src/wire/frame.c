@@ -4,6 +4,8 @@
  * delays the next frame until the timeout of the connection. */
 #include "wire/frame.h"
 
+#include <string.h>
+
 #include "base/crc.h"
 #include "wire/limits.h"
 
@@ -146,14 +148,14 @@ void frame_reader_feed(struct frame_reader *reader, struct bytes bytes)
     buf_append_bytes(&reader->buf, bytes);
 }
 
-static enum err check_header(const struct frame_reader *reader, const struct frame *frame,
-                             uint32_t magic, uint32_t len, struct why *why)
+static enum err check_header(const struct frame_reader *reader, const struct frame *frame, uint32_t magic, uint32_t len,
+                             struct why *why)
 {
     if (magic != FRAME_MAGIC)
         return why_set(why, ERR_BAD_FORMAT, "not a frame (magic %08x)", magic);
     if (frame->version < WIRE_VERSION_MIN || frame->version > WIRE_VERSION_MAX)
-        return why_set(why, ERR_WRONG_FORMAT, "a frame has version %u: must be %d to %d",
-                       frame->version, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
+        return why_set(why, ERR_WRONG_FORMAT, "a frame has version %u: must be %d to %d", frame->version,
+                       WIRE_VERSION_MIN, WIRE_VERSION_MAX);
     uint32_t max = frame_max_bytes(frame->kind);
     if (max == 0)
         return why_set(why, ERR_WRONG_FORMAT, "a frame of unknown kind %u", frame->kind);
@@ -162,13 +164,11 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     if (!reader->trusted && frame->kind != FRAME_HELLO && frame->kind != FRAME_HELLO_REPLY)
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u before the handshake", frame->kind);
     if (len > max)
-        return why_set(why, ERR_BAD_FORMAT, "a frame has %u bytes: at most %u are allowed", len,
-                       max);
+        return why_set(why, ERR_BAD_FORMAT, "a frame has %u bytes: at most %u are allowed", len, max);
     return OK;
 }
 
-enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has,
-                           struct why *why)
+enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");

@@ -87,7 +87,6 @@ void frame_reader_feed(struct frame_reader *reader, struct bytes bytes);
  * trust or done. After an error close the connection; all later calls fail too.
  * Errors: ERR_BAD_FORMAT    damaged, too large or not a frame
  *         ERR_WRONG_FORMAT  unknown version or kind */
-MUST_USE enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has,
-                                    struct why *why);
+MUST_USE enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why);
 
 #endif

@@ -14,17 +14,14 @@ static bool is_printable(struct bytes text, size_t max)
 
 static bool is_valid(const struct hello *hello)
 {
-    return hello->version_min > 0 && hello->version_min <= hello->version_max &&
-           hello->lane >= HELLO_LANE_MAIN && hello->lane < HELLO_LANES && hello->node > 0 &&
-           hello->node <= WIRE_NODE_ID_MAX && hello->to <= WIRE_NODE_ID_MAX &&
-           hello->slot_count > 0 && hello->slot_count <= SLOTS_MAX && hello->cluster_id.len > 0 &&
-           is_printable(hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES) &&
+    return hello->version_min > 0 && hello->version_min <= hello->version_max && hello->lane >= HELLO_LANE_MAIN &&
+           hello->lane < HELLO_LANES && hello->node > 0 && hello->node <= WIRE_NODE_ID_MAX &&
+           hello->to <= WIRE_NODE_ID_MAX && hello->slot_count > 0 && hello->slot_count <= SLOTS_MAX &&
+           hello->cluster_id.len > 0 && is_printable(hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES) &&
            is_printable(hello->peer_address, WIRE_ADDRESS_MAX_BYTES) &&
            is_printable(hello->http_address, WIRE_ADDRESS_MAX_BYTES) &&
-           is_printable(hello->software, WIRE_SOFTWARE_MAX_BYTES) &&
-           is_printable(hello->zone, WIRE_ZONE_MAX_BYTES) &&
-           hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES &&
-           hello->starts.len % HELLO_START_BYTES == 0;
+           is_printable(hello->software, WIRE_SOFTWARE_MAX_BYTES) && is_printable(hello->zone, WIRE_ZONE_MAX_BYTES) &&
+           hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
 }
 
 static void hello_fields(struct codec *codec, struct hello *hello)
@@ -101,7 +98,6 @@ enum err hello_decode_reply(struct bytes body, struct hello_reply *ret, struct w
 
 uint16_t hello_common_version(const struct hello *peer)
 {
-    uint16_t highest =
-        peer->version_max < WIRE_VERSION_MAX ? peer->version_max : (uint16_t)WIRE_VERSION_MAX;
+    uint16_t highest = peer->version_max < WIRE_VERSION_MAX ? peer->version_max : (uint16_t)WIRE_VERSION_MAX;
     return highest >= peer->version_min && highest >= WIRE_VERSION_MIN ? highest : 0;
 }

@@ -29,8 +29,7 @@ struct hello {
     struct cluster_identity identity;        /* none: the data directory of the sender is empty */
     struct bytes cluster_id;                 /* borrowed; 1-128 bytes, printable UTF-8 */
     struct bytes peer_address, http_address; /* borrowed; may be empty; printable UTF-8 */
-    struct bytes software,
-        zone; /* borrowed: version of the build, zone of the node; may be empty */
+    struct bytes software, zone;             /* borrowed: version of the build, zone of the node; may be empty */
     /* Borrowed: the first HELLO_START_BYTES of the nonce of each earlier start, newest first. */
     struct bytes starts;
 };

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/identity.h"
 
+#include <stdio.h>
+#include <string.h>
+
 bool cluster_identity_is_none(const struct cluster_identity *identity)
 {
     static const uint8_t none[CLUSTER_IDENTITY_BYTES];
@@ -10,6 +13,13 @@ bool cluster_identity_is_none(const struct cluster_identity *identity)
 bool cluster_identity_is_same(const struct cluster_identity *a, const struct cluster_identity *b)
 {
     return !cluster_identity_is_none(a) && memcmp(a->id, b->id, sizeof(a->id)) == 0;
+}
+
+uint64_t cluster_identity_history(const struct cluster_identity *identity)
+{
+    struct reader reader = reader_of(bytes_of(identity->id, sizeof(identity->id)));
+    uint64_t ret = reader_le64(&reader);
+    return ret != 0 || cluster_identity_is_none(identity) ? ret : 1;
 }
 
 struct date {
@@ -36,9 +46,9 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
     for (size_t i = 0; i < shown; i++)
         (void)snprintf(ret.text + 2 * i, 3, "%02x", identity->id[i]);
     uint64_t days = identity->began_ms / DAY_MS;
-    struct date date = date_of(days < DAYS_MAX ? days : DAYS_MAX);
-    (void)snprintf(ret.text + 2 * shown, sizeof(ret.text) - 2 * shown, ", since %04u-%02u-%02u",
-                   date.year % 10000, date.month % 100, date.day % 100);
+    struct date date = date_of(MIN(days, DAYS_MAX));
+    (void)snprintf(ret.text + 2 * shown, sizeof(ret.text) - 2 * shown, ", since %04u-%02u-%02u", date.year % 10000,
+                   date.month % 100, date.day % 100);
     return ret;
 }
 
@@ -48,8 +58,7 @@ void cluster_identity_fields(struct codec *codec, struct cluster_identity *ident
     CODEC_NUMBERS(codec, &identity->began_ms);
 }
 
-void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity,
-                                 const struct members *first)
+void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity, const struct members *first)
 {
     struct buf table = BUF_INIT;
     struct codec codec = codec_writer(buf);
@@ -60,8 +69,8 @@ void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity 
     buf_done(&table);
 }
 
-enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret,
-                                     struct members *ret_first, struct why *why)
+enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_first,
+                                     struct why *why)
 {
     struct codec codec = codec_reader(row, NULL);
     struct cluster_identity identity;
@@ -70,8 +79,7 @@ enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *
     cluster_identity_fields(&codec, &identity);
     codec_block(&codec, &table, MEMBERS_MAX_BYTES);
     if (!codec_is_done(&codec) || cluster_identity_is_none(&identity))
-        return why_set(why, ERR_BAD_FORMAT, "an invalid identity of the cluster, %zu bytes",
-                       row.len);
+        return why_set(why, ERR_BAD_FORMAT, "an invalid identity of the cluster, %zu bytes", row.len);
     enum err err = table.len == 0 ? OK : members_decode(table, &first, why);
     if (err == OK) {
         *ret = identity;

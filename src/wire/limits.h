@@ -15,10 +15,6 @@ enum {
 
     /* ---- commands ---- */
     COMMAND_MAX_BYTES = 8 * 1024 * 1024, /* header and body */
-    COMMAND_FROM_UID_MAX_BYTES = 255,
-    COMMAND_CLIENT_MSG_NO_MAX_BYTES = 128,
-    COMMAND_TOPIC_MAX_BYTES = 255,
-    COMMAND_TEXT_MAX_BYTES = 256, /* operator, reason, request id */
 
     /* ---- frames ---- */
     /* The largest entry, and the other fields of an APPEND. */
@@ -35,7 +31,6 @@ enum {
 
     /* ---- calls ---- */
     WIRE_HOPS_MAX = 8,
-    WIRE_SLUG_MAX_BYTES = 64,
     WIRE_WHY_MAX_BYTES = 255,
 
     /* ---- hello ---- */

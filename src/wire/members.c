@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/members.h"
 
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "base/codec.h"
 #include "base/utf8.h"
+#include "wire/config.h"
 #include "wire/limits.h"
 
 void members_done(struct members *members)
@@ -41,18 +44,16 @@ void members_copy(const struct members *from, struct members *ret)
 
 struct members_row *members_find(const struct members *members, node_id id)
 {
-    for (uint32_t i = 0; i < members->rows_count; i++) {
+    for (uint32_t i = 0; i < members->rows_count; i++)
         if (members->rows[i].id == id)
             return &members->rows[i];
-    }
     return NULL;
 }
 
 struct members_row *members_insert(struct members *members, node_id id)
 {
     assert(members->rows_count < MEMBERS_ROWS_MAX && members_find(members, id) == NULL);
-    members->rows =
-        alloc_resize(members->rows, members->rows_count + 1, sizeof(struct members_row));
+    members->rows = alloc_resize(members->rows, members->rows_count + 1, sizeof(struct members_row));
     uint32_t at = members->rows_count++;
     for (; at > 0 && members->rows[at - 1].id > id; at--)
         members->rows[at] = members->rows[at - 1];
@@ -67,11 +68,7 @@ bool members_is_live(const struct members_row *row)
 
 bool members_has(const struct members_place *place, node_id id)
 {
-    for (uint8_t i = 0; i < place->count; i++) {
-        if (place->ids[i] == id)
-            return true;
-    }
-    return false;
+    return wire_ids_have(place->ids, place->count, id);
 }
 
 /* ---- fields ---------------------------------------------------------------------------------- */
@@ -157,11 +154,9 @@ static bool are_rows_valid(const struct members *members)
 
 static bool is_place_valid(const struct members *members, const struct members_place *place)
 {
-    for (uint8_t i = 0; i < place->count; i++) {
-        if (place->ids[i] <= (i == 0 ? 0 : place->ids[i - 1]) ||
-            members_find(members, place->ids[i]) == NULL)
+    for (uint8_t i = 0; i < place->count; i++)
+        if (place->ids[i] <= (i == 0 ? 0 : place->ids[i - 1]) || members_find(members, place->ids[i]) == NULL)
             return false;
-    }
     return place->count > 0;
 }
 
@@ -183,17 +178,14 @@ static bool is_order_valid(const struct members *members, const struct members_o
 
 static bool is_valid(const struct members *members)
 {
-    if (members->replica_count == 0 || !are_rows_valid(members) ||
-        !is_order_valid(members, &members->operation))
+    if (members->replica_count == 0 || !are_rows_valid(members) || !is_order_valid(members, &members->operation))
         return false;
-    for (uint32_t i = 0; i < members->places_count; i++) {
+    for (uint32_t i = 0; i < members->places_count; i++)
         if (!is_place_valid(members, &members->places[i]))
             return false;
-    }
     for (uint32_t i = 0; i < members->earlier_count; i++) {
         const struct members_operation *operation = &members->earlier[i];
-        if (operation->state == MEMBERS_OPERATION_NONE || operation->rows_count > 0 ||
-            operation->moves_count > 0)
+        if (operation->state == MEMBERS_OPERATION_NONE || operation->rows_count > 0 || operation->moves_count > 0)
             return false;
     }
     return true;
@@ -210,8 +202,8 @@ void members_encode(struct buf *buf, const struct members *members)
 enum err members_decode(struct bytes bytes, struct members *ret, struct why *why)
 {
     if (bytes.len > 0 && bytes.data[0] != MEMBERS_VERSION)
-        return why_set(why, ERR_WRONG_FORMAT, "a member table has version %u, this build knows %d",
-                       bytes.data[0], MEMBERS_VERSION);
+        return why_set(why, ERR_WRONG_FORMAT, "a member table has version %u, this build knows %d", bytes.data[0],
+                       MEMBERS_VERSION);
     struct arena arena;
     arena_init(&arena);
     struct codec codec = codec_reader(bytes, &arena);
@@ -228,7 +220,5 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     if (is_done)
         members_copy(&members, ret);
     arena_done(&arena);
-    return is_done
-               ? OK
-               : why_set(why, ERR_BAD_FORMAT, "an invalid member table of %zu bytes", bytes.len);
+    return is_done ? OK : why_set(why, ERR_BAD_FORMAT, "an invalid member table of %zu bytes", bytes.len);
 }

@@ -28,10 +28,10 @@ enum members_state {
 
 struct members_row {
     node_id id;
-    uint8_t state;          /* enum members_state */
-    bool learner;           /* a learner of every slot, until it is promoted */
-    uint64_t incarnation;   /* of its data directory; 0: unknown, it never connected */
-    uint32_t feature_level; /* of its build, when it connected last */
+    uint8_t state;                                    /* enum members_state */
+    bool learner;                                     /* a learner of every slot, until it is promoted */
+    uint64_t incarnation;                             /* of its data directory; 0: unknown, it never connected */
+    uint32_t feature_level;                           /* of its build, when it connected last */
     char address[MEMBERS_ADDRESS_MAX_BYTES + 1];      /* host:port of its peer listener */
     char http_address[MEMBERS_ADDRESS_MAX_BYTES + 1]; /* "": unknown */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];            /* "": none */
@@ -62,12 +62,12 @@ struct members_operation {
         node_id id;
         uint8_t state; /* 0: it is new */
         bool learner;
-    } * rows; /* owned, ascending by id: previous state of the changed rows */
+    } *rows; /* owned, ascending by id: previous state of the changed rows */
     uint32_t rows_count;
     struct members_moved {
         uint32_t slot;
         struct members_place from;
-    } * moves; /* owned, ascending by slot: previous places of the moved slots */
+    } *moves; /* owned, ascending by slot: previous places of the moved slots */
     uint32_t moves_count;
 };
 
@@ -91,9 +91,8 @@ void members_copy(const struct members *from, struct members *ret);
 struct members_row *members_find(const struct members *members, node_id id); /* NULL if unknown */
 /* Adds a row, zeroed except for the id, which must be new. */
 struct members_row *members_insert(struct members *members, node_id id);
-bool members_is_live(const struct members_row *row); /* not NULL and not removed */
-void members_operation_clear(
-    struct members_operation *operation); /* sets it to MEMBERS_OPERATION_NONE */
+bool members_is_live(const struct members_row *row);               /* not NULL and not removed */
+void members_operation_clear(struct members_operation *operation); /* sets it to MEMBERS_OPERATION_NONE */
 bool members_has(const struct members_place *place, node_id id);
 
 /* Asserts the limits above. */

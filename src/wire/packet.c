@@ -5,7 +5,6 @@
  * Entries have the difference to the previous term, which cannot be negative, and no index. */
 #include "wire/packet.h"
 
-#include "base/alloc.h"
 #include "base/blob.h"
 #include "base/codec.h"
 #include "wire/config.h"
@@ -46,8 +45,8 @@ static bool has_pos(struct raft_pos pos)
 
 static bool has_config(const struct raft_config *config)
 {
-    return (config->voters_count | config->voters_old_count | config->learners_count |
-            config->learners_next_count) != 0;
+    return (config->voters_count | config->voters_old_count | config->learners_count | config->learners_next_count) !=
+           0;
 }
 
 static bool has_install(const struct raft_install *install)
@@ -156,7 +155,7 @@ static void entries_fields(struct packet_codec *packets, struct raft_packet *pac
 {
     struct codec *codec = &packets->codec;
     uint32_t count = packet->entries_count, left = packets->entries_left;
-    codec_count(codec, &count, left < WIRE_PACKET_ENTRIES_MAX ? left : WIRE_PACKET_ENTRIES_MAX);
+    codec_count(codec, &count, MIN(left, WIRE_PACKET_ENTRIES_MAX));
     codec_check(codec, count > 0 && packet->pos.index <= INDEX_LIMIT - 1 - count);
     struct raft_pos before = packet->pos;
     if (!codec_is_reading(codec)) {
@@ -248,12 +247,10 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->entries_count <= WIRE_PACKET_ENTRIES_MAX);
     assert(packet->entries_count == 0 || packet->entries != NULL);
     size_t used = out->buf->len - out->begin - FRAME_HEADER_BYTES;
-    if (out->count == WIRE_PACKETS_MAX ||
-        out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX ||
+    if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX ||
         used + packet_max_bytes(packet) > out->max_bytes)
         return false;
-    struct packet_codec packets = {.codec = codec_writer(out->buf),
-                                   .entries_left = WIRE_FRAME_ENTRIES_MAX};
+    struct packet_codec packets = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     packet_fields(&packets, (struct raft_packet *)packet);
     out->count++;
     out->entries_count += packet->entries_count;
@@ -272,10 +269,9 @@ void packet_out_end(struct packet_out *out)
 
 void packet_in_done(struct packet_in *in)
 {
-    for (uint32_t i = 0; i < in->packets_count; i++) {
+    for (uint32_t i = 0; i < in->packets_count; i++)
         for (uint32_t k = 0; k < in->packets[i].entries_count; k++)
             blob_unref(in->packets[i].entries[k].payload);
-    }
     arena_done(&in->arena);
     *in = (struct packet_in){0};
 }
@@ -284,12 +280,10 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
 {
     struct packet_in in = {0};
     arena_init(&in.arena);
-    struct packet_codec packets = {.codec = codec_reader(body, &in.arena),
-                                   .entries_left = WIRE_FRAME_ENTRIES_MAX};
+    struct packet_codec packets = {.codec = codec_reader(body, &in.arena), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     struct codec *codec = &packets.codec;
     uint32_t count = reader_le16(&codec->in), at = 0;
-    codec_check(codec,
-                count <= WIRE_PACKETS_MAX && count <= reader_left(&codec->in) / PACKET_BYTES_MIN);
+    codec_check(codec, count <= WIRE_PACKETS_MAX && count <= reader_left(&codec->in) / PACKET_BYTES_MIN);
     if (!codec->in.failed) {
         in.packets = arena_zero(&in.arena, count * sizeof(*in.packets));
         in.packets_count = count;
@@ -306,7 +300,6 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     }
     packet_in_done(&in);
     if (packets.config_err == ERR_WRONG_FORMAT)
-        return why_set(why, ERR_WRONG_FORMAT,
-                       "packet %u of %u has a configuration of an unknown version", at, count);
+        return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", at, count);
     return why_set(why, ERR_BAD_FORMAT, "packet %u of %u is invalid", at, count);
 }

@@ -4,7 +4,7 @@ every JSON value in the body."""
 import json
 import re
 
-from lib import Failed, check, equal
+from ..cluster.lib import Failure, check, equal
 
 # Headers that are not part of the contract: those of HTTP itself, and those for browsers and proxies.
 GENERAL_HEADERS = {"connection", "content-length", "content-type", "date", "transfer-encoding", "upgrade", "vary", "cache-control",
@@ -97,7 +97,7 @@ class Contract:
         for schema in schemas:
             try:
                 self.fits(value, schema, where)
-            except Failed as fault:
+            except Failure as fault:
                 faults.append(str(fault))
         check(len(faults) == len(schemas) - 1, where, "must match one schema:", faults)
 
@@ -145,6 +145,9 @@ class Contract:
             values = [reply.json]
         elif reply.type == "text/event-stream":  # has the events of the NDJSON form
             values = list(events(reply.body.decode()))
+            for value in values:
+                if value["event"] == "cursor":
+                    equal(value.pop("id"), value["data"]["cursor"], where)
             content = {reply.type: content["application/x-ndjson"]}
         else:
             return

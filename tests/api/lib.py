@@ -1,160 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Shared by the API tests: a daemon, and a client that records every reply."""
+"""Shared by the API tests: a client that records every reply, and requests as bytes."""
 import base64
-import http.client
-import json
 import os
 import re
-import shutil
-import signal
 import socket
-import ssl
-import subprocess
-import sys
-import tempfile
-import time
 import urllib.parse
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "lib"))
-from ports import free_run  # noqa: E402  pylint: disable=wrong-import-position
+from ..cluster.lib import BIN, ROOT, Connection, Reply, equal, run
 
 MAKE_CERTS = os.path.join(ROOT, "scripts", "make-certs")
-LETHED = os.environ.get("LETHED", os.path.join(ROOT, "build", "bin", "lethed"))
-LETHECTL = os.path.join(os.path.dirname(LETHED), "lethectl")
-JSON = {"Content-Type": "application/json"}
 NDJSON = {"Content-Type": "application/x-ndjson"}
 
 
-class Failed(Exception):
-    """A failed check."""
-
-
-def check(condition, *words):
-    if not condition:
-        raise Failed(" ".join(str(word) for word in words) or "check failed")
-
-
-def equal(got, wanted, what=""):
-    check(got == wanted, f"{what}: got {got!r}, wanted {wanted!r}")
-
-
-class Daemon:
-    """A lethed with temporary data, as a cluster of one node."""
-
-    def __init__(self, *flags, authority=None):
-        self.trust = authority and ssl.create_default_context(cafile=authority)
-        self.dir = tempfile.mkdtemp(prefix="lethe-api-")
-        self.port = free_run(1)
-        self.log = open(os.path.join(self.dir, "log"), "a", encoding="utf-8")
-        self.flags = flags
-        self.start()
-
-    def start(self):
-        self.process = subprocess.Popen(
-            [LETHED, "--data-dir", os.path.join(self.dir, "data"),
-             "--http-listen", f"127.0.0.1:{self.port}", *self.flags],
-            stdout=self.log, stderr=subprocess.STDOUT)
-        self.wait_ready()
-
-    def restart(self):
-        self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(30)
-        check(code == 0, f"lethed exited with {code}:\n{self.log_text()}")
-        self.start()
-
-    def wait_ready(self, seconds=30):
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            if self.process.poll() is not None:
-                raise Failed(f"lethed exited with {self.process.returncode}:\n{self.log_text()}")
-            try:
-                if Client(self, record=False).get("/readyz").status == 200:
-                    return
-            except OSError:
-                pass
-            time.sleep(0.05)
-        raise Failed(f"lethed is not ready after {seconds} s:\n{self.log_text()}")
-
-    def log_text(self):
-        """Reads the whole log. Opens the file again, because the daemon writes at the position of the inherited
-        descriptor."""
-        with open(self.log.name, encoding="utf-8", errors="replace") as file:
-            return file.read()
-
-    def stop(self):
-        code = None
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-            try:
-                code = self.process.wait(30)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
-        text = self.log_text()[-3000:]
-        self.log.close()
-        shutil.rmtree(self.dir, ignore_errors=True)
-        return code, text
-
-
-class Reply:
-    def __init__(self, method, target, status, headers, body):
-        self.method, self.target, self.status = method, target, status
-        self.headers, self.body = headers, body
-
-    @property
-    def type(self):
-        return self.headers.get("content-type", "").split(";")[0]
-
-    @property
-    def json(self):
-        return json.loads(self.body)
-
-    @property
-    def lines(self):
-        return [json.loads(line) for line in self.body.decode().split("\n") if line]
-
-    def __repr__(self):
-        return f"{self.method} {self.target} -> {self.status} {self.body[:300]!r}"
-
-
-class Client:
+class Client(Connection):
     """Keeps one connection open. Every reply is recorded in Client.replies for the last test."""
     replies = []
 
     def __init__(self, daemon, record=True):
-        self.daemon, self.record, self.connection = daemon, record, None
+        super().__init__(daemon.port, 40, daemon.trust)
+        self.record = record
 
-    def ask(self, method, target, body=None, headers=None, expect=None):
-        if isinstance(body, (dict, list)):
-            body = json.dumps(body)
-        if isinstance(body, str):
-            body = body.encode()
-        headers = {**({} if body is None else JSON), **(headers or {})}
-        if self.connection is None:
-            if self.daemon.trust:
-                self.connection = http.client.HTTPSConnection(
-                    "127.0.0.1", self.daemon.port, timeout=40, context=self.daemon.trust)
-            else:
-                self.connection = http.client.HTTPConnection("127.0.0.1", self.daemon.port,
-                                                             timeout=40)
-        try:
-            self.connection.request(method, target, body=body, headers=headers)
-            answer = self.connection.getresponse()
-            data = answer.read()
-        except (http.client.HTTPException, OSError):
-            self.connection.close()
-            self.connection = None
-            raise
-        reply = Reply(method, target, answer.status,
-                      {k.lower(): v for k, v in answer.getheaders()}, data)
-        if answer.will_close:
-            self.connection.close()
-            self.connection = None
+    def exchange(self, method, target, body, headers):
+        reply = super().exchange(method, target, body, headers)
+        reply.headers = {name.lower(): value for name, value in reply.headers.items()}
         if self.record:
             Client.replies.append(reply)
-        if expect is not None:
-            check(reply.status == expect, f"wanted {expect}:", reply)
         return reply
 
     def get(self, target, headers=None, expect=None):
@@ -166,14 +36,14 @@ class Client:
     def delete(self, target, headers=None, expect=None):
         return self.ask("DELETE", target, headers=headers, expect=expect)
 
-    def send(self, channel, payload="aGk=", expect=201, **more):
+    def send(self, channel, payload="hi", expect=201, **more):
         return self.post(f"{path_of(channel)}/messages", {"payload": payload, **more},
                          expect=expect).json
 
     def fill(self, channel, count):
         """Sends count messages with the payloads "1", "2", ..."""
         for start in range(1, count + 1, 1000):
-            batch = [{"payload": str(n), "payload_encoding": "utf8"}
+            batch = [{"payload": str(n)}
                      for n in range(start, min(start + 1000, count + 1))]
             reply = self.post(f"{path_of(channel)}/messages:batch", {"messages": batch}, expect=200)
             equal(reply.json["failed"], 0, "failed")
@@ -214,10 +84,13 @@ def seqs(page):
     return [message["message_seq"] for message in page["messages"]]
 
 
-def raw(daemon, data, seconds=10):
+def raw(daemon, data, seconds=40):
     """Sends bytes unchanged. Returns what is received until the connection ends or a reply is complete."""
     with socket.create_connection(("127.0.0.1", daemon.port), timeout=seconds) as sock:
-        sock.sendall(data)
+        try:
+            sock.sendall(data)
+        except ConnectionError:  # the server has refused the first part
+            pass
         got = b""
         try:
             while True:
@@ -248,11 +121,8 @@ def record_raw(data, got):
 
 def lethectl(daemon, words):
     """Runs a shell command line in which `lethectl` talks to the daemon."""
-    environment = dict(os.environ, LETHE_SERVER=f"127.0.0.1:{daemon.port}",
-                       PATH=os.path.dirname(LETHECTL) + ":" + os.environ["PATH"])
-    done = subprocess.run(["bash", "-c", "set -o pipefail; " + words], env=environment, capture_output=True,
-                          text=True, timeout=60, check=False)
-    return done.returncode, done.stdout, done.stderr
+    return run(["bash", "-c", "set -o pipefail; " + words], may_fail=True, LETHE_SERVER=daemon.address,
+               PATH=BIN + ":" + os.environ["PATH"])
 
 
 def all_channels(daemon):

@@ -10,7 +10,8 @@ import subprocess
 import tempfile
 import time
 
-from lib import LETHECTL, LETHED, MAKE_CERTS, Client, Daemon, check, equal, raw
+from ..cluster.lib import LETHECTL, LETHED, LETHE_BENCH, Daemon, check, equal, wait_job, wait_until
+from .lib import MAKE_CERTS, Client, raw
 
 ROLES = {"ops": "admin,metrics", "app": "read,write", "part": "read@2/room-,delete@2/room-"}
 
@@ -26,19 +27,17 @@ class Guarded:
     """A daemon with tokens, and a client for each token."""
 
     def __init__(self, *flags):
-        self.flags = flags
+        self.daemon = Daemon(*flags)
+        self.file = os.path.join(self.daemon.directory, "tokens")
+        self.daemon.arguments += ["--auth-tokens-file", self.file]
+        self.tokens = {name: make_token(name, roles, self.file) for name, roles in ROLES.items()}
 
     def __enter__(self):
-        self.dir = tempfile.TemporaryDirectory(prefix="lethe-tokens-")
-        self.file = os.path.join(self.dir.name, "tokens")
-        self.tokens = {name: make_token(name, roles, self.file) for name, roles in ROLES.items()}
-        self.daemon = Daemon("--auth-tokens-file", self.file, *self.flags)
+        self.daemon.__enter__()
         return self
 
-    def __exit__(self, *_fault):
-        code, _log = self.daemon.stop()
-        self.dir.cleanup()
-        equal(code, 0, "exit code")
+    def __exit__(self, *fault):
+        self.daemon.__exit__(*fault)
 
     def ask(self, who, method, target, body=None, expect=None, token=None):
         headers = {} if body is None else {"Content-Type": "application/json"}
@@ -46,16 +45,6 @@ class Guarded:
         if token is not None:
             headers["Authorization"] = f"Bearer {token}"
         return Client(self.daemon).ask(method, target, body, headers, expect)
-
-    def reload(self, words):
-        """Sends SIGHUP and waits until the log has these words."""
-        self.daemon.process.send_signal(signal.SIGHUP)
-        end = time.monotonic() + 10
-        while time.monotonic() < end:
-            if words in self.daemon.log_text():
-                return
-            time.sleep(0.05)
-        check(False, f"no '{words}' in", self.daemon.log_text())
 
 
 def test_roles(_daemon):
@@ -68,7 +57,7 @@ def test_roles(_daemon):
         equal(refused.headers["www-authenticate"], 'Bearer realm="lethe"')
         for token in ("", "x", it.tokens["app"][:-1], it.tokens["app"] + "x"):
             it.ask(None, "GET", messages, token=token or None, expect=401)
-        it.ask("app", "POST", messages, {"payload": "aGk="}, expect=201)
+        it.ask("app", "POST", messages, {"payload": "hi"}, expect=201)
         it.ask("app", "GET", messages, expect=200)
         equal(it.ask("app", "DELETE", messages + "?start_seq=1&end_seq=1", expect=403).json["code"],
               "forbidden")
@@ -90,9 +79,7 @@ def logged(daemon, room, *wanted):
     start are ignored."""
     def seen():
         return [line for line in daemon.log_text().splitlines() if f" {room}: " in line and "path=/readyz" not in line]
-    end = time.monotonic() + 5
-    while len(seen()) < len(wanted) and time.monotonic() < end:
-        time.sleep(0.02)
+    wait_until(lambda: len(seen()) >= len(wanted), 5, f"{room} lines with {wanted}", pause=0.02)
     time.sleep(0.1)
     lines = seen()
     equal(len(lines), len(wanted), lines)
@@ -104,7 +91,7 @@ def logged(daemon, room, *wanted):
 def test_operator_of_deletes(_daemon):
     """The delete log and the audit log have the name of the token, whatever the request says."""
     with Guarded() as it:
-        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "c2VjcmV0LXBheWxvYWQ="},
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "secret-payload"},
                expect=201)
         done = it.ask("part", "POST", "/v1/channels/2/room-1/deletes",
                       {"start_seq": 1, "end_seq": 1, "operator": "somebody", "reason": "because"},
@@ -127,7 +114,7 @@ def test_operator_of_deletes(_daemon):
 def test_limited_tokens_learn_nothing_of_other_channels(_daemon):
     with Guarded() as it:
         it.tokens["all"] = make_token("all", "write,delete", it.file)
-        it.reload("reloaded the tokens")
+        it.daemon.reload("reloaded the tokens")
         it.ask("all", "POST", "/v1/channels/2/other/messages", {"payload": ""}, expect=201)
         there = it.ask("all", "DELETE", "/v1/channels/2/other", expect=200).json["delete_id"]
         missing = there + "0"
@@ -169,20 +156,20 @@ def test_reload(_daemon):
     with Guarded() as it:
         it.tokens["new"] = make_token("new", "read", it.file)
         it.ask("new", "GET", "/v1/cluster", expect=401)
-        it.reload("reloaded the tokens count=4")
+        it.daemon.reload("reloaded the tokens count=4")
         it.ask("new", "GET", "/v1/cluster", expect=200)
         with open(it.file, "a", encoding="utf-8") as file:
             file.write("broken read\n")
-        it.reload("tokens:5: the third word must be 'sha256:'")
+        it.daemon.reload("tokens:5: the third word must be 'sha256:'")
         it.ask("new", "GET", "/v1/cluster", expect=200)
         with open(it.file, "w", encoding="utf-8") as file:
             file.write("# all gone\n")
-        it.reload("has no tokens")
+        it.daemon.reload("has no tokens")
         it.ask("new", "GET", "/v1/cluster", expect=200)
         it.ask(None, "GET", "/v1/cluster", expect=401)
 
 
-SECRET = "Zm9yLW5vYm9keS1lbHNl"  # a payload as the API returns it
+SECRET = "Zm9yLW5vYm9keS1lbHNl"  # valid as text and as base64
 PLAIN = base64.b64decode(SECRET).decode()
 
 
@@ -191,9 +178,9 @@ def test_no_secrets_in_the_log(_daemon):
     stray = "lethe_stray-token-of-32-letters-xyz"
     with Guarded("--log-level", "debug") as it:
         it.tokens["all"] = make_token("all", "read,write,delete,admin", it.file)
-        it.reload("reloaded the tokens")
+        it.daemon.reload("reloaded the tokens")
         room = "/v1/channels/2/room-1"
-        payload = {"payload": SECRET, "from_uid": "u", "client_msg_no": "n-1"}
+        payload = {"payload": SECRET, "payload_encoding": "base64", "from_uid": "u", "client_msg_no": "n-1"}
         it.ask("all", "POST", room + "/messages", payload, expect=201)
         it.ask("all", "POST", room + "/messages", payload, expect=200)
         it.ask("all", "POST", room + "/messages", {"payload": {"text": PLAIN}, "payload_encoding": "json"}, expect=201)
@@ -203,7 +190,7 @@ def test_no_secrets_in_the_log(_daemon):
         it.ask("all", "POST", "/message/send", {"channel_id": "room-1", "channel_type": 2,
                                                 "from_uid": "u", "payload": SECRET})
         it.ask("all", "GET", room + "/messages", expect=200)
-        it.ask("all", "POST", room + "/messages", {"payload": SECRET + "*"}, expect=400)
+        it.ask("all", "POST", room + "/messages", {"payload": SECRET + "*", "payload_encoding": "base64"}, expect=400)
         it.ask("all", "POST", room + "/messages", {"payload": SECRET, "nonsense": SECRET})
         it.ask("all", "POST", room + "/messages", '{"payload": "' + SECRET, expect=400)
         it.ask("all", "POST", room + "/deletes", {"seqs": [1], "reason": "because"}, expect=200)
@@ -212,7 +199,7 @@ def test_no_secrets_in_the_log(_daemon):
         it.ask("part", "GET", "/v1/channels", expect=403)
         with open(it.file, "a", encoding="utf-8") as file:
             file.write(f"ops2 {stray} sha256:{'0' * 64}\n")
-        it.reload("the second word must be a list of roles")
+        it.daemon.reload("the second word must be a list of roles")
         log = it.daemon.log_text()
         check(" debug " in log, "nothing at the level debug")
         for secret in [*it.tokens.values(), stray, SECRET, PLAIN]:
@@ -269,9 +256,8 @@ def test_access_log(_daemon):
         log = it.daemon.log_text()
         for secret in [*it.tokens.values(), SECRET, PLAIN, "stray-token", "somebody", "redirect"]:
             check(secret not in log, secret)
-    daemon = Daemon("--log-access=true")
-    try:
-        seen = bench(f"127.0.0.1:{daemon.port}", "single", "-n", "8000", "-c", "32")
+    with Daemon("--log-access=true") as daemon:
+        seen = bench(daemon.address, "single", "-n", "8000", "-c", "32")
         equal(seen.returncode, 0, seen.stderr)
         seconds = json.loads(seen.stdout)["seconds"] + 2
         time.sleep(1.1)
@@ -281,8 +267,6 @@ def test_access_log(_daemon):
         check(len(lines) <= 1000 * seconds + 100, len(lines), seconds)
         left_out = sum(int(found) for found in re.findall(r" suppressed=(\d+)", "\n".join(lines)))
         check(left_out > 0 and len(lines) + left_out >= 8000, len(lines), left_out)
-    finally:
-        daemon.stop()
 
 
 def ctl(daemon, *words, **environment):
@@ -301,10 +285,9 @@ def test_tls(_daemon):
         make()
         authority, tokens = os.path.join(folder, "ca.crt"), os.path.join(folder, "tokens")
         token = make_token("all", "read,write,delete,admin", tokens)
-        daemon = Daemon("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
-                        "--http-tls-key", os.path.join(folder, "node-1.key"),
-                        "--auth-tokens-file", tokens, authority=authority)
-        try:
+        with Daemon("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
+                    "--http-tls-key", os.path.join(folder, "node-1.key"),
+                    "--auth-tokens-file", tokens, authority=authority) as daemon:
             client = Client(daemon)
             client.get("/v1/cluster", expect=401)
             client.get("/v1/cluster", headers={"Authorization": "Bearer " + token}, expect=200)
@@ -324,19 +307,13 @@ def test_tls(_daemon):
             before = ssl.get_server_certificate(("127.0.0.1", daemon.port))
             make("--days", "30")
             daemon.process.send_signal(signal.SIGHUP)
-            end = time.monotonic() + 10
-            while ssl.get_server_certificate(("127.0.0.1", daemon.port)) == before:
-                check(time.monotonic() < end, daemon.log_text())
-                time.sleep(0.05)
+            wait_until(lambda: ssl.get_server_certificate(("127.0.0.1", daemon.port)) != before, 10, "a new certificate")
             client.get("/livez", expect=200)  # the existing connection
             Client(daemon).get("/livez", expect=200)
-        finally:
-            code, log = daemon.stop()
-        equal(code, 0, log)
 
 
 def bench(target, *words, **environment):
-    return subprocess.run([os.path.join(os.path.dirname(LETHED), "lethe-bench"), *words, "--quiet", "--json", "--target", target],
+    return subprocess.run([LETHE_BENCH, *words, "--quiet", "--json", "--target", target],
                           capture_output=True, text=True, check=False, timeout=120,
                           env={"PATH": os.environ["PATH"], **environment})
 
@@ -347,11 +324,10 @@ def test_load_over_tls(_daemon):
         subprocess.run([MAKE_CERTS, folder, "api", "1"], check=True, capture_output=True)
         authority, tokens = os.path.join(folder, "ca.crt"), os.path.join(folder, "tokens")
         token = make_token("all", "read,write,delete", tokens)
-        daemon = Daemon("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
-                        "--http-tls-key", os.path.join(folder, "node-1.key"), "--auth-tokens-file", tokens,
-                        authority=authority)
-        target = f"https://127.0.0.1:{daemon.port}"
-        try:
+        with Daemon("--http-tls-certificate", os.path.join(folder, "node-1.crt"),
+                    "--http-tls-key", os.path.join(folder, "node-1.key"), "--auth-tokens-file", tokens,
+                    authority=authority) as daemon:
+            target = f"https://{daemon.address}"
             for words in (["single", "-n", "500"], ["ndjson", "-n", "20"], ["raw", "-n", "50", "-s", "200000"],
                           ["stream", "-n", "5000"],
                           ["page", "-n", "100", "--limit", "1000", "--preload", "1000", "-s", "600"],
@@ -373,20 +349,14 @@ def test_load_over_tls(_daemon):
             anonymous = bench(target, "single", "-n", "1", "--cacert", authority)
             equal(anonymous.returncode, 1, anonymous.stderr)
             check("unauthorized" in anonymous.stderr, anonymous.stderr)
-        finally:
-            code, log = daemon.stop()
-        equal(code, 0, log)
 
 
 def test_own_name(_daemon):
     """Without tokens, a node is reached by its configured name, and by no other name with a dot."""
-    daemon = Daemon("--http-advertise", "node-1.example.org:5001")
-    try:
+    with Daemon("--http-advertise", "node-1.example.org:5001") as daemon:
         for name, status in [("node-1.example.org", 200), ("NODE-1.example.org:80", 200), ("example.org", 403)]:
             for path, expected in {"/v1/cluster": status, "/version": status, "/readyz": 200, "/ui/": 200}.items():
                 equal(raw(daemon, f"GET {path} HTTP/1.1\r\nHost: {name}\r\n\r\n".encode())[0], expected, name + path)
-    finally:
-        daemon.stop()
 
 
 def test_invalid_files(_daemon):
@@ -415,21 +385,15 @@ def test_invalid_files(_daemon):
 
 def test_files_are_private(_daemon):
     """Whatever the mode of the data directory and the umask are, no other user can read payloads."""
-    before = os.umask(0o022)
-    try:
-        daemon = Daemon()
-        data = os.path.join(daemon.dir, "data")
+    with Daemon(wrapper=("sh", "-c", 'umask 022; exec "$@"', "sh")) as daemon:
+        data = daemon.data_dir
         os.chmod(data, 0o755)
         daemon.restart()
         client = Client(daemon, record=False)
         client.send((2, "private"), SECRET)
         backup = client.post("/v1/admin/backups", {"name": "b"}, expect=202).json
-        while client.get(f"/v1/jobs/{backup['id']}", expect=200).json["state"] in ("queued", "running"):
-            time.sleep(0.05)
+        wait_job(client, f"/v1/jobs/{backup['id']}")
         check("other users can list the data directory" in daemon.log_text(), daemon.log_text())
         found = [os.path.join(top, name) for top, _, names in os.walk(data) for name in names]
         check(any(name.endswith(".sst") for name in found) and any(name.endswith(".log") for name in found), found)
         equal([name for name in found if os.stat(name).st_mode & 0o077], [])
-    finally:
-        os.umask(before)
-        daemon.stop()

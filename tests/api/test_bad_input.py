@@ -3,8 +3,9 @@
 import gzip
 import http.client
 
-from contract import Contract, concrete
-from lib import Client, Daemon, Failed, all_channels, check, equal, raw
+from ..cluster.lib import Daemon, Failure, check, equal
+from .contract import Contract, concrete
+from .lib import Client, all_channels, raw
 
 CHANNEL = "/v1/channels/2/bad-input"
 MESSAGES = CHANNEL + "/messages"
@@ -59,14 +60,16 @@ CASES = [
     ("POST", MESSAGES, '"text"', None, 400, "bad_parameter", "object"),
     ("POST", MESSAGES, "null", None, 400, "bad_parameter", "object"),
     ("POST", MESSAGES, "{}", None, 400, "bad_parameter", "'payload'"),
-    ("POST", MESSAGES, '{"payload":1}', None, 400, "bad_parameter", "'payload'"),
-    ("POST", MESSAGES, '{"payload":null}', None, 400, "bad_parameter", "'payload'"),
-    ("POST", MESSAGES, '{"payload":["a"]}', None, 400, "bad_parameter", "'payload'"),
-    ("POST", MESSAGES, '{"payload":"a"}', None, 400, "bad_parameter", "set 'payload_encoding'"),
-    ("POST", MESSAGES, '{"payload":"aGk"}', None, 400, "bad_parameter", "base64"),
-    ("POST", MESSAGES, '{"payload":"aGl="}', None, 400, "bad_parameter", "base64"),
-    ("POST", MESSAGES, '{"payload":"aG k="}', None, 400, "bad_parameter", "base64"),
-    ("POST", MESSAGES, '{"payload":"_-=="}', None, 400, "bad_parameter", "base64"),
+    ("POST", MESSAGES, '{"payload":1}', None, 400, "bad_parameter", "set 'payload_encoding'"),
+    ("POST", MESSAGES, '{"payload":null}', None, 400, "bad_parameter", "set 'payload_encoding'"),
+    ("POST", MESSAGES, '{"payload":["a"],"payload_encoding":"base64"}', None, 400, "bad_parameter", "must be a string"),
+    ("POST", MESSAGES, '{"payload":true}', None, 400, "bad_parameter", "set 'payload_encoding'"),
+    ("POST", MESSAGES, '{"payload":{},"payload_encoding":"utf8"}', None, 400, "bad_parameter", "must be a string"),
+    ("POST", MESSAGES, '{"payload":"a","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
+    ("POST", MESSAGES, '{"payload":"aGk","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
+    ("POST", MESSAGES, '{"payload":"aGl=","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
+    ("POST", MESSAGES, '{"payload":"aG k=","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
+    ("POST", MESSAGES, '{"payload":"_-==","payload_encoding":"base64"}', None, 400, "bad_parameter", "base64"),
     ("POST", MESSAGES, '{"payload":"","payload_encoding":"hex"}', None, 400, "bad_parameter",
      "payload_encoding"),
     ("POST", MESSAGES, '{"payload":"","payload_encoding":1}', None, 400, "bad_parameter",
@@ -127,7 +130,9 @@ CASES = [
     ("GET", "ftp://x/livez", None, None, 400, "bad_request", "'/'"),
     # sizes
     ("POST", MESSAGES, "x" * (1024 * 1024 + 1), TEXT, 413, "too_large", "'http.max_message_bytes' is 1048576"),
-    ("POST", MESSAGES, '{"payload":"' + "A" * (1398104 + 4) + '"}', None, 413, "too_large",
+    ("POST", MESSAGES, '{"payload":"' + "x" * (1024 * 1024 + 1) + '"}', None, 413, "too_large",
+     "'http.max_message_bytes' is 1048576"),
+    ("POST", MESSAGES, '{"payload":"' + "A" * 1398104 + '","payload_encoding":"base64"}', None, 413, "too_large",
      "'http.max_message_bytes' is 1048576"),
     ("POST", MESSAGES, "x" * (8 * 1024 * 1024 + 1), TEXT, 413, "too_large",
      "'http.max_body_bytes' is 8388608"),
@@ -219,6 +224,8 @@ CASES = [
     ("POST", DELETES, '{"before":1760000000000000}', None, 400, "bad_parameter", "milliseconds"),  # microseconds
     ("POST", DELETES, '{"before":"1760000000000000"}', None, 400, "bad_parameter", "milliseconds"),
     ("POST", DELETES, '{"before":1760000000}', None, 400, "bad_parameter", "milliseconds"),  # seconds
+    ("POST", DELETES, '{"before":17600000000000}', None, 400, "bad_parameter", "future"),
+    ("POST", DELETES, '{"before":"2539-01-01T00:00:00Z"}', None, 400, "bad_parameter", "future"),
     ("POST", DELETES, '{"before":"-30"}', None, 400, "bad_parameter", "before"),
     ("GET", MESSAGES + "?since=1760000000", None, None, 400, "bad_parameter", "milliseconds"),
     ("GET", DELETES + "?until=1760000000000000", None, None, 400, "bad_parameter", "milliseconds"),
@@ -233,7 +240,7 @@ CASES = [
     ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "If-None-Match": "*"}, 501,
      "not_supported", "'expected_last_seq'"),
     ("DELETE", CHANNEL, None, {"If-None-Match": '"5-0"'}, 501, "not_supported", "'If-None-Match'"),
-    ("POST", MESSAGES + ":batch", '{"atomic":true,"messages":[{"payload":""},{"payload":"!"}]}', None, 400,
+    ("POST", MESSAGES + ":batch", '{"atomic":true,"messages":[{"payload":""},{"payload":1}]}', None, 400,
      "bad_parameter", "'atomic' belongs in the query"),
     # batches
     ("POST", MESSAGES + ":batch?atomic=2", '{"messages":[]}', None, 400, "bad_parameter", "atomic"),
@@ -264,7 +271,7 @@ def test_cases(daemon):
         except (OSError, http.client.HTTPException) as fault:
             faults.append(f"{method} {target[:80]} {str(body)[:60]!r}: {fault!r}")
     if faults:
-        raise Failed("\n  ".join([f"{len(faults)} of {len(CASES)}"] + faults))
+        raise Failure("\n  ".join([f"{len(faults)} of {len(CASES)}"] + faults))
     equal(all_channels(daemon), before, "the state after bad input")
 
 
@@ -307,7 +314,7 @@ def test_raw_requests(daemon):
             post + b"Content-Type: application/json\r\nContent-Type: text/plain\r\n"
             b"Content-Length: 14\r\n\r\n" + body,
             b"GET " + b"/" * 60000 + b" HTTP/1.1\r\n" + host + b"\r\n"]:
-        status, reply = raw(daemon, data, 5)
+        status, reply = raw(daemon, data)
         check(status == 0 or 400 <= status < 500 or status == 501, data[:80], reply[:200])
     Client(daemon).get("/livez", expect=200)
     equal(all_channels(daemon), before, "the state after raw requests")
@@ -317,22 +324,19 @@ def test_expect_continue(daemon):
     """With Expect: 100-continue, a body is refused before it is sent."""
     head = (b"POST " + MESSAGES.encode() + b" HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
             b"Content-Length: 99999999\r\nExpect: 100-continue\r\n\r\n")
-    status, reply = raw(daemon, head, 5)
+    status, reply = raw(daemon, head)
     equal(status, 413, reply[:200])
 
 
 def test_limits_from_configuration(_daemon):
     """Limits from the configuration apply, and errors name them."""
-    small = Daemon("--http-max-body-bytes", "4096", "--http-max-message-bytes", "1000")
-    try:
+    with Daemon("--http-max-body-bytes", "4096", "--http-max-message-bytes", "1000") as small:
         client = Client(small)
         reply = client.post("/v1/channels/1/a/messages", "x" * 1001, TEXT, expect=413)
         check("1000" in reply.json["detail"], reply)
         reply = client.post("/v1/channels/1/a/messages", "x" * 4097, TEXT, expect=413)
         check("4096" in reply.json["detail"], reply)
         client.post("/v1/channels/1/a/messages", "x" * 1000, TEXT, expect=201)
-    finally:
-        small.stop()
 
 
 def extreme_requests(document):
@@ -360,14 +364,10 @@ def extreme_requests(document):
 
 def test_extreme_values(_daemon):
     """No value ends the daemon, or causes an internal error."""
-    daemon = Daemon()
-    try:
+    with Daemon() as daemon:
         client = Client(daemon, record=False)
         for method, target, body in extreme_requests(client.get("/openapi.json", expect=200).json):
-            if ":tail" in target:
+            if ":tail" in target or target.startswith("/v1/changes"):  # these never end
                 continue
             reply = client.ask(method, target, body)
             check(reply.status < 500 or reply.status in (501, 503), reply, str(body)[:200])
-    finally:
-        code, log = daemon.stop()
-    equal(code, 0, log)

@@ -2,7 +2,8 @@
 """Batches of messages."""
 import json
 
-from lib import NDJSON, Client, check, equal, path_of, seqs
+from ..cluster.lib import check, equal
+from .lib import NDJSON, Client, path_of, seqs
 
 
 def lines_of(items):
@@ -12,19 +13,19 @@ def lines_of(items):
 def test_json_batch(daemon):
     client, channel = Client(daemon), (2, "batch")
     reply = client.post(f"{path_of(channel)}/messages:batch",
-                        {"messages": [{"payload": "aGk="}, {"payload": "x", "payload_encoding": "utf8"},
-                                      {"payload": [1], "payload_encoding": "json"}]}, expect=200).json
+                        {"messages": [{"payload": "hi"}, {"payload": "AP8B", "payload_encoding": "base64"},
+                                      {"payload": [1]}]}, expect=200).json
     equal((reply["ok"], reply["failed"]), (3, 0))
     equal([r["message_seq"] for r in reply["results"]], [1, 2, 3])
     equal([r["status"] for r in reply["results"]], [201] * 3)
     equal(len({r["message_id"] for r in reply["results"]}), 3)
-    equal([m["payload"] for m in client.page(channel)["messages"]], ["aGk=", "x", [1]])
+    equal([m["payload"] for m in client.page(channel)["messages"]], ["hi", "AP8B", [1]])
 
 
 def test_ndjson_batch(daemon):
     client, channel = Client(daemon), (2, "ndjson")
     reply = client.post(f"{path_of(channel)}/messages:batch",
-                        lines_of([{"payload": "aGk="}] * 5) + "\n", NDJSON, expect=200)
+                        lines_of([{"payload": "hi"}] * 5) + "\n", NDJSON, expect=200)
     equal(reply.type, "application/x-ndjson")
     equal([line.get("message_seq") for line in reply.lines], [1, 2, 3, 4, 5, None])
     equal(reply.lines[-1], {"done": True, "ok": 5, "failed": 0})
@@ -37,12 +38,12 @@ def test_ndjson_batch(daemon):
 
 def test_invalid_messages_fail_alone(daemon):
     client, channel = Client(daemon), (2, "bad-items")
-    client.send(channel, client_msg_no="n", payload="b25l")
-    items = [{"payload": "aGk="}, {"payload": "!"}, {}, 5, {"payload": "", "from_uid": 7},
+    client.send(channel, client_msg_no="n", payload="one")
+    items = [{"payload": "hi"}, {"payload": 1}, {}, 5, {"payload": "", "from_uid": 7},
              {"payload": "", "client_msg_no": ""}, {"payload": "", "expected_last_seq": -1},
-             {"payload": "", "payload_encoding": "hex"}, {"payload": "dHdv", "client_msg_no": "n"},
-             {"payload": "b25l", "client_msg_no": "n"}, {"payload": "", "expected_last_seq": 99},
-             {"payload": "YQ=="}]
+             {"payload": "", "payload_encoding": "hex"}, {"payload": "two", "client_msg_no": "n"},
+             {"payload": "one", "client_msg_no": "n"}, {"payload": "", "expected_last_seq": 99},
+             {"payload": "a"}]
     reply = client.post(f"{path_of(channel)}/messages:batch", {"messages": items}, expect=200).json
     equal([r["status"] for r in reply["results"]],
           [201, 400, 400, 400, 400, 400, 400, 400, 422, 200, 412, 201])
@@ -76,7 +77,7 @@ def test_limits(daemon):
     client.post(target, lines_of(many), NDJSON, expect=413)
     equal(client.page(channel)["last_seq"], 0)
     equal(client.post(target, {"messages": many[:1024]}, expect=200).json["ok"], 1024)
-    large = {"payload": "a" * (1024 * 1024 + 1), "payload_encoding": "utf8"}
+    large = {"payload": "a" * (1024 * 1024 + 1)}
     reply = client.post(target, {"messages": [large, {"payload": ""}]}, expect=200).json
     equal([r["status"] for r in reply["results"]], [413, 201])
     check("1048576" in reply["results"][0]["detail"], reply)
@@ -85,22 +86,22 @@ def test_limits(daemon):
 def test_atomic(daemon):
     client, channel = Client(daemon), (2, "atomic")
     target = f"{path_of(channel)}/messages:batch?atomic=1"
-    good = {"payload": "aGk="}
+    good = {"payload": "hi"}
     reply = client.post(target, {"messages": [good, good, good]}, expect=200).json
     equal([r["message_seq"] for r in reply["results"]], [1, 2, 3])
     equal(len({r["log_index"] for r in reply["results"]}), 1)
-    bad = client.post(target, {"messages": [good, {"payload": "!"}, good]}, expect=400).json
+    bad = client.post(target, {"messages": [good, {"payload": 1}, good]}, expect=400).json
     equal(bad["index"], 1)
     first = {**good, "expected_last_seq": 9}
     refused = client.post(target, {"messages": [first, good]}, expect=412).json
     equal((refused["code"], refused["index"], refused["last_seq"]), ("seq_mismatch", 0, 3))
     check("the last seq after this batch is 3" in refused["detail"], refused)
     client.post(target, {"messages": [good, first]}, expect=400)
-    client.send(channel, "b25l", client_msg_no="n")
-    client.post(target, {"messages": [good, {"payload": "dHdv", "client_msg_no": "n"}]}, expect=422)
+    client.send(channel, "one", client_msg_no="n")
+    client.post(target, {"messages": [good, {"payload": "two", "client_msg_no": "n"}]}, expect=422)
     equal(client.page(channel)["last_seq"], 4)
     # A duplicate is not an error: it returns the first result, and the rest is stored.
-    reply = client.post(target, {"messages": [good, {"payload": "b25l", "client_msg_no": "n"}, good]},
+    reply = client.post(target, {"messages": [good, {"payload": "one", "client_msg_no": "n"}, good]},
                         expect=200).json
     equal([(r["message_seq"], r["duplicate"]) for r in reply["results"]],
           [(5, False), (4, True), (6, False)])
@@ -110,8 +111,7 @@ def test_atomic(daemon):
 
 def test_across_channels(daemon):
     client = Client(daemon)
-    items = [{"channel_type": n % 3, "channel_id": f"cross-{n % 40}", "payload": str(n),
-              "payload_encoding": "utf8"} for n in range(400)]
+    items = [{"channel_type": n % 3, "channel_id": f"cross-{n % 40}", "payload": str(n)} for n in range(400)]
     reply = client.post("/v1/messages:batch", {"messages": items}, expect=200).json
     equal((reply["ok"], reply["failed"]), (400, 0))
     wanted = {}
@@ -142,7 +142,7 @@ def test_across_channels_bad_names(daemon):
 def test_order_within_a_batch(daemon):
     """Messages with expected_last_seq do not change the order within a channel."""
     client, channel = Client(daemon), (2, "batch-order")
-    items = [{"payload": str(n), "payload_encoding": "utf8"} for n in range(6)]
+    items = [{"payload": str(n)} for n in range(6)]
     items[1]["expected_last_seq"] = 1
     items[2]["expected_last_seq"] = 2
     items[4]["expected_last_seq"] = 99

@@ -1,17 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 """Many busy connections, clients that disconnect, and slow clients."""
+import resource
 import selectors
 import signal
 import socket
 import threading
 import time
 
-from lib import Client, Daemon, Failed, check, equal
+from ..cluster.lib import Daemon, Failure, check, equal
+from .lib import Client
 
 REQUEST = b"GET /v1/channels/3/busy/messages?limit=1&consistency=local HTTP/1.1\r\nHost: x\r\n\r\n"
-BODY = b'{"payload":"aGk="}'
+BODY = b'{"payload":"text"}'
 SEND = (b"POST /v1/channels/3/busy/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
         b"Content-Length: %d\r\n\r\n%s" % (len(BODY), BODY))
+OTHER_FILES = 256  # of the daemon, or of this process
 
 
 class Busy:
@@ -29,7 +32,7 @@ class Busy:
         """Returns whether a whole reply was received."""
         data = self.sock.recv(65536)
         if not data:
-            raise Failed("the server closed a busy connection")
+            raise Failure("the server closed a busy connection")
         self.got += data
         head, mark, body = self.got.partition(b"\r\n\r\n")
         if not mark:
@@ -39,7 +42,7 @@ class Busy:
             return False
         is_refused = b'"queue_full"' in body  # allowed under load, but not counted as served
         if not is_refused and not head.startswith((b"HTTP/1.1 200", b"HTTP/1.1 201")):
-            raise Failed(f"{head[:20]} {body}")
+            raise Failure(f"{head[:20]} {body}")
         self.got, self.answers = b"", self.answers + 1
         self.served += not is_refused
         return True
@@ -56,7 +59,7 @@ def run_busy(daemon, count, request, seconds):
     while open_requests > 0:
         events = selector.select(15)
         if not events:
-            raise Failed(f"{open_requests} of {count} connections stall")
+            raise Failure(f"{open_requests} of {count} connections stall")
         for key, _ in events:
             if key.data.read():
                 if time.monotonic() < end or key.data.answers < 2:
@@ -85,8 +88,13 @@ def test_512(daemon):
 
 
 def test_1024(daemon):
-    run_busy(daemon, 1024, REQUEST, 3)
-    run_busy(daemon, 1024, SEND, 2)
+    """The usual soft limit of open files is 1,024. If the hard limit is as low, it sets the number of connections."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    limit = max(soft, min(hard, 1024 + OTHER_FILES))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+    count = min(1024, limit - OTHER_FILES, hard // 2 - hard // 64)  # the daemon keeps descriptors for its store
+    run_busy(daemon, count, REQUEST, 3)
+    run_busy(daemon, count, SEND, 2)
 
 
 def test_clients_disconnect(daemon):
@@ -128,8 +136,7 @@ def test_slow_clients(daemon):
 
 def test_long_upload(_daemon):
     """A body that keeps arriving is served, although it takes longer than http.request_timeout."""
-    daemon = Daemon("--http-request-timeout", "1s")
-    try:
+    with Daemon("--http-request-timeout", "1s") as daemon:
         with socket.create_connection(("127.0.0.1", daemon.port), timeout=20) as sock:
             sock.sendall(b"POST /v1/channels/2/upload/messages HTTP/1.1\r\nHost: localhost\r\n"
                          b"Content-Type: text/plain\r\nContent-Length: 60000\r\n\r\n")
@@ -139,14 +146,12 @@ def test_long_upload(_daemon):
             reply = sock.recv(65536)
         check(reply.startswith(b"HTTP/1.1 201"), reply)
         equal(Client(daemon).page((2, "upload"))["last_seq"], 1)
-    finally:
-        daemon.stop()
 
 
 def test_stops_with_waiting_reads(_daemon):
     """A read that waits for a distant index gets a reply when the server stops, and does not delay the stop. A read
     whose index is reached gets its reply at once."""
-    waited, answers = Daemon(), {}
+    answers = {}
 
     def ask(name, target):
         try:
@@ -154,7 +159,7 @@ def test_stops_with_waiting_reads(_daemon):
         except OSError as fault:
             answers[name] = (fault, time.monotonic())
 
-    try:
+    with Daemon() as waited:
         sent = Client(waited, record=False).send((1, "waits"))
         target = "/v1/channels/1/waits/messages?min_index="
         readers = [threading.Thread(target=ask, args=(name, f"{target}{index}&consistency={name}"))
@@ -177,5 +182,3 @@ def test_stops_with_waiting_reads(_daemon):
             check(at - started < 2, name, at - started)
         equal(waited.process.wait(20), 0)
         check(time.monotonic() - started < 5, time.monotonic() - started)
-    finally:
-        waited.stop()

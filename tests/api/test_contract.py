@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compares the replies of all other tests with the contract, api/openapi.yaml."""
-from contract import Contract, concrete
-from lib import Client, Failed, check
+from ..cluster.lib import Failure, check
+from .contract import Contract, concrete
+from .lib import Client
 
 
 def contract_of(daemon):
@@ -13,11 +14,11 @@ def test_replies(daemon):
     for reply in Client.replies:
         try:
             contract.check_reply(reply)
-        except (Failed, KeyError, ValueError) as fault:
+        except (Failure, KeyError, ValueError) as fault:
             faults.append(f"{fault!r}: {reply!r}"[:600])
     check(len(Client.replies) > 300 or not faults, len(Client.replies))
     if faults:
-        raise Failed("\n  ".join([f"{len(faults)} of {len(Client.replies)} replies"] + faults[:20]))
+        raise Failure("\n  ".join([f"{len(faults)} of {len(Client.replies)} replies"] + faults[:20]))
 
 
 def test_every_route_was_tested(daemon):

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Cross-origin requests: allowed origins, the headers of all replies, and preflight requests without a token."""
-from lib import Client, Daemon, check, equal
-from test_access import Guarded
+from ..cluster.lib import Daemon, check, equal
+from .lib import Client
+from .test_access import Guarded
 
 APP, OTHER = "https://app.example.org", "https://evil.example.org"
 PATH = "/v1/channels/2/cors/messages"
@@ -16,14 +17,14 @@ def told(reply):
 def every_kind(client, origin, may_send=True):
     headers = {} if origin is None else {"Origin": origin}
     body = dict(headers, **{"Content-Type": "application/json"})
-    yield client.ask("POST", PATH, {"payload": "aGk="}, body, 201 if may_send else 403)
+    yield client.ask("POST", PATH, {"payload": "hi"}, body, 201 if may_send else 403)
     yield client.ask("GET", PATH, None, headers, 200)
     yield client.ask("HEAD", PATH, None, headers, 200)
     yield client.ask("GET", "/v1/channels/2/cors:export", None, headers, 200)
     yield client.ask("GET", "/v1/nothing", None, headers, 404)
     yield client.ask("PUT", PATH, None, headers, 405)
     yield client.ask("POST", PATH, "{", body, 400 if may_send else 403)
-    yield client.ask("POST", PATH, {"payload": "aGk="}, dict(headers, **{"Content-Type": "application/pdf"}), 415)
+    yield client.ask("POST", PATH, {"payload": "hi"}, dict(headers, **{"Content-Type": "application/pdf"}), 415)
     yield client.ask("OPTIONS", PATH, None, headers, 204)
 
 
@@ -33,8 +34,7 @@ def test_disabled_by_default(daemon):
 
 
 def test_listed_origins(_daemon):
-    daemon = Daemon("--http-cors-origins", f"{APP},http://localhost:3000")
-    try:
+    with Daemon("--http-cors-origins", f"{APP},http://localhost:3000") as daemon:
         client = Client(daemon)
         for reply in every_kind(client, APP):
             equal(reply.headers[ALLOW + "origin"], APP, reply)
@@ -48,20 +48,15 @@ def test_listed_origins(_daemon):
                 equal(told(reply), {"vary": "Origin"}, reply)
         own = client.ask("GET", PATH, None, {"Origin": "http://localhost:3000"}, 200)
         equal(own.headers[ALLOW + "origin"], "http://localhost:3000")
-    finally:
-        daemon.stop()
 
 
 def test_any_origin(_daemon):
-    daemon = Daemon("--http-cors-origins", "*")
-    try:
+    with Daemon("--http-cors-origins", "*") as daemon:
         for reply in every_kind(Client(daemon), OTHER):
             equal(reply.headers[ALLOW + "origin"], "*", reply)
             check("vary" not in reply.headers, reply)
         for reply in every_kind(Client(daemon), None):
             equal(told(reply), {}, reply)
-    finally:
-        daemon.stop()
 
 
 def test_preflight(_daemon):
@@ -88,10 +83,7 @@ def test_preflight(_daemon):
 
 
 def test_wukong_and_metrics(_daemon):
-    daemon = Daemon("--http-cors-origins", APP)
-    try:
+    with Daemon("--http-cors-origins", APP) as daemon:
         client = Client(daemon)
         for target in ("/metrics", "/readyz", "/ui/", "/v1/slots"):
             equal(client.ask("GET", target, None, {"Origin": APP}).headers[ALLOW + "origin"], APP, target)
-    finally:
-        daemon.stop()

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """All forms of deletes, their replies and their results."""
+import contextlib
 import json
 import os
 import re
 import subprocess
+import tempfile
 import time
 
-from lib import LETHED, Client, Daemon, check, equal, path_of, seqs
+from ..cluster.lib import LETHE_BENCH, Daemon, Failure, check, equal, wait_job, wait_until
+from .lib import Client, path_of, seqs
 
 
 def filled(client, name, count=20):
@@ -41,7 +44,7 @@ def test_forms(daemon):
                        ({"ranges": [[5, 6], [1, 2], [2, 5]]}, range(7, 21)),
                        ({"seqs": [7, 9, 7]}, [n for n in range(1, 21) if n not in (7, 9)]),
                        ({"through_seq": 18}, [19, 20]), ({"keep": 2}, [19, 20]), ({"keep": 0}, []),
-                       ({"before": "9999-01-01T00:00:00Z"}, []),
+                       ({"before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))}, []),
                        ({"before": int(time.time() * 1000) + 100000}, [])]:
         channel, path = filled(client, f"delete-form-{form}")
         answer = client.post(f"{path}/deletes", form, expect=200).json
@@ -183,10 +186,9 @@ def found_in_file(name, texts):
 
 def test_erase(_daemon):
     """After an immediate purge no file of the node has the messages, in each form of a delete."""
-    daemon = Daemon("--storage-ballast-bytes", "0")
-    try:
+    with Daemon("--storage-ballast-bytes", "0") as daemon:
         client = Client(daemon)
-        folder = os.path.join(daemon.dir, "data")
+        folder = daemon.data_dir
         forms = {"range": lambda path: client.delete(f"{path}/messages?start_seq=1&end_seq=3&erase=1", expect=200),
                  "body": lambda path: client.post(f"{path}/deletes", {"through_seq": 3, "erase": True}, expect=200),
                  "channel": lambda path: client.delete(f"{path}?erase=true", expect=200)}
@@ -194,58 +196,80 @@ def test_erase(_daemon):
             path = f"/v1/channels/2/erase-{name}"
             secrets = [os.urandom(12).hex() for _ in range(3)]
             for secret in secrets:
-                client.post(f"{path}/messages", {"payload": secret, "payload_encoding": "utf8"}, expect=201)
+                client.post(f"{path}/messages", {"payload": secret}, expect=201)
             equal(found_in_files(folder, secrets), set(secrets))
             answer = delete(path).json
             status = client.get(f"/v1/deletes/{answer['delete_id']}?wait=purged&timeout=45s", expect=200).json
             equal((status["applied_everywhere"], status["purged_everywhere"]), (True, True), status)
             check(status["replicas"][0]["purged_at"] >= answer["deleted_at"], status)
             equal(found_in_files(folder, secrets), set(), name)
-    finally:
-        daemon.stop()
 
 
-def test_erase_replaces_backups(_daemon):
-    """A backup that has an erased message is replaced by a new one. An ordinary delete leaves it alone."""
-    daemon = Daemon("--storage-ballast-bytes", "0")
-    try:
-        client = Client(daemon)
-        folder = os.path.join(daemon.dir, "data")
-        path = "/v1/channels/2/erase-backup"
-        secrets = [os.urandom(12).hex() for _ in range(2)]
-        for secret in secrets:
-            client.post(f"{path}/messages", {"payload": secret, "payload_encoding": "utf8"}, expect=201)
-        client.post("/v1/admin/backups", {"name": "before"}, expect=202)
+def back_up(client, **body):
+    """Makes a backup, and returns the state in which its job ended."""
+    return wait_job(client, client.post("/v1/admin/backups", body, expect=202).headers["location"])["state"]
 
-        def backups():
-            return {it["id"]: it["state"] for it in client.get("/v1/admin/backups", expect=200).json["backups"]}
-        end = time.monotonic() + 30
-        while backups() != {"before": "verified"}:
-            check(time.monotonic() < end, backups())
-            time.sleep(0.1)
-        client.delete(f"{path}/messages?start_seq=1&end_seq=1", expect=200)
-        equal(list(backups()), ["before"])
-        answer = client.delete(f"{path}/messages?start_seq=2&end_seq=2&erase=1", expect=200).json
-        status = client.get(f"/v1/deletes/{answer['delete_id']}?wait=purged&timeout=45s", expect=200).json
-        equal(status["purged_everywhere"], True, status)
-        equal(found_in_files(folder, secrets), set())
-        equal([state for name, state in backups().items() if name != "before"], ["verified"])
-    finally:
-        daemon.stop()
+
+def backups(client):
+    return {it["id"]: it["path"] for it in client.get("/v1/admin/backups", expect=200).json["backups"]}
+
+
+def erase_secret(client, secret):
+    """Stores a message, makes the backup 'before', and erases the message. Returns the id of the delete."""
+    client.post("/v1/channels/2/erase-backup/messages", {"payload": secret}, expect=201)
+    equal(back_up(client, name="before"), "done")
+    gone = client.delete("/v1/channels/2/erase-backup?erase=1", expect=200).json["delete_id"]
+    status = client.get(f"/v1/deletes/{gone}?wait=purged&timeout=45s", expect=200).json
+    equal(status["purged_everywhere"], True, status)
+    return gone
+
+
+def test_erase_leaves_backups(_daemon):
+    """A backup keeps an erased message, and the certificate says so, until an administrator replaces the backups."""
+    with Daemon("--storage-ballast-bytes", "0") as daemon:
+        client, secret = Client(daemon), os.urandom(12).hex()
+        certificate = f"/v1/deletes/{erase_secret(client, secret)}/certificate"
+        equal(list(backups(client)), ["before"])
+        equal(found_in_files(backups(client)["before"], [secret]), {secret})
+        equal([it["id"] for it in client.get(certificate, expect=200).json["backups"]], ["before"])
+        equal(back_up(client, name="after", replace=True), "done")
+        equal(list(backups(client)), ["after"])
+        equal(found_in_files(daemon.data_dir, [secret]), set())
+        equal(client.get(certificate, expect=200).json["backups"], [])
+        with open(os.path.join(backups(client)["after"], "manifest"), "w", encoding="utf-8") as file:
+            file.write("damaged")
+        equal(back_up(client, name="last", replace=True), "failed")  # one remains
+        equal(set(backups(client)), {"after", "last"})
+
+
+def test_nodes_share_a_backup_dir(_daemon):
+    """Two nodes with the same id, of clusters with the same id, remove neither each other's backups nor other files."""
+    with tempfile.TemporaryDirectory() as share:
+        foreign = [os.path.join(share, name, "precious") for name in ("dump", ".part-dump")]
+        for path in foreign:
+            os.mkdir(os.path.dirname(path))
+            with open(path, "w", encoding="utf-8"):
+                pass
+        flags = ("--storage-ballast-bytes", "0", "--storage-backup-dir", share)
+        with Daemon(*flags) as first, contextlib.ExitStack() as later:
+            one = Client(first)
+            erase_secret(one, "secret")
+            two = Client(later.enter_context(Daemon(*flags)))
+            erase_secret(two, "secret")
+            equal(back_up(one, name="after", replace=True), "done")
+            equal((list(backups(one)), list(backups(two))), (["after"], ["before"]))
+            two.ask("DELETE", "/v1/admin/backups/dump", expect=404)
+            check(all(map(os.path.exists, foreign)), os.listdir(share))
 
 
 def test_beside_each_other(_daemon):
     """On a single node, rows that change while a delete is checked do not look damaged."""
-    bench = os.path.join(os.path.dirname(LETHED), "lethe-bench")
-    daemon = Daemon()
-    try:
+    with Daemon() as daemon:
         for number in range(4):
-            done = subprocess.run([bench, "delete", "--delete-size", "20", "-c", "32", "--channels", "4", "--preload", "5000",
-                                   "--prefix", f"beside-{number}-", "-t", f"127.0.0.1:{daemon.port}", "--json", "-q"],
+            done = subprocess.run([LETHE_BENCH, "delete", "--delete-size", "20", "-c", "32", "--channels", "4", "--preload", "5000",
+                                   "--prefix", f"beside-{number}-", "-t", daemon.address, "--json", "-q"],
                                   capture_output=True, text=True, check=False, timeout=60)
             equal(json.loads(done.stdout)["refused"], 0, done.stderr)
-    finally:
-        daemon.stop()
 
 
 def test_if_match(daemon):
@@ -312,22 +336,19 @@ def test_log(daemon):
 
 def test_metrics_of_unpurged_deletes(_daemon):
     """The metrics say what is still in the files. A restart only forgets the size, until those deletes are purged."""
-    daemon = Daemon()
-
     def expect(**wanted):
-        end = time.monotonic() + 30
-        while True:
+        def shown():
             text = Client(daemon).get("/metrics", expect=200).body.decode()
-            found = {name: int(value) for name, value in re.findall(r"^lethe_erasure_pending_(\w+) (\d+)$", text, re.M)}
-            if found == wanted:
-                return int(re.search(r"^lethe_erasure_oldest_pending_timestamp_seconds (\d+)$", text, re.M)[1])
-            check(time.monotonic() < end, f"{found} instead of {wanted}")
-            time.sleep(0.1)
-    try:
+            found = re.findall(r"^lethe_erasure_pending_(\w+) (\d+)$", text, re.M)
+            equal({name: int(value) for name, value in found}, wanted)
+            return text
+        text = wait_until(shown, 30, "the metrics of the deletes", pause=0.1, ignore=Failure)
+        return int(re.search(r"^lethe_erasure_oldest_pending_timestamp_seconds (\d+)$", text, re.M)[1])
+    with Daemon() as daemon:
         client = Client(daemon)
         equal(expect(deletes=0, messages=0, bytes=0), 0)
         for name in ("unpurged-a", "unpurged-b"):
-            client.post(f"/v1/channels/2/{name}/messages:batch", {"messages": [{"payload": "abcdefgh"}] * 5}, expect=200)
+            client.post(f"/v1/channels/2/{name}/messages:batch", {"messages": [{"payload": "abcdef"}] * 5}, expect=200)
         client.delete("/v1/channels/2/unpurged-a/messages?start_seq=2&end_seq=3", expect=200)
         client.delete("/v1/channels/2/unpurged-a/messages?start_seq=1&end_seq=3", expect=200)
         client.delete("/v1/channels/2/unpurged-b/messages?start_seq=5&end_seq=5", expect=200)
@@ -342,5 +363,3 @@ def test_metrics_of_unpurged_deletes(_daemon):
             gone = client.delete(f"/v1/channels/2/{name}?erase=1", expect=200).json["delete_id"]
             client.get(f"/v1/deletes/{gone}?wait=purged&timeout=40s", expect=200)
         equal(expect(deletes=0, messages=0, bytes=0), 0)
-    finally:
-        daemon.stop()

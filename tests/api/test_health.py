@@ -3,13 +3,13 @@
 import base64
 import json
 import os
+import pathlib
 import re
-import signal
 import subprocess
-import tempfile
-import time
 
-from lib import LETHECTL, Client, Daemon, Failed, check, equal
+from ..cluster.lib import LETHECTL, Daemon, Failure, check, equal, wait_job, wait_until
+from .lib import Client
+from .test_reload import Reloaded
 
 
 def test_livez(daemon):
@@ -107,7 +107,7 @@ def test_metrics_promtool(daemon):
         done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True,
                               check=False, timeout=30)
     except FileNotFoundError:
-        raise Failed("no promtool: scripts/install-deps test") from None
+        raise Failure("no promtool: scripts/install-deps test") from None
     words = (done.stdout + done.stderr).decode().splitlines()
     named = ["lethe_message_delete_records_count", "lethe_raft_log_count", "lethe_replica_lag_count"]
     equal([line.split()[0] for line in words], named, "names that promtool complains about")
@@ -116,14 +116,11 @@ def test_metrics_promtool(daemon):
 
 def test_metrics_prefix(_daemon):
     """metrics.prefix replaces the prefix of every name of Lethe."""
-    daemon = Daemon("--metrics-prefix", "wukongim_")
-    try:
+    with Daemon("--metrics-prefix", "wukongim_") as daemon:
         text = Client(daemon, record=False).get("/metrics", expect=200).body.decode()
         for line in text.splitlines():
             check(re.match(r"(# (HELP|TYPE) )?(wukongim|process)_[a-z0-9_]+[ {]", line), line)
         check("lethe_" not in text, "the default prefix is still used")
-    finally:
-        daemon.stop()
 
 
 def test_metrics_cost_little(daemon):
@@ -157,7 +154,7 @@ def test_metrics_count(daemon):
 def test_alarms(daemon):
     """A new node has no alarms, and an invalid alarm id is refused."""
     client = Client(daemon)
-    equal(client.get("/v1/alarms", expect=200).json, {"alarms": [], "more": False})
+    equal(client.get("/v1/alarms", expect=200).json, {"alarms": [], "overdue": [], "more": False})
     for name in ["1-nospace", "1-nothing", "2-nospace", "nospace", "x-nospace", "1-"]:
         equal(client.ask("POST", f"/v1/alarms/{name}:clear", expect=404).json["code"], "not_found")
     text = client.get("/metrics", expect=200).body.decode()
@@ -168,35 +165,26 @@ def test_alarms(daemon):
 def test_active_alarm(_daemon):
     """If the disk has less free space than the soft limit, the alarm is active and cannot be cleared, and sends get
     507."""
-    daemon = Daemon("--storage-soft-free-bytes", "1024GiB")
-    try:
+    with Daemon("--storage-soft-free-bytes", "1024GiB") as daemon:
         client = Client(daemon)
-        for _ in range(100):
-            alarms = client.get("/v1/alarms", expect=200).json["alarms"]
-            if alarms:
-                break
-            time.sleep(0.1)
+        alarms = wait_until(lambda: client.get("/v1/alarms", expect=200).json["alarms"], 10, "an alarm")
         equal([(a["id"], a["kind"], a["node"], a["active"]) for a in alarms],
               [("1-nospace", "nospace", 1, True)])
         check("storage.soft_free_bytes" in alarms[0]["detail"], alarms)
         equal(client.ask("POST", "/v1/alarms/1-nospace:clear", expect=409).json["code"], "conflict")
-        equal(client.post("/v1/channels/1/full/messages", {"payload": "aGk="}, expect=507).json["code"],
+        equal(client.post("/v1/channels/1/full/messages", {"payload": "hi"}, expect=507).json["code"],
               "disk_full")
         client.delete("/v1/channels/1/full", expect=200)
         metrics = client.get("/metrics").body.decode()
         check('lethe_alarms{kind="nospace"} 1\n' in metrics)
         check('lethe_http_errors_total{error="disk_full"} 1\n' in metrics)
-    finally:
-        daemon.stop()
 
 
 def test_alarm_after_a_restart(_daemon):
     """An alarm remains after a restart until it is cleared."""
-    daemon = Daemon()
-    kept = os.path.join(daemon.dir, "data", "alarms")
-    try:
-        with open(kept, "w", encoding="utf-8") as file:
-            file.write("lethe-alarms 1\ncorrupt 1760000000000 1760000000001 2 slot 3: a row\n")
+    with Daemon() as daemon:
+        kept = pathlib.Path(daemon.data_dir, "alarms")
+        kept.write_text("lethe-alarms 1\ncorrupt 1760000000000 1760000000001 2 slot 3: a row\n")
         daemon.restart()
         client = Client(daemon)
         alarm, = client.get("/v1/alarms", expect=200).json["alarms"]
@@ -205,57 +193,29 @@ def test_alarm_after_a_restart(_daemon):
         equal(client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=200).json,
               {"id": "1-corrupt", "cleared": True})
         client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=404)
-        for _ in range(100):
-            with open(kept, encoding="utf-8") as file:
-                if file.read() == "lethe-alarms 1\n":
-                    break
-            time.sleep(0.1)
+        wait_until(lambda: kept.read_text() == "lethe-alarms 1\n", 10, "the alarm is removed from the file")
         daemon.restart()
         equal(Client(daemon).get("/v1/alarms", expect=200).json["alarms"], [])
-        with open(kept, "w", encoding="utf-8") as file:
-            file.write("nonsense")
+        kept.write_text("nonsense")
         daemon.restart()
         check("cannot read the saved alarms" in daemon.log_text())
-    finally:
-        daemon.stop()
 
 
 def test_reload_of_the_log(_daemon):
     """SIGHUP applies levels, modules and format, and logs options that need a restart. A wrong file changes nothing."""
-    with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as file:
-        def write(text):
-            file.seek(0)
-            file.truncate()
-            file.write(text)
-            file.flush()
-        write("log: {level: error}\n")
-        daemon = Daemon("--config", file.name)
-        try:
-            def reload(text, wanted):
-                """Returns what was logged since then, once it has the wanted words."""
-                before = len(daemon.log_text())
-                write(text)
-                daemon.process.send_signal(signal.SIGHUP)
-                for _ in range(100):
-                    new = daemon.log_text()[before:]
-                    if wanted in new:
-                        return new
-                    time.sleep(0.05)
-                raise Failed(f"'{wanted}' was not logged: {new!r}")
-            equal(daemon.log_text(), "", "logged at level error")
-            text = reload("log: {level: error, modules: [lethed=info]}\n", "configuration reloaded")
-            check(" info lethed: " in text, text)
-            text = reload("log: {level: error, modules: [lethed=loud]}\n", "cannot reload the configuration")
-            check("'log.modules' has 'lethed=loud'" in text, text)
-            text = reload("log: {level: error, modules: [lethed=info], format: json}\n"
-                          "cluster: {slot_count: 8}\n", "configuration reloaded")
-            lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
-            equal(lines[-1]["module"], "lethed")
-            check("cluster.slot_count" in [line.get("option") for line in lines
-                                           if "cannot be reloaded" in line["message"]], text)
-            Client(daemon).get("/livez", expect=200)
-        finally:
-            daemon.stop()
+    with Reloaded("log: {level: error}\n") as it:
+        equal(it.daemon.log_text(), "", "logged at level error")
+        text = it.reload("log: {level: error, modules: [lethed=info]}\n", "configuration reloaded")
+        check(" info lethed: " in text, text)
+        text = it.reload("log: {level: error, modules: [lethed=loud]}\n", "cannot reload the configuration")
+        check("'log.modules' has 'lethed=loud'" in text, text)
+        text = it.reload("log: {level: error, modules: [lethed=info], format: json}\n"
+                         "cluster: {slot_count: 8}\n", "configuration reloaded")
+        lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
+        equal(lines[-1]["module"], "lethed")
+        check("cluster.slot_count" in [line.get("option") for line in lines
+                                       if "cannot be reloaded" in line["message"]], text)
+        it.client.get("/livez", expect=200)
 
 
 def test_cluster(daemon):
@@ -305,7 +265,7 @@ def test_log_operations(daemon):
     client = Client(daemon)
     sent = client.send((3, "orders"))
     for n in range(5):
-        client.send((3, "orders"), payload="aGk=")
+        client.send((3, "orders"), payload="hi")
     deleted = client.delete("/v1/channels/3/orders/messages?start_seq=1&end_seq=2", expect=200).json
     slot = sent["slot"]
     done = client.post(f"/v1/admin/slots/{slot}/compact-log", {"keep": 2}, expect=200).json
@@ -330,15 +290,6 @@ def test_log_operations(daemon):
     check(client.post(f"/v1/admin/slots/{slot}/full-sync", {"node": 2}).status in (404, 409))
     equal(client.post(f"/v1/admin/slots/{slot}/full-sync", {"node": 1}).status, 409)
     check(client.get("/v1/admin/config").status in (200, 501))
-
-
-def wait_job(client, path):
-    for _ in range(200):
-        job = client.get(path, expect=200).json
-        if job["state"] not in ("queued", "running"):
-            return job
-        time.sleep(0.05)
-    raise Failed(f"{path} did not end: {job}")
 
 
 def test_backups(daemon):
@@ -371,6 +322,9 @@ def test_backups(daemon):
                                          expect=202).headers["location"])
     equal((again["kind"], again["state"]), ("verify_backup", "done"))
     client.post("/v1/admin/backups/never:verify", {}, expect=404)
+    client.post("/v1/admin/backups/never:download", {}, expect=404)
+    archive = client.post("/v1/admin/backups/first:download", {}, expect=200)
+    equal((archive.type, int(archive.headers["content-length"])), ("application/x-tar", len(archive.body)))
     client.ask("DELETE", "/v1/admin/backups/never", expect=404)
     client.ask("DELETE", "/v1/admin/backups/first", expect=200)
     client.ask("DELETE", "/v1/admin/backups/first", expect=404)
@@ -379,12 +333,11 @@ def test_backups(daemon):
 
 def test_compactions(_daemon):
     """A compaction removes the data of deleted messages. The job has an item per family."""
-    daemon = Daemon()
-    try:
+    with Daemon() as daemon:
         client = Client(daemon)
         payload = base64.b64encode(os.urandom(60000)).decode()
         for _ in range(20):
-            client.post("/v1/channels/2/big/messages", {"payload": payload}, expect=201)
+            client.post("/v1/channels/2/big/messages", {"payload": payload, "payload_encoding": "base64"}, expect=201)
         job = wait_job(client, client.post("/v1/admin/compactions", {"family": "messages"},
                                            expect=202).headers["location"])
         equal((job["kind"], job["state"], job["slot"], len(job["items"])), ("compaction", "done", None, 1))
@@ -401,12 +354,10 @@ def test_compactions(_daemon):
         check("delete_log" in refused.json["detail"], refused.json)
         client.post("/v1/admin/compactions", {"family": 7}, expect=400)
         client.post("/v1/admin/compactions", {"family": ""}, expect=400)
-        equal(subprocess.run([LETHECTL, "store", "compact", "dedup", "--server", f"127.0.0.1:{daemon.port}"],
+        equal(subprocess.run([LETHECTL, "store", "compact", "dedup", "--server", daemon.address],
                              capture_output=True, text=True, check=True,
                              timeout=30).stdout.split("\n")[0].split(),
               ["FAMILY", "RESULT", "BEFORE", "AFTER"])
-    finally:
-        daemon.stop()
 
 
 def test_checks_and_jobs(daemon):

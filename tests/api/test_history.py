@@ -1,15 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Long polls, tails and exports."""
+import contextlib
 import http.client
+import itertools
 import json
 import os
 import re
+import select
 import socket
 import threading
 import time
 
-import lib
-from lib import Client, check, equal, lethectl, path_of, seqs
+from ..cluster.lib import Daemon, Failure, Reply, check, equal, happens, wait_until
+from .lib import Client, lethectl, path_of, raw, seqs
 
 
 def later(seconds, action):
@@ -101,30 +104,27 @@ def test_wait_is_checked(daemon):
 
 def test_long_polls_are_limited_and_end_on_a_stop(_daemon):
     """At most half of the connections can be long polls. A stop ends all of them at once."""
-    daemon = lib.Daemon("--http-max-connections", "20")
     answers, path = [], path_of((4, "stop")) + "/messages?after_seq=0&wait=45s"
 
     def read():
         answers.append(Client(daemon).get(path).status)
     threads = [threading.Thread(target=read) for _ in range(10)]
-    try:
+    with Daemon("--http-max-connections", "20") as daemon:
         for thread in threads:
             thread.start()
-        client, end, refused = Client(daemon), time.monotonic() + 10, None
-        while time.monotonic() < end and refused is None:
-            time.sleep(0.1)
+        client = Client(daemon)
+
+        def refusal():
+            time.sleep(0.1)  # the ten others come first
             reply = client.get(path.replace("45s", "50ms"))
-            refused = reply if reply.status == 503 else None
-        check(refused is not None, "the eleventh long poll was accepted")
+            return reply.status == 503 and reply
+        refused = wait_until(refusal, 10, "the eleventh long poll is refused", pause=0)
         equal(refused.json["code"], "busy")
         check(int(refused.headers["retry-after"]) >= 1)
         client.send((5, "other channel"))
         started = time.monotonic()
-    finally:
-        code, log = daemon.stop()
     for thread in threads:
         thread.join(10)
-    equal(code, 0, log)
     check(time.monotonic() - started < 10, "the stop took long")
     equal(answers, [503] * 10)
 
@@ -165,30 +165,23 @@ class Tail:
         for block in blocks:
             if self.ndjson:
                 line = json.loads(block)
-                self.events.append((line["event"], line["id"], line["data"]))
+                self.events.append((line["event"], line.get("id"), line["data"]))
                 continue
             fields = dict(line.split(": ", 1) for line in block.decode().split("\n"))
             if "event" in fields:
-                self.events.append((fields["event"], fields["id"], json.loads(fields["data"])))
+                self.events.append((fields["event"], fields.get("id"), json.loads(fields["data"])))
 
     def wait(self, count, seconds=10):
         """Returns the first count events that are not `head`."""
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            told = [event for event in self.events if event[0] != "head"]
-            if len(told) >= count:
-                return told[:count]
-            time.sleep(0.01)
-        raise lib.Failed(f"{len(self.events)} events after {seconds} s, at the end {summary_of(self.events)[-20:]}")
+        def told():
+            events = [event for event in self.events if event[0] != "head"]
+            check(len(events) >= count, f"{len(self.events)} events, at the end {summary_of(self.events[-20:])}")
+            return events
+        return wait_until(told, seconds, f"{count} events", pause=0.01, ignore=Failure)[:count]
 
     def find(self, wanted, seconds=10):
         """Waits for an event. Returns False if there is none."""
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            if any(wanted(name, data) for name, _, data in self.events):
-                return True
-            time.sleep(0.01)
-        return False
+        return happens(lambda: any(wanted(name, data) for name, _, data in self.events), seconds, pause=0.01)
 
     def close(self):
         try:
@@ -198,7 +191,7 @@ class Tail:
         self.thread.join(5)
         self.connection.close()
         cut = self.text.rfind(b"\n") + 1
-        Client.replies.append(lib.Reply("GET", self.target, self.status, self.headers, self.text[:cut]))
+        Client.replies.append(Reply("GET", self.target, self.status, self.headers, self.text[:cut]))
 
 
 def summary_of(events):
@@ -208,7 +201,7 @@ def summary_of(events):
             for name, _, data in events if name != "head"]
 
 
-def test_tail_in_log_order(daemon):
+def test_tail_has_messages_and_deletes(daemon):
     client, channel = Client(daemon), (4, "tail")
     client.fill(channel, 3)
     for ndjson in (False, True):
@@ -226,12 +219,12 @@ def test_tail_in_log_order(daemon):
             end = client.send(channel)["message_seq"]
             check(tail.find(lambda name, data: name == "message" and data["message_seq"] == end))
             events = list(tail.events)
-            # Whatever the client has received in time, a delete comes after earlier messages.
+            # Whatever the client has received in time, no message comes after its delete.
             names = summary_of(events)
             for seq in range(last + 1, last + 8):
                 check(seq in names or seq in (last + 2, last + 3, last + 6), names)
             check(("delete", last + 2, last + 3) in names and ("delete", last + 6, last + 6) in names, names)
-            check(names.index(("delete", last + 2, last + 3)) > names.index(last + 5), names)
+            check(not {last + 2, last + 3} & set(names[names.index(("delete", last + 2, last + 3)):]), names)
             check(names.index(("delete", last + 6, last + 6)) < names.index(last + 7), names)
             record = [data for name, _, data in events if name == "delete"][0]
             equal(record["ranges"], [[last + 2, last + 3]])
@@ -253,7 +246,8 @@ def test_tail_from_the_beginning(daemon):
         for name, _, data in events:
             seen += [data["message_seq"]] if name == "message" else \
                 list(range(data["start_seq"], data["end_seq"] + 1))
-        equal(seen, list(range(1, 2001)))
+        equal(sorted(seen), list(range(1, 2001)))
+        check(all(a < b for a, b in itertools.pairwise(x for x in summary_of(events) if isinstance(x, int))))
         check(all(data["delete_id"] is None for name, _, data in events if name == "delete"))
     finally:
         tail.close()
@@ -269,33 +263,31 @@ def test_tail_resumes_anywhere(daemon):
     for n in range(6):
         client.fill(channel, 2)
         client.delete(f"{path}?start_seq={n + 1}&end_seq={n + 1}", expect=200)
-    whole = tail.wait(1 + 12 + 6)
+    check(tail.find(lambda name, data: name == "delete" and data["start_seq"] == 6))
+    check(tail.find(lambda name, data: name == "message" and data["message_seq"] == 13))
     tail.close()
+    whole = [row for row in tail.events if row[0] != "head"]
     for i, event in enumerate(whole):
         for ndjson in (False, True):
             rest = Tail(daemon, f"{path}:tail?after_seq=0", {"Last-Event-ID": event[1]}, ndjson)
             try:
-                got = rest.wait(1) if i + 1 < len(whole) else []
-                time.sleep(0.02)
-                got = [row for row in rest.events if row[0] != "head"]
+                check(rest.find(lambda name, _: name == "head"))
                 # Messages deleted meanwhile are not sent again, only their delete.
-                gone = set(range(1, 7))
-                wanted = [row for row in whole[i + 1:]
-                          if row[0] == "delete" or row[2]["message_seq"] not in gone]
-                equal(summary_of(got), summary_of(wanted), f"after {event}")
+                wanted = [row for row in whole[i + 1:] if row[0] == "delete" or row[2]["message_seq"] > 6]
+                got = [row for row in rest.events if row[0] == "message" or row[2].get("delete_id")]
+                equal(summary_of(got), summary_of(sorted(wanted, key=lambda row: row[0])), f"after {event}")
             finally:
                 rest.close()
     head = Tail(daemon, f"{path}:tail", {"Last-Event-ID": whole[-1][1]})
-    time.sleep(0.2)
+    check(head.find(lambda name, _: name == "head"))
     equal([name for name, _, _ in head.events], ["head"])
     equal(head.events[0][2]["last_seq"], 13)
     head.close()
 
 
-def test_tail_is_reset_when_records_are_gone(_daemon):
-    daemon = lib.Daemon()
-    try:
-        client, channel = Client(daemon), (4, "tail reset")
+def test_tail_tells_deletes_whose_records_are_gone(_daemon):
+    with Daemon() as daemon:
+        client, channel = Client(daemon), (4, "tail away")
         client.fill(channel, 3)
         path = f"{path_of(channel)}/messages"
         tail = Tail(daemon, f"{path}:tail?after_seq=2")
@@ -304,13 +296,27 @@ def test_tail_is_reset_when_records_are_gone(_daemon):
         client.delete(f"{path}?start_seq=1&end_seq=2", expect=200)
         client.post("/v1/admin/delete-log/collect", {"force_floor": True}, expect=200)
         client.send(channel)
-        tail = Tail(daemon, f"{path}:tail", {"Last-Event-ID": place})
-        events = tail.wait(2)
-        equal((events[0][0], summary_of(events)), ("reset", ["reset", 4]))
-        equal((events[0][2]["first_seq"], events[0][2]["reason"]), (3, "deletes_collected"))
+        tail = Tail(daemon, f"{path}:tail?position={place}")
+        equal(summary_of(tail.wait(2)), [("delete", 1, 2), 4])
+        equal(client.get(f"{path}:tail?position={place}&after_seq=1", expect=400).json["code"], "bad_parameter")
+        equal(client.get(f"/v1/channels/4/other/messages:tail?position={place}", expect=400).json["code"], "bad_position")
         tail.close()
-    finally:
-        daemon.stop()
+
+
+def test_many_tails_get_their_own_messages(daemon):
+    """More than one instance of the HTTP library serves them."""
+    client, rooms, links = Client(daemon), [(4, f"many-{n}") for n in range(300)], []
+    with contextlib.ExitStack() as stack:
+        for room in rooms:
+            link = stack.enter_context(socket.create_connection(("127.0.0.1", daemon.port), timeout=60))
+            link.sendall(f"GET {path_of(room)}/messages:tail HTTP/1.0\r\nHost: localhost\r\n\r\n".encode())
+            links.append(stack.enter_context(link.makefile("rb")))
+            check(b"event: head\n" in links[-1])
+        client.post("/v1/messages:batch", {"messages": [{"channel_type": 4, "channel_id": name, "payload": name}
+                                                         for _, name in rooms]}, expect=200)
+        for (_, name), lines in zip(rooms, links):
+            check(b"event: message\n" in lines)
+            equal(json.loads(next(lines)[len("data: "):])["payload"], name)
 
 
 def test_tail_is_checked(daemon):
@@ -326,9 +332,8 @@ def test_tail_is_checked(daemon):
 
 def test_tails_end_on_a_stop(_daemon):
     """The stream ends cleanly, with its last chunk. Slow clients do not delay the stop."""
-    daemon = lib.Daemon()
-    tails, slow = [], []
-    try:
+    slow = []
+    with Daemon() as daemon:
         client, channel = Client(daemon), (4, "tail stop")
         client.fill(channel, 10)
         tails = [Tail(daemon, f"{path_of(channel)}/messages:tail?after_seq=0") for _ in range(5)]
@@ -337,7 +342,7 @@ def test_tails_end_on_a_stop(_daemon):
         big = "x" * 60000
         for _ in range(4):  # far more than any socket buffer
             client.post(f"{path_of(channel)}/messages:batch",
-                        {"messages": [{"payload": big, "payload_encoding": "utf8"}] * 100}, expect=200)
+                        {"messages": [{"payload": big}] * 100}, expect=200)
         for _ in range(3):
             sock = socket.create_connection(("127.0.0.1", daemon.port))
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -349,10 +354,7 @@ def test_tails_end_on_a_stop(_daemon):
         with open(f"/proc/{daemon.process.pid}/status", encoding="utf-8") as status:
             rss = int(re.search(r"VmRSS:\s+(\d+)", status.read())[1])
         check(rss < 400 * 1024, f"{rss} KiB resident")
-    finally:
         started = time.monotonic()
-        code, log = daemon.stop()
-    equal(code, 0, log)
     check(time.monotonic() - started < 20, "the stop took long")
     for tail in tails:
         check(tail.is_over.wait(5))
@@ -388,7 +390,7 @@ def test_export(daemon):
     client.ask("HEAD", f"{path}:export", expect=200)
     # The library must not send the end of a chunked body after HEAD. The connection stays usable.
     for target in (f"{path}:export", f"{path}:tail", f"{path}:export"):
-        status, reply = lib.raw(daemon, f"HEAD {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
+        status, reply = raw(daemon, f"HEAD {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
         equal((status, reply.split(b"\r\n\r\n", 1)[1]), (200, b""))
 
 
@@ -398,7 +400,7 @@ def test_large_export(daemon):
     block = "y" * 200000
     for n in range(12):
         client.post(f"{path_of(channel)}/messages:batch",
-                    {"messages": [{"payload": f"{n}-{i}-{block}", "payload_encoding": "utf8"} for i in range(10)]},
+                    {"messages": [{"payload": f"{n}-{i}-{block}"} for i in range(10)]},
                     expect=200)
     lines = Client(daemon, record=False).get(f"{path_of(channel)}/messages:export", expect=200).lines
     equal([line["payload"][:-200000] for line in lines[:-1]], [f"{n}-{i}-" for n in range(12) for i in range(10)])
@@ -415,12 +417,54 @@ def test_import_of_its_own_export(daemon):
     equal(client.page(channel, "limit=1")["last_seq"], 6000)
 
 
+def test_import_continues_after_bad_lines(daemon):
+    good = """'{"channel_type":2,"channel_id":"bad-lines","payload":""}'"""
+    code, out, err = lethectl(daemon, f"printf '%s\\n' {good} '{{' '[]' '{{}}' {good} | lethectl import -q")
+    check(code != 0 and "stored 2 messages" in out and "3 failed" in out, code, out, err)
+    equal(re.findall(r"line (\d+):", err), ["2", "3", "4"])
+
+
+def test_tools_read_the_deepest_payload(daemon):
+    Client(daemon).send((2, "deep"), json.loads("[" * 64 + "]" * 64), payload_encoding="json")
+    code, out, err = lethectl(daemon, "lethectl export 2/deep -q | lethectl import -q && lethectl get 2/deep")
+    check(code == 0 and "stored 1 " in out, code, out, err)
+
+
+def test_places_of_readers(_daemon):
+    """An EventSource that finds no place receives a retry time. A place is free soon after its client has left."""
+    def ask(target, accept="*/*"):
+        sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=40)
+        sock.sendall(f"GET /v1/channels/2/a/{target} HTTP/1.1\r\nHost: x\r\nAccept: {accept}\r\n\r\n".encode())
+        return sock
+
+    def wait_for(status, target=None):
+        def has_status():
+            if Client(daemon, record=False).get("/v1/channels/2/a/messages?after_seq=0&wait=1ms").status == status:
+                return True
+            for sock in select.select(readers, [], [], 0)[0] if target else []:
+                if sock.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 503":  # the request above had its place
+                    readers[readers.index(sock)] = ask(target)
+                    sock.close()
+            return False
+        wait_until(has_status, 12, f"a reply with {status}", pause=0.1)  # a tail writes something after 15 s
+    with Daemon("--http-max-connections", "8") as daemon:
+        for target in ("messages:tail", "messages?after_seq=0&wait=45s"):
+            readers = [ask(target) for _ in range(4)]
+            wait_for(503, target)
+            with ask("messages:tail", "text/event-stream") as sock, sock.makefile("rb") as file:
+                equal(file.readline(), b"HTTP/1.1 200 OK\r\n")
+                check(b"retry: 1000\n" in file)
+            for sock in readers:
+                sock.close()
+            wait_for(200)
+
+
 def test_import_of_deleted_messages(daemon):
     """Deleted messages stay deleted, and the import says so."""
     client, channel = Client(daemon), (2, "import-deleted")
     for name in ("a", "b", "c"):
         client.send(channel, client_msg_no=name, from_uid="u")
-    file = os.path.join(daemon.dir, "exported")
+    file = os.path.join(daemon.directory, "exported")
     equal(lethectl(daemon, f"lethectl export 2/import-deleted --file {file}")[0], 0)
     client.delete(f"{path_of(channel)}/messages?start_seq=2&end_seq=3", expect=200)
     code, out, err = lethectl(daemon, f"lethectl import {file}")

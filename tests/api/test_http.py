@@ -5,7 +5,8 @@ import re
 import socket
 import time
 
-from lib import Client, check, equal, raw
+from ..cluster.lib import check, equal
+from .lib import Client, raw
 
 
 def test_head_and_options(daemon):
@@ -105,7 +106,7 @@ def test_pretty(daemon):
 def test_request_ids(daemon):
     client = Client(daemon)
     equal(client.get("/version", {"X-Request-Id": "abc.DEF_1-2"}).headers["x-request-id"], "abc.DEF_1-2")
-    for bad in ["", " ", "a b", "x" * 65, "ä", "a/b"]:
+    for bad in ["", " ", "a b", "x" * 65, "ä", "a/b", "user-0123456789abcdef"]:
         got = client.get("/version", {"X-Request-Id": bad.encode()}).headers["x-request-id"]
         check(got != bad and 1 <= len(got) <= 64, got)
     ids = {client.get("/version").headers["x-request-id"] for _ in range(50)}
@@ -130,50 +131,85 @@ def test_versions_of_http(daemon):
 
 
 SMUGGLED = b"DELETE /v1/channels/2/smuggled HTTP/1.1\r\nHost: localhost\r\n\r\n"
-MALFORMED = [
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nContent-Length : %d\r\n\r\n" % len(SMUGGLED)),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nTransfer-Encoding : chunked\r\n\r\n%x\r\n" % len(SMUGGLED)),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nTransfer-Encoding\t: chunked\r\n\r\n%x\r\n" % len(SMUGGLED)),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nX: 1\r\n folded\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\n Host: a\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nX: 1\r\n Content-Length: %d\r\nHost: a\r\n\r\n" % len(SMUGGLED)),
-    (400, b"GET /livez HTTP/1.1\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nHost: a\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.0\r\nHost: a\r\nHost: b\r\n\r\n"),
-    (400, b"GET /livez x HTTP/1.1\r\nHost: a\r\n\r\n"),
-    (400, b"GET  /livez HTTP/1.1\r\nHost: a\r\n\r\n"),
-    (400, b"GET /livez\t HTTP/1.1\r\nHost: a\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nX: a\0b\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nX: a\0\0Y\0b\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nX: a\0\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nX\0: a\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nX: a\rContent-Length: 5\r\n\r\n"),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\nContent-Length: %d\r\n\r\n" % len(SMUGGLED)),
-    (400, b"GET /livez HTTP/1.1\r\nHost: a\r\n: b\r\n\r\n"),
-    (400, b"POST /v1/channels/2/a/messages HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
-    (501, b"POST /v1/channels/2/a/messages HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n"),
-    (501, b"POST /v1/channels/2/a/messages HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n"
-          b"Transfer-Encoding: identity\r\n\r\n0\r\n\r\n"),
+GET = b"GET /livez HTTP/1.1\r\nHost: a\r\n"
+POST = b"POST /v1/channels/2/smuggled/messages HTTP/1.1\r\nHost: a\r\nContent-Type: text/plain\r\n"
+CHUNKED = POST.replace(b"smuggled", b"chunks") + b"Transfer-Encoding: chunked\r\n\r\n"
+REFUSED = [
+    GET + b"Content-Length : %d\r\n\r\n" % len(SMUGGLED),
+    GET + b"Transfer-Encoding : chunked\r\n\r\n%x\r\n" % len(SMUGGLED),
+    GET + b"Transfer-Encoding\t: chunked\r\n\r\n%x\r\n" % len(SMUGGLED),
+    GET + b"X: 1\r\n Content-Length: %d\r\n\r\n" % len(SMUGGLED),
+    # The missing blanks make up for the bytes of the fold.
+    GET + b"A:1\r\nB:1\r\nContent-Length:\r\n %d\r\n\r\n" % len(SMUGGLED),
+    GET + b"A:1\r\nB:1\r\nTransfer-Encoding:\r\n chunked\r\n\r\n%x\r\n" % len(SMUGGLED),
+    GET + b"Content-Length: 0\r\nContent-Length: %d\r\n\r\n" % len(SMUGGLED),
+    GET + b"Content-Length: %d\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" % (5 + len(SMUGGLED)),
+    GET + b"X: a\rContent-Length: 5\r\n\r\n",
+    GET + b"X\0: a\r\n\r\n",
+    GET + b"Host: a\r\n\r\n",
+    b"GET /livez HTTP/1.1\r\n Host: a\r\n\r\n",
+    b"GET /livez HTTP/1.1\r\n\r\n",
+    b"GET /livez HTTP/1.0\r\nHost: a\r\nHost: b\r\n\r\n",
+    b"GET /livez x HTTP/1.1\r\nHost: a\r\n\r\n",
+    b"GET /livez\t HTTP/1.1\r\nHost: a\r\n\r\n",
+    b"POST /v1/channels/2/a/messages HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+]
+# libmicrohttpd 0.9.75 shows these only by their size.
+HIDDEN = [b"X: 1\r\n folded\r\n\r\n", b"X: a\0b\r\n\r\n", b"X: a\0\0Y\0b\r\n\r\n", b"X: a\0\r\n\r\n",
+          b"\0X: a\r\n", b": b\r\n\r\n"]
+# These may be served.
+DOUBTFUL = [GET + rest for rest in HIDDEN] + [
+    # Missing blanks make up for the bytes that are hidden.
+    GET + b"A:a\r\nB:b\r\nC:c\r\nContent-Length: 0\0%d\r\n\r\n" % len(SMUGGLED),
+    GET + b"X:a\r\n:\r\n", GET + b"A:a\r\nB:b\r\nC:c\r\nContent-Lengt: 0\r\n h\r\n\r\n",
+    b"GET  /livez HTTP/1.1\r\nHost: a\r\n\r\n",
+    GET + b"X: a\nContent-Length: 0\r\n\r\n",
+    GET + b"X: a\n\n",
+    CHUNKED + b"1\nx\n0\n\n",
+    CHUNKED + b"1;a\nx\r\n0\r\n\r\n",
+    CHUNKED + b"2;a\r\nx\r\n0\r\n\r\n",
+    CHUNKED + b"1\r\nx\r\n0\r\n\0X: a\r\n",
+    CHUNKED + b"1\r\nxyz0\r\n\r\n",
 ]
 
 
+def only_status(daemon, request):
+    """Sends another request after this one. The server must reply once, and close the connection."""
+    with socket.create_connection(("127.0.0.1", daemon.port), timeout=40) as sock:
+        sock.sendall(request + SMUGGLED + b"GET /livez HTTP/1.0\r\n\r\n")
+        got = b""
+        try:
+            while more := sock.recv(65536):
+                got += more
+        except ConnectionResetError:  # after the reply, because the server did not read everything
+            pass
+    equal(len(re.findall(rb"HTTP/1\.[01] \d{3} ", got)), 1, request)
+    return int(got[9:12])
+
+
 def test_malformed_heads(daemon):
-    """Heads that a proxy may read differently get an error, and the connection is closed: what follows is never run as
-    the next request."""
+    """After a request that a proxy may read differently, the connection is closed: what follows is never run as the next
+    request."""
     client = Client(daemon)
     client.send((2, "smuggled"))
-    for status, head in MALFORMED:
-        with socket.create_connection(("127.0.0.1", daemon.port), timeout=10) as sock:
-            sock.sendall(head + SMUGGLED)
-            got = b""
-            try:
-                while more := sock.recv(65536):
-                    got += more
-            except ConnectionResetError:  # after the reply, because the server did not read everything
-                pass
-        equal(got[:12], b"HTTP/1.1 %d" % status, head)
-        equal(got.count(b"HTTP/1.1 "), 1, head)
-    equal(client.page((2, "smuggled"))["deleted"], [])
+    for request in REFUSED + [POST + rest for rest in HIDDEN]:
+        equal(only_status(daemon, request), 400, request)
+    for request in DOUBTFUL:
+        check(only_status(daemon, request) in (200, 201, 400), request)
+    for coding in [b"gzip, chunked", b"chunked\r\nTransfer-Encoding: identity"]:  # 400 is from libmicrohttpd 1.0
+        check(only_status(daemon, POST + b"Transfer-Encoding: %s\r\n\r\n0\r\n\r\n" % coding) in (400, 501), coding)
+    page = client.page((2, "smuggled"))
+    equal((page["deleted"], page["last_seq"]), ([], 1))
+
+
+def test_blanks_around_values(daemon):
+    """They are not part of the value (RFC 9110, 5.5)."""
+    for value in [b" id ", b" id\t ", b"id", b"  \tid"]:
+        status, reply = raw(daemon, GET + b"X-Request-Id:%s\r\n\r\n" % value)
+        check(status == 200 and b"\r\nX-Request-Id: id\r\n" in reply, value, reply)
+    status, reply = raw(daemon, b"POST /v1/channels/2/blanks/messages HTTP/1.1\r\nHost: a \r\n"
+                        b"Content-Type: text/plain \r\nContent-Length:1\r\n\r\nx")
+    equal(status, 201, reply)
 
 
 def test_long_heads(daemon):

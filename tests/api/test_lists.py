@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Lists of channels and deletes."""
-from lib import Client, check, equal, forged_cursor, path_of
+from ..cluster.lib import check, equal
+from .lib import Client, forged_cursor, path_of
 
 
 def test_channels(daemon):
     client = Client(daemon)
     names = {f"list-{n:03}" for n in range(150)}
-    items = [{"channel_type": 4, "channel_id": name, "payload": "aGk="} for name in names]
+    items = [{"channel_type": 4, "channel_id": name, "payload": "hi"} for name in names]
     client.post("/v1/messages:batch", {"messages": items}, expect=200)
     for limit in (1000, 150, 149, 7):
         got, query = [], f"prefix=list-&type=4&limit={limit}"
@@ -33,9 +34,10 @@ def test_forged_cursors(daemon):
     client.delete("/v1/channels/4/forged/messages?start_seq=1&end_seq=1", expect=200)
     client.delete("/v1/channels/4/forged/messages?start_seq=2&end_seq=2", expect=200)
     for path in lists:
-        cursor = client.get(path, expect=200).json["next_cursor"]
+        page = client.get(path, expect=200).json
+        cursor = page["next_cursor"]
         for numbers in ([0], [0, 2**64 - 1], [2**64 - 1] * 6, [2**63, 1, 1, 1, 1, 1], [1] * 6, [3, 300, 2**63 - 1]):
-            for name in (b"", b"x", b"x" * 256, b"x" * 5000, b"\xff", b"."):
+            for name in (b"", b"x", b"x" * 256, b"x" * 5000, b"\xff", b".", page.get("position", "").encode()):
                 reply = client.get(f"{path}&cursor={forged_cursor(cursor, numbers, name)}")
                 check(reply.status in (200, 400), numbers, name, reply)
     cursor = client.get(lists[0], expect=200).json["next_cursor"]
@@ -48,12 +50,18 @@ def test_journal(daemon):
     client.fill((3, "journal"), 30)
     for seq in range(1, 11):
         client.delete(f"{path}/messages?start_seq={seq}&end_seq={seq}&reason=journal", expect=200)
+    client.ask("PUT", path + "/retention", {"max_messages": 1000}, expect=200)
+    job = client.delete("/v1/users/in-the-journal/messages?block=1", expect=202).json["id"]
     ndjson = {"Accept": "application/x-ndjson"}
     whole = client.get("/v1/deletes?marks=1&limit=10000", ndjson, expect=200).lines
+    equal([line["max_messages"] for line in whole if "max_messages" in line and line["channel_id"] == "journal"], [1000])
+    equal([line["selection"]["from_uid"] for line in whole if line.get("job_id") == job], ["in-the-journal"] * 64)
     marks = [line for line in whole if "through_index" in line]
     equal([line["slot"] for line in marks], list(range(64)))
     known = {}  # each line starts where the previous one of its slot ends
     for line in whole:
+        if "after_index" not in line:  # limits and jobs
+            continue
         check(line["after_index"] <= known.get(line["slot"], 0), line)
         known[line["slot"]] = line.get("through_index", line.get("log_index"))
     pages, cursor = [], ""

@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Operations on nodes, as far as a single node can test them. tests/cluster has the rest."""
-import time
-
-from lib import Client, Daemon, check, equal
+from ..cluster.lib import Daemon, check, equal, wait_until
+from .lib import Client
 
 
 def test_placement(daemon):
@@ -60,16 +59,10 @@ def test_no_operation_yet(daemon):
 
 def test_jobs_of_the_cluster(_daemon):
     """Operations on nodes are listed with the jobs."""
-    daemon = Daemon()
-    try:
+    with Daemon() as daemon:
         client = Client(daemon)
-        for _ in range(100):
-            reply = client.post("/v1/admin/placement", {})
-            if reply.status != 503:  # slot 0 accepts changes now
-                break
-            time.sleep(0.1)
+        reply = wait_until(lambda: (got := client.post("/v1/admin/placement", {})).status != 503 and got, 10,
+                           "slot 0 accepts changes")
         equal((reply.status, reply.headers["location"]), (202, "/v1/jobs/members-1"))
         equal([job["kind"] for job in client.get("/v1/jobs", expect=200).json["jobs"]], ["place_slots"])
         equal(client.get("/v1/jobs/members-1", expect=200).json["items"], [])
-    finally:
-        daemon.stop()

@@ -2,7 +2,8 @@
 """Pages, cursors, consistency."""
 import time
 
-from lib import Client, check, equal, path_of, seqs
+from ..cluster.lib import check, equal
+from .lib import Client, path_of, seqs
 
 CHANNEL = (2, "read")
 PATH = path_of(CHANNEL) + "/messages"

@@ -7,28 +7,27 @@ import re
 import signal
 import socket
 import subprocess
-import tempfile
-import time
 
-from lib import LETHED, Client, Daemon, check, equal
+from ..cluster.lib import LETHED, Daemon, Failure, check, equal, wait_until
+from .lib import Client
 
 
 class Reloaded:
     """A daemon with its own configuration file, which it reloads on request."""
 
     def __init__(self, text=""):
-        self.folder = tempfile.TemporaryDirectory(prefix="lethe-reload-")
-        self.file = os.path.join(self.folder.name, "lethe.yaml")
+        self.daemon = Daemon()
+        self.file = os.path.join(self.daemon.directory, "lethe.yaml")
+        self.daemon.arguments += ["--config", self.file]
         self.write(text)
-        self.daemon = Daemon("--config", self.file)
         self.client = Client(self.daemon)
 
     def __enter__(self):
+        self.daemon.__enter__()
         return self
 
-    def __exit__(self, *_):
-        self.daemon.stop()
-        self.folder.cleanup()
+    def __exit__(self, *fault):
+        self.daemon.__exit__(*fault)
 
     def write(self, text):
         with open(self.file, "w", encoding="utf-8") as file:
@@ -36,14 +35,8 @@ class Reloaded:
 
     def reload(self, text, wanted="configuration reloaded"):
         """Returns what was logged since then."""
-        before = len(self.daemon.log_text())
         self.write(text)
-        self.daemon.process.send_signal(signal.SIGHUP)
-        end = time.monotonic() + 10
-        while wanted not in self.daemon.log_text()[before:]:
-            check(time.monotonic() < end, f"'{wanted}' is not in", self.daemon.log_text()[before:])
-            time.sleep(0.02)
-        return self.daemon.log_text()[before:]
+        return self.daemon.reload(wanted)
 
     def values(self):
         return {it["key"]: it for it in self.client.get("/v1/admin/config", expect=200).json["values"]}
@@ -51,7 +44,7 @@ class Reloaded:
 
 def test_reload_of_limits(_daemon):
     with Reloaded() as it:
-        body = {"payload": "YWFh" * 1000}
+        body = {"payload": "a" * 3000}
         path = "/v1/channels/2/a/messages"
         it.client.post(path, body, expect=201)
         log = it.reload("http: {max_message_bytes: 2KiB}\n")
@@ -77,16 +70,15 @@ def test_reload_of_limits(_daemon):
 def test_reload_of_the_queue(_daemon):
     """With a queue of one command, a batch over many slots is refused except for one of them."""
     with Reloaded() as it:
-        messages = {"messages": [{"channel_type": 2, "channel_id": f"c-{i}", "payload": "aGk="} for i in range(200)]}
+        messages = {"messages": [{"channel_type": 2, "channel_id": f"c-{i}", "payload": "hi"} for i in range(200)]}
+
+        def codes():
+            reply = it.client.post("/v1/messages:batch", messages, expect=200)
+            return {item.get("code") for item in reply.json["results"] if item["status"] != 201}
 
         def wait_for(wanted):
             """The node's loop applies its new options shortly after they are logged."""
-            end = time.monotonic() + 10
-            codes = None
-            while codes != wanted:
-                check(time.monotonic() < end, "codes of refused messages:", codes)
-                reply = it.client.post("/v1/messages:batch", messages, expect=200)
-                codes = {item.get("code") for item in reply.json["results"] if item["status"] != 201}
+            wait_until(lambda: codes() == wanted, 10, f"refused messages have the codes {wanted}", pause=0)
         wait_for(set())
         it.reload("node: {queue_max_commands: 1}\n")
         wait_for({"queue_full"})
@@ -99,20 +91,17 @@ def test_reload_of_retention(_daemon):
     with Reloaded("cluster: {slot_count: 1}\n") as it:
         for _ in range(3):
             it.client.post("/v1/channels/2/a/messages:batch",
-                           {"messages": [{"payload": "aGk=", "client_msg_no": os.urandom(6).hex()}
+                           {"messages": [{"payload": "hi", "client_msg_no": os.urandom(6).hex()}
                                          for _ in range(1000)]}, expect=200)
         for _ in range(1100):
-            it.client.post("/v1/channels/2/a/messages", {"payload": "aGk="}, expect=201)
-        end = time.monotonic() + 10
-        while it.client.get("/v1/slots/0/local", expect=200).json["log_count"] <= 1000:  # updated now and then
-            check(time.monotonic() < end, it.client.get("/v1/slots/0/local").json["log_count"])
-            time.sleep(0.1)
+            it.client.post("/v1/channels/2/a/messages", {"payload": "hi"}, expect=201)
+
+        def log_count():  # updated now and then
+            return it.client.get("/v1/slots/0/local", expect=200).json["log_count"]
+        wait_until(lambda: log_count() > 1000, 10, "the log has more than 1000 entries", pause=0.1)
         it.reload("cluster: {slot_count: 1, raft_log_retention: {keep_applied_logs: 10, keep_hours: 0, "
                   "min_keep_logs: 10}}\n")
-        end = time.monotonic() + 20
-        while it.client.get("/v1/slots/0/local", expect=200).json["log_count"] > 200:
-            check(time.monotonic() < end, it.client.get("/v1/slots/0/local").json["log_count"])
-            time.sleep(0.2)
+        wait_until(lambda: log_count() <= 200, 20, "the log has at most 200 entries", pause=0.2)
         equal(it.client.get("/v1/channels/2/a", expect=200).json["message_count"], 4100)
 
 
@@ -120,18 +109,13 @@ def test_reload_of_marks_and_rates(_daemon):
     """The soft limit of the disk: sends stop and continue, and metrics and alarms show it."""
     with Reloaded() as it:
         path = "/v1/channels/2/a/messages"
-        it.client.post(path, {"payload": "aGk="}, expect=201)
+        it.client.post(path, {"payload": "hi"}, expect=201)
         it.reload("storage: {soft_free_bytes: 1024GiB}\ncluster: {catchup_bytes_per_second: 1MiB, balance: false, "
-                  "check_bytes_per_second: 1MiB, check_interval: 1h, replica_lag_threshold: 5}\n")
+                  "check_interval: 1h, replica_lag_threshold: 5}\n")
 
         def wait_for(status):
-            end = time.monotonic() + 10
-            while True:
-                reply = it.client.post(path, {"payload": "aGk="})
-                if reply.status == status:
-                    return reply
-                check(time.monotonic() < end, reply)
-                time.sleep(0.1)
+            return wait_until(lambda: it.client.post(path, {"payload": "hi"}, expect=status), 10,
+                              "the limit applies", pause=0.1, ignore=Failure)
         equal(wait_for(507).json["code"], "disk_full")
         check("\nlethe_disk_soft_free_bytes 1099511627776\n" in it.client.get("/metrics").body.decode())
         check("nospace" in [alarm["kind"] for alarm in it.client.get("/v1/alarms").json["alarms"]])
@@ -175,11 +159,9 @@ def test_invalid_file_changes_nothing(_daemon):
             equal(it.values(), before, text)
         os.unlink(it.file)
         it.daemon.process.send_signal(signal.SIGHUP)
-        end = time.monotonic() + 10
-        while "lethe.yaml" not in it.daemon.log_text().rpartition(wrong)[2] or it.daemon.log_text().count(wrong) < 6:
-            check(time.monotonic() < end, it.daemon.log_text())
-            time.sleep(0.02)
-        it.client.post("/v1/channels/2/a/messages", {"payload": "YWFh" * 1000}, expect=413)
+        wait_until(lambda: (log := it.daemon.log_text()).count(wrong) >= 6 and "lethe.yaml" in log.rpartition(wrong)[2],
+                   10, "the sixth refusal names the file")
+        it.client.post("/v1/channels/2/a/messages", {"payload": "a" * 3000}, expect=413)
 
 
 def test_reloadable_options_are_marked(_daemon):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A reply has about 1 MiB, whatever is asked. `more` and `next_cursor` lead to the rest."""
-from lib import Client, check, equal, path_of, seqs
+from ..cluster.lib import check, equal
+from .lib import Client, path_of, seqs
 
 LIMIT = 1 << 20
 CHANNEL = (2, "sizes")
@@ -9,7 +10,7 @@ PAYLOAD = "A" * 400000  # 300,000 bytes
 
 def fill_large(client, channel, count):
     for _ in range(count):
-        client.send(channel, PAYLOAD)
+        client.send(channel, PAYLOAD, payload_encoding="base64")
 
 
 def pages(client, target):

@@ -1,18 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Retention limits of channels."""
-import time
+from ..cluster.lib import JSON, Failure, equal, wait_until
+from .lib import Client, path_of, seqs
 
-from lib import JSON, Client, equal, path_of, seqs, Failed
 
-
-def until(action, wanted, seconds=30):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        got = action()
-        if got == wanted:
-            return
-        time.sleep(0.2)
-    raise Failed(f"after {seconds} s: {got!r}, wanted {wanted!r}")
+def until(action, wanted, seconds=120):
+    wait_until(lambda: equal(action(), wanted) is None, seconds, "the effect of the limit", pause=0.2, ignore=Failure)
 
 
 def test_set_get_delete(daemon):

@@ -5,13 +5,14 @@ import json
 import subprocess
 import urllib.parse
 
-from lib import JSON, LETHED, Client, Daemon, check, equal, lethectl, path_of, seqs
+from ..cluster.lib import JSON, LETHED, Daemon, check, equal
+from .lib import Client, lethectl, path_of, seqs
 
 
 def test_send_and_location(daemon):
     client, channel = Client(daemon), (2, "send-1")
     reply = client.post("/v1/channels/2/send-1/messages",
-                        {"payload": "aGVsbG8=", "from_uid": "u1", "client_msg_no": "c-1"}, expect=201)
+                        {"payload": "hello", "from_uid": "u1", "client_msg_no": "c-1"}, expect=201)
     sent = reply.json
     equal((sent["channel_type"], sent["channel_id"], sent["message_seq"]), (2, "send-1", 1))
     equal((sent["client_msg_no"], sent["duplicate"]), ("c-1", False))
@@ -20,8 +21,8 @@ def test_send_and_location(daemon):
     check(int(reply.headers["lethe-applied-index"]) >= sent["log_index"])
     message = client.get(reply.headers["location"], expect=200).json
     equal(message, {"message_seq": 1, "message_id": sent["message_id"], "client_msg_no": "c-1",
-                    "from_uid": "u1", "timestamp": sent["timestamp"], "payload": "aGVsbG8=",
-                    "payload_encoding": "base64"})
+                    "from_uid": "u1", "timestamp": sent["timestamp"], "payload": "hello",
+                    "payload_encoding": "utf8"})
     equal([client.send(channel)["message_seq"] for _ in range(3)], [2, 3, 4])
 
 
@@ -38,11 +39,46 @@ def test_encodings(daemon):
         equal((got["payload_encoding"], got["payload"]), (encoding, payload), encoding)
 
 
+def stored(client, channel):
+    """(encoding, stored bytes) of each message"""
+    raw = {"Accept": "application/octet-stream"}
+    return [(m["payload_encoding"], client.get(f"{path_of(channel)}/messages/{m['message_seq']}", raw, expect=200).body)
+            for m in client.page(channel)["messages"]]
+
+
+def test_type_chooses_the_encoding(daemon):
+    """Text is stored as text, even if it is valid base64 or JSON."""
+    client, channel = Client(daemon), (2, "by-type")
+    items = [{"channel_type": 2, "channel_id": "by-type", "payload": payload} for payload in ("test", "[1]", {"a": 1}, [1, "b"])]
+    lines = "".join(json.dumps(item) + "\n" for item in items)
+    for item in items:
+        client.send(channel, item["payload"])
+    client.post("/v1/messages:batch", {"messages": items}, expect=200)
+    client.post("/v1/messages:batch", lines, {"Content-Type": "application/x-ndjson"}, expect=200)
+    code, out, err = lethectl(daemon, f"printf %s '{lines}' | lethectl import")
+    check(code == 0, out, err)
+    equal(stored(client, channel), [("utf8", b"test"), ("utf8", b"[1]"), ("json", b'{"a":1}'), ("json", b'[1,"b"]')] * 4)
+
+
+def test_copies_keep_bytes_and_encoding(daemon):
+    """What a page or an export returns can be sent or imported again."""
+    client, channel = Client(daemon), (2, "original")
+    cases = [("utf8", "test", b"test"), ("base64", "test", b"\xb5\xeb\x2d"), ("json", "test", b'"test"'),
+             ("json", {"a": [1]}, b'{"a":[1]}'), ("json", None, b"null"), ("json", 7, b"7")]
+    for encoding, payload, _ in cases:
+        client.send(channel, payload, payload_encoding=encoding)
+    for message in client.page(channel)["messages"]:
+        client.send((2, "sent-again"), message["payload"], payload_encoding=message["payload_encoding"])
+    code, out, err = lethectl(daemon, "lethectl export 2/original | lethectl import --channel 2/imported")
+    check(code == 0, out, err)
+    for name in ("original", "sent-again", "imported"):
+        equal(stored(client, (2, name)), [(encoding, data) for encoding, _, data in cases], name)
+
+
 def test_json_payload_keeps_its_text(daemon):
     """Numbers keep their spelling; only white space is removed."""
     client = Client(daemon)
-    text = '{ "payload" : { "price": 0.10, "big": 123456789012345678901234567890, "e": 1E400 } ,' \
-           ' "payload_encoding":"json"}'
+    text = '{ "payload" : { "price": 0.10, "big": 123456789012345678901234567890, "e": 1E400 } }'
     client.post("/v1/channels/2/json-text/messages", text, expect=201)
     body = client.get("/v1/channels/2/json-text/messages/1", expect=200).body
     check(b'{"price":0.10,"big":123456789012345678901234567890,"e":1E400}' in body, body)
@@ -71,7 +107,7 @@ def test_duplicates(daemon):
     # The same number from another sender is a different message.
     equal(client.send(channel, client_msg_no="n1", from_uid="v")["message_seq"], 2)
     reply = client.post(f"{path_of(channel)}/messages",
-                        {"payload": "YWFh", "client_msg_no": "n1", "from_uid": "u"}, expect=422)
+                        {"payload": "aaa", "client_msg_no": "n1", "from_uid": "u"}, expect=422)
     equal(reply.json["code"], "client_msg_no_reused")
     client.delete(f"{path_of(channel)}/messages?start_seq=1&end_seq=1", expect=200)
     gone = client.send(channel, client_msg_no="n1", from_uid="u", expect=200)
@@ -172,8 +208,7 @@ def test_largest_message(_daemon):
     """A message of the largest size that the configuration allows is stored, sent to other nodes, exported and
     imported."""
     largest = 4 * 1024 * 1024
-    daemon = Daemon("--http-max-message-bytes", str(largest))
-    try:
+    with Daemon("--http-max-message-bytes", str(largest)) as daemon:
         client, channel = Client(daemon), (255, "x" * 255)
         names = {"from_uid": "u" * 255, "client_msg_no": "n" * 128}
         payload = bytes(range(256)) * (largest // 256)
@@ -182,13 +217,12 @@ def test_largest_message(_daemon):
         client.ask("POST", target, payload, raw, 201)
         client.ask("POST", target, payload + b"x", raw, 413)
         text = base64.b64encode(payload).decode()
-        client.post(f"{path_of(channel)}/messages:batch", {"messages": [{"payload": text}]}, expect=200)
+        client.post(f"{path_of(channel)}/messages:batch", {"messages": [{"payload": text, "payload_encoding": "base64"}]},
+                    expect=200)
         code, out, err = lethectl(daemon, f"lethectl export {channel[0]}/{channel[1]} | lethectl import --channel 2/copy")
         check(code == 0 and "stored 2 messages" in out, code, out, err)
         page = client.get("/v1/channels/2/copy/messages/1", expect=200).json
         equal((page["payload"] == text, page["from_uid"]), (True, names["from_uid"]))
-    finally:
-        equal(daemon.stop()[0], 0)
     refused = subprocess.run([LETHED, "--check-config", "--http-max-message-bytes", str(largest + 1)],
                              capture_output=True, text=True, check=False)
     check(refused.returncode != 0 and "4MiB" in refused.stderr + refused.stdout, refused)

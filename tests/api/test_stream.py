@@ -10,14 +10,15 @@ import tempfile
 import threading
 import time
 
-from lib import MAKE_CERTS, Client, Daemon, Reply, check, equal, path_of, seqs
-from test_access import Guarded
-from test_reload import Reloaded
+from ..cluster.lib import Daemon, Reply, check, equal, wait_until
+from .lib import MAKE_CERTS, Client, path_of, seqs
+from .test_access import Guarded
+from .test_reload import Reloaded
 
 ASKS = {"Connection": "Upgrade", "Upgrade": "ndjson"}
 
 
-def message(channel, payload="aGk=", **more):
+def message(channel, payload="hi", **more):
     return {"channel_type": channel[0], "channel_id": channel[1], "payload": payload, **more}
 
 
@@ -78,11 +79,11 @@ def test_answers_in_order(daemon):
     """Answers are those of a batch. Bad lines get an error, and the stream continues."""
     channel = (2, "stream-order")
     with Stream(daemon) as stream:
-        got = stream.ask(message(channel, "YQ==", client_msg_no="1"), "no JSON", "[]", {"payload": ""},
-                         message(channel, "!"), message(channel, "Yg==", colour="red"),
-                         message(channel, "YQ==", client_msg_no="1"), message(channel, "Yg==", client_msg_no="1"),
+        got = stream.ask(message(channel, "a", client_msg_no="1"), "no JSON", "[]", {"payload": ""},
+                         message(channel, 1), message(channel, "b", colour="red"),
+                         message(channel, "a", client_msg_no="1"), message(channel, "b", client_msg_no="1"),
                          message(channel, "", expected_last_seq=9), message(channel, "", expected_last_seq=1),
-                         message((2, "stream-other"), {"a": [1]}, payload_encoding="json"))
+                         message((2, "stream-other"), {"a": [1]}))
         equal([answer["status"] for answer in got], [201, 400, 400, 400, 400, 400, 200, 422, 412, 201, 201])
         check(all("code" in answer and "detail" in answer for answer in got if answer["status"] >= 400), got)
         equal((got[6]["duplicate"], got[6]["message_seq"], got[9]["message_seq"]), (True, 1, 2))
@@ -90,14 +91,15 @@ def test_answers_in_order(daemon):
         equal(set(got[0]) - {"client_msg_no"}, set(batch.json["results"][0]))
         stream.sock.shutdown(socket.SHUT_WR)
         stream.expect_end(ok=4, failed=7)
-    equal(seqs(Client(daemon).page(channel)), [1, 2, 3])
+    equal([(m["message_seq"], m["payload_encoding"], m["payload"]) for m in Client(daemon).page(channel)["messages"]],
+          [(1, "utf8", "a"), (2, "utf8", ""), (3, "utf8", "hi")])
 
 
 def test_parts_of_lines(daemon):
     """A line may arrive in any parts, also together with the request. Blank lines are ignored. The last line needs no
     end, but must be complete."""
     channel = (2, "stream-parts")
-    line = json.dumps(message(channel, "é" * 40, payload_encoding="utf8"), ensure_ascii=False).encode() + b"\n"
+    line = json.dumps(message(channel, "é" * 40), ensure_ascii=False).encode() + b"\n"
     head = b"POST /v1/messages:stream HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: ndjson\r\n\r\n"
     for ends, wanted in ((line[:-1], 3), (line[:-5], 2)):
         with socket.create_connection(("127.0.0.1", daemon.port), timeout=20) as sock:
@@ -117,7 +119,7 @@ def test_parts_of_lines(daemon):
 def run_pipelined(daemon, channels, count):
     """Sends many lines without waiting, while another thread reads the answers."""
     with Stream(daemon) as stream:
-        lines = [message(channels[i % len(channels)], str(i), payload_encoding="utf8") for i in range(count)]
+        lines = [message(channels[i % len(channels)], str(i)) for i in range(count)]
         sender = threading.Thread(target=stream.send, args=lines)
         sender.start()
         got = [stream.read() for _ in lines]
@@ -175,8 +177,8 @@ def test_limits(_daemon):
     with Reloaded("http: {max_body_bytes: 4KiB, max_message_bytes: 2KiB}\n") as it:
         channel = (2, "stream-limits")
         with Stream(it.daemon) as stream:
-            equal([a["status"] for a in stream.ask(message(channel, "YWFh" * 900), message(channel))], [413, 201])
-            stream.send(message(channel), message(channel, "YWFh" * 1100), message(channel))
+            equal([a["status"] for a in stream.ask(message(channel, "a" * 3000), message(channel))], [413, 201])
+            stream.send(message(channel), message(channel, "a" * 4400), message(channel))
             equal(stream.read()["status"], 201)
             stream.expect_end("too_large", ok=2, failed=1)
         with Stream(it.daemon) as stream:
@@ -210,7 +212,7 @@ def test_tokens(_daemon):
         equal(it.ask("ops", "POST", "/v1/messages:stream", expect=403).json["code"], "forbidden")
         it.ask(None, "POST", "/v1/messages:stream", expect=401)
         subprocess.run(["sed", "-i", "s/^part *read@2.room-/part read@2\\/room-,write@2\\/room-/", it.file], check=True)
-        it.reload("reloaded the tokens")
+        it.daemon.reload("reloaded the tokens")
         part = {"Authorization": f"Bearer {it.tokens['part']}"}
         app = {"Authorization": f"Bearer {it.tokens['app']}"}
         with Stream(it.daemon, part) as limited, Stream(it.daemon, app) as other:
@@ -225,8 +227,7 @@ def test_tokens(_daemon):
 
 def test_server_stops(_daemon):
     """Every line is answered, or comes after the last line and is not stored."""
-    daemon, channel = Daemon(), (2, "stream-stop")
-    streams, got = [Stream(daemon) for _ in range(5)], {}
+    channel, got = (2, "stream-stop"), {}
 
     def drive(index, stream):
         answers = got[index] = []
@@ -240,21 +241,22 @@ def test_server_stops(_daemon):
                 if "done" in answers[-1]:
                     break
 
-    threads = [threading.Thread(target=drive, args=pair) for pair in enumerate(streams)]
-    idle = Stream(daemon)
-    for thread in threads:
-        thread.start()
-    time.sleep(0.5)
-    daemon.process.send_signal(signal.SIGTERM)
-    idle.expect_end("draining", ok=0, failed=0)
-    idle.connection.close()
-    for thread in threads:
-        thread.join(20)
-    for stream in streams:
-        stream.connection.close()
-    equal(daemon.process.wait(20), 0)
-    daemon.start()
-    try:
+    with Daemon() as daemon:
+        streams = [Stream(daemon) for _ in range(5)]
+        threads = [threading.Thread(target=drive, args=pair) for pair in enumerate(streams)]
+        idle = Stream(daemon)
+        for thread in threads:
+            thread.start()
+        time.sleep(0.5)
+        daemon.process.send_signal(signal.SIGTERM)
+        idle.expect_end("draining", ok=0, failed=0)
+        idle.connection.close()
+        for thread in threads:
+            thread.join(20)
+        for stream in streams:
+            stream.connection.close()
+        equal(daemon.process.wait(20), 0)
+        daemon.restart()
         client, stored = Client(daemon), set()
         after, last = 0, client.get(path_of(channel)).json["last_seq"]
         while after < last:
@@ -263,27 +265,19 @@ def test_server_stops(_daemon):
         answered = {answer["client_msg_no"] for answers in got.values() for answer in answers if answer.get("status") == 201}
         equal([answers[-1]["code"] for answers in got.values()], ["draining"] * 5)
         equal(stored, answered)
-    finally:
-        daemon.stop()
 
 
 def test_tls(_daemon):
     with tempfile.TemporaryDirectory() as folder:
         subprocess.run([MAKE_CERTS, folder, "stream", "1"], check=True, capture_output=True)
         certificate, key = (os.path.join(folder, name) for name in ("node-1.crt", "node-1.key"))
-        daemon = Daemon("--http-tls-certificate", certificate, "--http-tls-key", key, authority=os.path.join(folder, "ca.crt"))
-        try:
+        with Daemon("--http-tls-certificate", certificate, "--http-tls-key", key, authority=os.path.join(folder, "ca.crt")) as daemon:
             run_pipelined(daemon, [(2, "stream-tls-1"), (2, "stream-tls-2")], 20000)
             with Stream(daemon) as stream:
-                equal([a["status"] for a in stream.ask(message((2, "s"), "YWFh" * 300000), "?")], [201, 400])
+                equal([a["status"] for a in stream.ask(message((2, "s"), "a" * 900000), "?")], [201, 400])
             # A client that is gone frees its place soon.
-            end = time.monotonic() + 10
-            while "lethe_http_requests_total{route=\"send_stream\",code=\"1xx\"} 2" not in \
-                    Client(daemon).get("/metrics").body.decode():
-                check(time.monotonic() < end, "the stream did not end")
-                time.sleep(0.1)
+            ended = b'lethe_http_requests_total{route="send_stream",code="1xx"} 2'
+            wait_until(lambda: ended in Client(daemon).get("/metrics").body, 10, "the stream has ended", pause=0.1)
             with Stream(daemon) as stream:
                 daemon.process.send_signal(signal.SIGTERM)
                 stream.expect_end("draining", ok=0, failed=0)
-        finally:
-            equal(daemon.stop()[0], 0)

@@ -3,8 +3,9 @@
 import time
 import urllib.parse
 
-from lib import Client, Daemon, check, equal, seqs
-from test_access import Guarded, logged, make_token
+from ..cluster.lib import TemporaryCluster, check, equal, retry, wait_job, wait_until
+from .lib import Client, seqs
+from .test_access import Guarded, logged, make_token
 
 # Names that a message can have as its sender.
 NAMES = ["ann", "a/b", "..%2f", "ü 漢字 \"q\"", "x" * 255, "user+1@example.org?x=1#y", "messages"]
@@ -17,7 +18,7 @@ def user(name):
 def write(client, name, channels=3, messages=4, kind=2, prefix="users"):
     """Sends messages of this user, and as many of bob between them. Returns the channels."""
     rooms = [(kind, f"{prefix}-{abs(hash(name)) % 10**9}-{n}") for n in range(channels)]
-    items = [{"channel_type": room[0], "channel_id": room[1], "payload": f"{n}", "payload_encoding": "utf8",
+    items = [{"channel_type": room[0], "channel_id": room[1], "payload": f"{n}",
               "from_uid": sender} for room in rooms for n in range(messages) for sender in (name, "bob")]
     equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
     return rooms
@@ -36,10 +37,7 @@ def begin(client, name, query=""):
 
 
 def wait_for(client, job, state="done"):
-    end = time.monotonic() + 30
-    while (found := client.get(job, expect=200).json)["state"] == "running":
-        check(time.monotonic() < end, found)
-        time.sleep(0.05)
+    found = wait_job(client, job, 30)
     equal((found["state"], found["items"], found["cancellable"]), (state, [], False))
     return found
 
@@ -70,7 +68,7 @@ def test_filters(daemon):
     for query, wanted in [("", (31, 10)), ("&channel_type=3", (4, 1)), ("&channel_prefix=home", (19, 7)),
                           ("&channel_prefix=home&channel_type=2", (12, 3)), ("&channel_type=5", (0, 0)),
                           (f"&before={between}", (28, 7)), ("&before=-1h", (0, 0)), ("&before=1970-01-01T00:00:00Z", (0, 0)),
-                          ("&before=2999-01-01T00:00:00Z", (31, 10))]:
+                          (f"&before={int(time.time() + 3600) * 1000}", (31, 10))]:
         dry = client.delete(f"{user('eve')}/messages?dry_run=1{query}", expect=200).json
         equal((dry["dry_run"], dry["messages"], dry["channels"]), (True, *wanted), query)
     equal(figures(client, "eve")[:2], (31, 10), "after dry runs")
@@ -106,7 +104,7 @@ def test_large_export(daemon):
     client, room = Client(daemon), (2, "users-large")
     client.fill(room, 5000)
     for n in range(30):
-        client.send(room, "x" * 20000, payload_encoding="utf8", from_uid="lee", client_msg_no=f"n{n}")
+        client.send(room, "x" * 20000, from_uid="lee", client_msg_no=f"n{n}")
     client.fill(room, 5000)
     client.send(room, from_uid="lee")
     equal(figures(client, "lee"), (31, 1, 600002, False))
@@ -120,7 +118,7 @@ def test_block(daemon):
     client, room = Client(daemon), (2, "users-block")
     client.send(room, from_uid="mallory")
     job = begin(client, "mallory", "?block=1")
-    refused = client.post("/v1/channels/2/users-block/messages", {"payload": "aGk=", "from_uid": "mallory"}, expect=403)
+    refused = client.post("/v1/channels/2/users-block/messages", {"payload": "hi", "from_uid": "mallory"}, expect=403)
     equal(refused.json["code"], "user_blocked")
     client.send(room, from_uid="bob")
     equal(wait_for(client, job)["from_uid"], "mallory")  # needed as long as the user is blocked
@@ -167,6 +165,7 @@ def test_bad_requests(daemon):
     for method, target, words in [
             ("GET", "/v1/users/", "0 bytes"), ("GET", "/v1/users/" + "x" * 256, "256 bytes"), ("GET", "/v1/users/%ff", "UTF-8"),
             ("DELETE", "/v1/users/a%0ab/messages", "control characters"), ("DELETE", "/v1/users//block", "0 bytes"),
+            ("DELETE", "/v1/users/ann/messages?before=17600000000000", "future"),
             ("DELETE", "/v1/users/ann/messages?before=yesterday", "RFC 3339"),
             ("DELETE", "/v1/users/ann/messages?channel_type=two", "channel_type"),
             ("DELETE", "/v1/users/ann/messages?channel_prefix=" + "x" * 256, "channel_prefix"),
@@ -181,37 +180,39 @@ def test_bad_requests(daemon):
 
 
 def test_cancel(_daemon):
-    """With many slots, a job takes long enough to be cancelled. Jobs survive a restart."""
-    daemon = Daemon("--cluster-slot-count", "4096")
-    try:
-        client = Client(daemon)
+    """A job cannot end while a node is down, so it can be cancelled. Jobs survive a restart."""
+    with TemporaryCluster() as cluster:
+        first, _, third = cluster.nodes
+        client = Client(first)
         write(client, "ann", channels=40)
         done = begin(client, "bob", "?channel_type=9")
+        third.stop(30)
+        retry(lambda: figures(client, "ann"), 60, "all slots have a leader")
         job = begin(client, "ann", "?block=1")
-        running = client.get(job, expect=200).json
+        running = retry(lambda: client.get(job, expect=200), 60, "the job is shown").json
         equal((running["state"], running["from_uid"], running["cancellable"]), ("running", "ann", True))
         equal(len(running["items"]) + running["items_left_out"], running["items_count"])
-        equal(running["items"][0]["nodes"], [{"node": 1, "result": "applied", "reason": None}])
-        equal(client.post(job + ":cancel", {}, expect=200).json["state"], "cancelled")
+        equal({one["node"] for one in running["items"][0]["nodes"]}, {1, 2, 3})
+        cancelled = retry(lambda: client.post(job + ":cancel", {}, expect=200), 60, "the job is cancelled")
+        equal(cancelled.json["state"], "cancelled")
         client.post(job + ":cancel", {}, expect=409)
         left = figures(client, "ann")
         equal(left[0] + wait_for(client, job, "cancelled")["messages"], 160)
         equal(left[3], False)
-        daemon.restart()
-        client = Client(daemon)
-        equal((wait_for(client, job, "cancelled")["from_uid"], figures(client, "ann")), (None, left))
-        equal(wait_for(client, done)["progress"], 1)
-    finally:
-        code, log = daemon.stop()
-    equal(code, 0, log)
+        first.stop(30)
+        cluster.start([first, third], timeout=60)
+        client = Client(first)
+        equal(retry(lambda: (wait_for(client, job, "cancelled")["from_uid"], figures(client, "ann")), 60, "a restart"),
+              (None, left))
+        equal(retry(lambda: wait_for(client, done), 60, "the other job ends")["progress"], 1)
 
 
 def test_tokens_and_logs(_daemon):
-    """Tokens that are limited to some channels cannot use these routes. No log has the name of the user."""
+    """Tokens that are limited to some channels cannot use these routes for all channels. No log has the name of the user."""
     with Guarded("--log-level", "debug", "--log-access=true") as it:
         it.tokens["gdpr"] = make_token("gdpr", "delete", it.file)
-        it.reload("reloaded the tokens")
-        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "aGk=", "from_uid": "Winston"}, expect=201)
+        it.daemon.reload("reloaded the tokens")
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi", "from_uid": "Winston"}, expect=201)
         path = "/v1/users/Winston"
         for who, method, target, status in [
                 ("app", "GET", path, 200), ("part", "GET", path, 403), (None, "GET", path, 401),
@@ -220,10 +221,7 @@ def test_tokens_and_logs(_daemon):
                 ("app", "DELETE", path + "/block", 403)]:
             it.ask(who, method, target, expect=status)
         job = it.ask("gdpr", "DELETE", path + "/messages?reason=Winston", expect=202).json["id"]
-        end = time.monotonic() + 30
-        while it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] != "done":
-            check(time.monotonic() < end, "the job does not end")
-            time.sleep(0.05)
+        wait_until(lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 30, "the job ends")
         deletes = it.ask("app", "GET", "/v1/deletes", expect=200).json["deletes"]
         equal([one["operator"] for one in deletes], ["gdpr"])
         users = "path=/v1/users/{from_uid}/messages"

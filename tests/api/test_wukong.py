@@ -4,7 +4,8 @@ import base64
 import time
 import zlib
 
-from lib import Client, check, equal, path_of
+from ..cluster.lib import check, equal
+from .lib import Client, path_of
 
 GROUP = {"channel_id": "wk-group", "channel_type": 2}
 MESSAGE_KEYS = ["header", "setting", "message_id", "message_idstr", "client_msg_no", "message_seq", "from_uid",
@@ -179,6 +180,9 @@ def test_find(daemon):
     equal(find(), [])
     equal(find(message_seqs=[5, 1, 4, 9, 1]), [1, 5])
     equal(find(message_ids=[sent[2]["message_id"], sent[3]["message_id"], 7]), [3])
+    equal(find(message_ids=[sent[2]["message_idstr"]]), [3])
+    for more in [{"header": {"no_persist": 1}}, {"header": {"sync_once": 1}}, {"subscribers": ["u2"]}]:
+        refused(client, "/message/send", {**name, "payload": "aGk=", **more})
     equal(find(client_msg_nos=["n2", "n4", "none"]), [2])
     equal(find(message_seqs=[5], message_ids=[sent[0]["message_id"]], client_msg_nos=["n1", "n3"]), [1, 3, 5])
     for body in [{"message_seqs": 1}, {"message_seqs": [0]}, {"message_seqs": ["1"]}, {"message_ids": [1.5]},

@@ -48,15 +48,14 @@ static void on_done(struct node_call *call, void *arg)
     bench->free[bench->free_count++] = call;
     bench->answered += call->err == OK;
     bench->refused += call->err != OK;
-    if (bench->free_count == 1) {
+    if (bench->free_count == 1)
         cond_signal(&bench->changed);
-    }
     mutex_unlock(&bench->lock);
 }
 
 static struct blob *append_of(struct channel channel, struct bytes payload)
 {
-    struct command_message message = {.payload = payload};
+    struct message_body message = {.payload = payload};
     struct command_part part = {.channel = channel, .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     return command_encode(&command);
@@ -73,11 +72,10 @@ static void start_call(struct bench *bench, struct node_call *call, uint64_t num
                                .deadline_ms = clock_mono_ms() + 10000,
                                .on_done = on_done,
                                .arg = bench};
-    if (bench->reads) {
+    if (bench->reads)
         call->kind = NODE_CALL_READ;
-    } else {
+    else
         call->command = append_of(channel, bytes_of(payload, bench->payload_bytes));
-    }
     enum err err = node_call_start(bench->leaders[call->slot], call, NULL);
     if (err != OK) {
         (void)fprintf(stderr, "refused: %s\n", err_slug(err));
@@ -96,15 +94,13 @@ static void run(struct bench *bench, bool reads, uint32_t seconds)
     uint64_t began_us = clock_mono_us(), number = 0;
     double began_cpu_s = cpu_s();
     bench->end_ms = clock_mono_ms() + seconds * 1000;
-    for (uint32_t i = 0; i < bench->outstanding; i++) {
+    for (uint32_t i = 0; i < bench->outstanding; i++)
         start_call(bench, &calls[i], number++);
-    }
     uint32_t open = bench->outstanding;
     while (open > 0) {
         mutex_lock(&bench->lock);
-        while (bench->free_count == 0) {
+        while (bench->free_count == 0)
             cond_wait(&bench->changed, &bench->lock);
-        }
         uint32_t count = bench->free_count;
         memcpy(taken, bench->free, count * sizeof(*taken));
         bench->free_count = 0;
@@ -120,9 +116,8 @@ static void run(struct bench *bench, bool reads, uint32_t seconds)
         }
     }
     double elapsed_s = (double)(clock_mono_us() - began_us) / 1e6;
-    (void)printf("%-8s %9.0f/s  (%lu answered, %lu refused), %.1f us of CPU each\n",
-                 reads ? "reads" : "appends", (double)bench->answered / elapsed_s,
-                 (unsigned long)bench->answered, (unsigned long)bench->refused,
+    (void)printf("%-8s %9.0f/s  (%lu answered, %lu refused), %.1f us of CPU each\n", reads ? "reads" : "appends",
+                 (double)bench->answered / elapsed_s, (unsigned long)bench->answered, (unsigned long)bench->refused,
                  (cpu_s() - began_cpu_s) * 1e6 / (double)(bench->answered + 1));
     free(calls);
     free(taken);
@@ -137,9 +132,8 @@ static void idle(uint32_t seconds)
     unsigned long pages = 0, resident = 0;
     FILE *statm = fopen("/proc/self/statm", "r");
     if (statm != NULL) {
-        if (fscanf(statm, "%lu %lu", &pages, &resident) != 2) {
+        if (fscanf(statm, "%lu %lu", &pages, &resident) != 2)
             resident = 0;
-        }
         (void)fclose(statm);
     }
     (void)printf("idle     %8.2f %% of a core, %lu MiB resident\n",
@@ -164,12 +158,12 @@ static void start_nodes(struct bench *bench, const char *dir)
         options.data_dir = own;
         options.cluster_id = "bench";
         options.slot_count = bench->slots;
-        options.disk_soft_free_bytes = options.disk_hard_free_bytes = 0;
+        options.disk_soft_free_bytes = options.disk_hard_free_bytes = options.disk_ballast_bytes = 0;
+        options.replica_count = bench->nodes_count;
         options.members = members;
         options.members_count = bench->nodes_count;
-        if (bench->nodes_count > 1) {
+        if (bench->nodes_count > 1)
             (void)snprintf(options.listen, sizeof(options.listen), "%s", members[i].address);
-        }
         struct why why;
         if (node_start(&options, &bench->nodes[i], &why) != OK) {
             (void)fprintf(stderr, "%s\n", why.text);
@@ -216,20 +210,16 @@ int main(int argc, char **argv)
     run(&bench, false, seconds);
     struct node_metrics m;
     node_get_metrics(bench.leaders[0], &m);
-    (void)printf(
-        "batches %lu, %.1f entries each, write+sync %.0f us, apply %.0f us, commit %.0f us, "
-        "turn %.0f us x %lu\n",
-        (unsigned long)m.batches_total,
-        (double)m.entries_written_total / (double)(m.batches_total + 1),
-        (double)m.fsync.sum_us / (double)(m.fsync.count + 1),
-        (double)m.apply.sum_us / (double)(m.apply.count + 1),
-        (double)m.commit.sum_us / (double)(m.commit.count + 1),
-        (double)m.loop_turn.sum_us / (double)(m.loop_turn.count + 1),
-        (unsigned long)m.loop_turn.count);
+    (void)printf("batches %lu, %.1f entries each, write+sync %.0f us, apply %.0f us, commit %.0f us, "
+                 "turn %.0f us x %lu\n",
+                 (unsigned long)m.batches_total, (double)m.entries_written_total / (double)(m.batches_total + 1),
+                 (double)m.fsync.sum_us / (double)(m.fsync.count + 1),
+                 (double)m.apply.sum_us / (double)(m.apply.count + 1),
+                 (double)m.commit.sum_us / (double)(m.commit.count + 1),
+                 (double)m.loop_turn.sum_us / (double)(m.loop_turn.count + 1), (unsigned long)m.loop_turn.count);
     run(&bench, true, seconds);
-    for (uint32_t i = 0; i < bench.nodes_count; i++) {
+    for (uint32_t i = 0; i < bench.nodes_count; i++)
         node_stop(bench.nodes[i], 5000);
-    }
     free(bench.leaders);
     struct why why;
     return file_remove_tree(dir, &why) == OK ? 0 : 1;

@@ -56,8 +56,8 @@ static void bench_entries(double seconds, uint32_t batch, uint32_t bytes)
         busy = cpu_s() - began;
     }
     must(group_last(&group, 3) == entries + 1, "a replica lacks entries");
-    printf("entries: %.0f/s of CPU time, three replicas, batches of %u, %u bytes each\n",
-           (double)entries / busy, batch, bytes);
+    printf("entries: %.0f/s of CPU time, three replicas, batches of %u, %u bytes each\n", (double)entries / busy, batch,
+           bytes);
     group_done(&group);
 }
 
@@ -65,9 +65,8 @@ static void bench_entries(double seconds, uint32_t batch, uint32_t bytes)
 static size_t harness_bytes(struct group *group)
 {
     size_t ret = malloc_usable_size(group->queue);
-    for (node_id id = 1; id <= NODES; id++) {
+    for (node_id id = 1; id <= NODES; id++)
         ret += malloc_usable_size(group->nodes[id].log);
-    }
     return ret;
 }
 
@@ -86,19 +85,15 @@ static void bench_idle(uint32_t count, uint32_t bytes)
     }
     size_t used = heap_bytes() - before - harness;
     double began = cpu_s();
-    for (int tick = 0; tick < IDLE_TICKS; tick++) {
-        for (uint32_t i = 0; i < count; i++) {
+    for (int tick = 0; tick < IDLE_TICKS; tick++)
+        for (uint32_t i = 0; i < count; i++)
             group_tick(&groups[i], 1);
-        }
-    }
     double busy = cpu_s() - began, lasted = IDLE_TICKS * TICK_MS / 1000.0;
-    printf(
-        "idle: %u groups cost %.2f %% of a core per node at a tick of %d ms (all nodes: %.2f %%)\n",
-        count, 100 * busy / lasted / NODES, TICK_MS, 100 * busy / lasted);
+    printf("idle: %u groups cost %.2f %% of a core per node at a tick of %d ms (all nodes: %.2f %%)\n", count,
+           100 * busy / lasted / NODES, TICK_MS, 100 * busy / lasted);
     printf("memory: %zu bytes per idle group and node\n", used / count / NODES);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         group_done(&groups[i]);
-    }
     free(groups);
 }
 

@@ -24,8 +24,8 @@ func main() {
 	check(err == nil, "new client", nil, err)
 
 	const kind, id = 2, "from/go"
-	name, encoding, reason := "go-1", lethe.Encoding("utf8"), "round trip"
-	message := lethe.NewMessage{Payload: "hello", PayloadEncoding: &encoding, ClientMsgNo: &name}
+	name, reason := "go-1", "round trip"
+	message := lethe.NewMessage{Payload: "hello", ClientMsgNo: &name}
 	sent, err := client.SendMessageWithResponse(ctx, kind, id, nil, message)
 	check(err == nil && sent.JSON201 != nil && sent.JSON201.MessageSeq == 1, "send", sent.Body, err)
 	again, err := client.SendMessageWithResponse(ctx, kind, id, nil, message)
@@ -34,7 +34,8 @@ func main() {
 	seq := int64(1)
 	page, err := client.ReadMessagesWithResponse(ctx, kind, id, &lethe.ReadMessagesParams{FromSeq: &seq})
 	check(err == nil && page.JSON200 != nil && len(page.JSON200.Messages) == 1 &&
-		page.JSON200.Messages[0].Payload == "hello", "read", page.Body, err)
+		page.JSON200.Messages[0].Payload == "hello" && page.JSON200.Messages[0].PayloadEncoding == "utf8",
+		"read", page.Body, err)
 
 	request := lethe.DeleteRequest{StartSeq: &seq, EndSeq: &seq, Reason: &reason}
 	deleted, err := client.DeleteMessagesWithResponse(ctx, kind, id, nil, request)

@@ -15,17 +15,14 @@ import os
 import pkgutil
 import random
 import re
-import signal
 import subprocess
 import sys
 import tempfile
 import time
-import traceback
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import tests  # noqa: E402  pylint: disable=wrong-import-position
-from lib.context import Context, name_of  # noqa: E402  pylint: disable=wrong-import-position
-from lib.daemon import BUILD, LETHED, Failure, Skip  # noqa: E402  pylint: disable=wrong-import-position
+import tests
+from lib import BUILD, LETHED, Runner, Skip
+from lib.context import Context, name_of
 
 
 def find_tests():
@@ -39,35 +36,25 @@ def list_all(found):
         print(f"{name_of(test):22} {test.TITLE} ({when})")
 
 
-def run_one(test, options, seconds=None):
-    """Runs a test and prints its line. Returns 'passed', 'failed' or 'skipped'."""
-    seconds = seconds or options.seconds or (options.ci and test.CI_SECONDS) or test.SECONDS
-    context = Context(test, options.seed, seconds, options.rounds)
-    begun, result, text, kept = time.monotonic(), "passed", "", None
+def run_in_context(test, options, seconds):
+    """Returns the notes of the test. Keeps its history and logs if it fails."""
+    context, kept = Context(test, options.seed, seconds, options.rounds), None
     try:
         test.run(context)
-    except Skip as reason:
-        result, text = "skipped", str(reason)
-    except Failure as problem:
-        result, text = "failed", str(problem)
-    except Exception:  # pylint: disable=broad-except
-        result, text = "failed", traceback.format_exc()
+        return "; ".join(context.notes)
+    except Skip:
+        raise
+    except Exception as fault:
+        kept = os.path.join(BUILD, "cluster", f"{name_of(test)}-{options.seed}")
+        fault.add_note(f"{context.tails(options.tail)}\nseed {options.seed}; history and logs: {kept}")
+        raise
     finally:
-        if result == "failed":
-            kept = os.path.join(BUILD, "cluster", f"{name_of(test)}-{options.seed}")
-            text += "\n" + context.tails(options.tail)
-        if sys.exc_info()[0] is not None:
-            print(f"stopping {name_of(test)}", flush=True)
         context.close(kept)
-    spent = time.monotonic() - begun
-    if result == "skipped":
-        print(f"SKIP {name_of(test)}: {text}", flush=True)
-    elif result == "failed":
-        print(f"FAIL {name_of(test)}: {test.TITLE} (seed {options.seed}, {spent:.1f} s)\n{text}\n"
-              f"history and logs: {kept}", flush=True)
-    else:
-        print(f"ok   {name_of(test)}: {test.TITLE} ({spent:.1f} s) {'; '.join(context.notes)}", flush=True)
-    return result
+
+
+def run_one(runner, test, options, seconds=None):
+    seconds = seconds or options.seconds or (options.ci and test.CI_SECONDS) or test.SECONDS
+    runner.run(f"{name_of(test)}: {test.TITLE}", run_in_context, test, options, seconds)
 
 
 def parse_options():
@@ -96,34 +83,33 @@ def choose(found, options):
     return [known[name] for name in wanted]
 
 
-def run_for(tests_chosen, options):
+def run_for(runner, tests_chosen, options):
     """Runs tests for options.total seconds: half of the time the test 'drift', then the others in random order,
     repeatedly with new seeds. Prints the names of tests that were not run."""
-    results, end = [], time.monotonic() + options.total
+    end = time.monotonic() + options.total
     long_life = [test for test in tests_chosen if name_of(test) == "drift"]
     others = [test for test in tests_chosen if name_of(test) != "drift"]
     for test in long_life:
         share = options.total / 2 if others else options.total
-        results.append(run_one(test, options, max(test.SECONDS, share)))
+        run_one(runner, test, options, max(test.SECONDS, share))
     is_first = True
     while others and (is_first or time.monotonic() < end):
         lap = random.Random(options.seed).sample(others, len(others))
         while lap and time.monotonic() < end:
-            results.append(run_one(lap.pop(), options))
+            run_one(runner, lap.pop(), options)
         if is_first and lap:
             print("     not enough time for " + ", ".join(sorted(name_of(test) for test in lap)))
         is_first = False
         options.seed = str(int(options.seed) + 1) if options.seed.isdigit() else options.seed + "+"
-    return results
 
 
-def run_beside(tests_chosen, options):
+def run_beside(runner, tests_chosen, options):
     """Runs each test in a process of its own, options.jobs of them at a time. Prints the output of each when it
     ends."""
     common = ["--seed", options.seed, "--tail", str(options.tail)] + (["--ci"] if options.ci else []) + \
         (["--seconds", str(options.seconds)] if options.seconds else [])
     left = sorted(tests_chosen, key=lambda test: test.CI_SECONDS)  # the longest first
-    running, results = {}, []
+    running = {}
     try:
         while left or running:
             while left and len(running) < options.jobs:
@@ -137,18 +123,13 @@ def run_beside(tests_chosen, options):
                     output.seek(0)
                     text = output.read()
                 print(re.sub(r"^(cluster tests of|\d+ passed,).*\n", "", text, flags=re.M), end="", flush=True)
-                results.append("failed" if process.returncode else
-                               "skipped" if re.search(r"^SKIP ", text, re.M) else "passed")
+                runner.counts["failed" if process.returncode else
+                              "skipped" if re.search(r"^SKIP ", text, re.M) else "passed"] += 1
     finally:
         for process in running:
             process.terminate()
         for process in running:
             process.wait()
-    return results
-
-
-def on_signal(number, _frame):
-    raise KeyboardInterrupt(f"signal {number}")
 
 
 def main():
@@ -159,22 +140,18 @@ def main():
         return 0
     if not os.access(LETHED, os.X_OK):
         sys.exit(f"run.py: {LETHED} does not exist: run 'make', or set BUILD or LETHED")
-    signal.signal(signal.SIGTERM, on_signal)
     sys.setswitchinterval(0.001)
     options.seed = options.seed or str(random.randrange(1, 1000000))
     print(f"cluster tests of {LETHED}, seed {options.seed}", flush=True)
-    chosen = choose(found, options)
+    runner, chosen = Runner(), choose(found, options)
     if options.total:
-        results = run_for(chosen, options)
+        run_for(runner, chosen, options)
     elif options.jobs > 1 and len(chosen) > 1:
-        results = run_beside(chosen, options)
+        run_beside(runner, chosen, options)
     else:
-        results = [run_one(test, options) for test in chosen]
-    failed, skipped = results.count("failed"), results.count("skipped")
-    if os.environ.get("LETHE_NO_SKIP") == "1":
-        failed += skipped
-    print(f"{results.count('passed')} passed, {failed} failed, {skipped} skipped")
-    return 1 if failed else 0
+        for test in chosen:
+            run_one(runner, test, options)
+    return runner.finish()
 
 
 if __name__ == "__main__":

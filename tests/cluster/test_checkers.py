@@ -3,13 +3,11 @@
 """Tests of the checkers: a correct history passes, and a history that breaks one rule is reported for that
 rule."""
 import copy
-import os
 import sys
 import unittest
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from lib import checkers, counters, dump, model, tail  # noqa: E402  pylint: disable=wrong-import-position
-from lib.proxy import Pipe  # noqa: E402  pylint: disable=wrong-import-position
+from lib import Runner, checkers, counters, dump, model, tail
+from lib.proxy import Pipe
 
 SLOT = 1
 ROOM = (2, "room")
@@ -44,7 +42,7 @@ class World:
             self.state.append(event)
             self.log.append(event)
             self.dedup.append({"row": "dedup", "slot": SLOT, "channel_type": 2,
-                               "channel_id": "room", "from_uid": "u", "client_msg_no": number,
+                               "channel_id": "room", "id": checkers.dedup_id((2, "room"), "u", number),
                                "seq": seq, "log_index": self.index, "position": 0,
                                "timestamp": event.timestamp})
             if answered:
@@ -623,6 +621,8 @@ class Tails(unittest.TestCase):
         self.assertEqual([], self.faults(self.story()))
         late = [self.message(1), self.delete(None, (2, 3)), self.message(4), self.delete(8, (5, 5))]
         self.assertEqual([], self.faults(late))
+        story = self.story()  # a delete may overtake messages that it does not delete
+        self.assertEqual([], self.faults(story[:3] + [story[4], story[3]] + story[5:]))
 
     def test_each_fault_is_found(self):
         story = self.story()
@@ -631,7 +631,6 @@ class Tails(unittest.TestCase):
                     self.message(1, is_sound=False)] + story[1:],
                 "another's": [self.message(1, "n9")] + story[1:], "swapped": story[1::-1] + story[2:],
                 "delete lost": story[:4] + story[5:], "delete twice": story[:5] + story[4:],
-                "delete too early": story[:3] + [story[4], story[3]] + story[5:],
                 "delete too large": story[:4] + [self.delete(6, (2, 4))] + story[5:],
                 "unknown delete": story + [self.delete(9, (1, 1))],
                 "unknown message": story + [self.message(6)],
@@ -678,7 +677,8 @@ class Proxies(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    outcome = unittest.main(exit=False, verbosity=0).result
-    failed = len(outcome.failures) + len(outcome.errors)
-    print(f"{outcome.testsRun - failed} passed, {failed} failed")
-    sys.exit(1 if failed else 0)
+    runner = Runner()
+    for group in unittest.defaultTestLoader.loadTestsFromModule(sys.modules[__name__]):
+        for case in group:
+            runner.run(case.id().removeprefix("__main__."), case.debug)
+    sys.exit(runner.finish())

@@ -1,30 +1,25 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Tests the container image and the cluster of conf/compose: build, start, kill, disconnect, restart and upgrade.
 After each step all nodes must have the same messages and digests.
 
-  run.py [--remove-image] [--base NAME] [--project NAME]
+  python3 -m tests.docker.run [--remove-image] [--base NAME] [--project NAME]
 
-scripts/base-image creates the base image (default: lethe-base:bookworm) if it is missing. COMPOSE is the compose
-command. Without a container engine the tests are skipped; with LETHE_NO_SKIP=1 this is a failure. Prints a line
-per test, then `N passed, N failed[, N skipped]`. After a failure the remaining tests are not run.
+scripts/base-image creates the base image (default: lethe-base:trixie) if it is missing. COMPOSE is the compose
+command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
 """
 import argparse
-import base64
-import http.client
 import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
+import tempfile
 import time
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "lib"))
-# pylint: disable=wrong-import-position
-from containers import (ROOT, Failed, Skip, check, docker, need_engine, run, run_main,  # noqa: E402
-                        wait_until)
-from ports import free_run  # noqa: E402
+from ..cluster.lib import ROOT, Skip, ask, check, free_port, retry
+from .engine import command, docker, run_in_turn
 
 COMPOSE_FILE = os.path.join(ROOT, "conf", "compose", "docker-compose.yaml")
 NODES = (1, 2, 3)
@@ -33,31 +28,28 @@ IMAGE_MAX_BYTES = 200 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
 
 
-def payload_of(message):
-    """The payload of a message as text."""
-    text = message["payload"]
-    return base64.b64decode(text).decode() if message["payload_encoding"] == "base64" else text
-
-
 def find_compose():
     """Returns the compose command: COMPOSE, `docker compose` or docker-compose."""
     named = [os.environ["COMPOSE"].split()] if os.environ.get("COMPOSE") else []
     for words in named or (["docker", "compose"], ["docker-compose"]):
-        if shutil.which(words[0]) and run(words + ["version"], 30, may_fail=True)[0] == 0:
+        if shutil.which(words[0]) and command(words + ["version"], 30, may_fail=True)[0] == 0:
             return words
     raise Skip(f"no {' '.join(named[0])}" if named else "no docker-compose, nor docker with compose")
+
+
+def image_of(project):
+    return "lethe:" + project.removeprefix("lethe-")
 
 
 class Set:
     """The cluster of conf/compose with its own project name, and requests to its nodes."""
 
-    def __init__(self, options, compose):
-        self.project, self.compose_words, self.file = options.project, compose, COMPOSE_FILE
-        self.image, self.base = f"lethe:{options.project}".replace("lethe:lethe-", "lethe:"), options.base
-        first = free_run(len(NODES) + 2)
+    def __init__(self, options):
+        self.project, self.compose_words, self.file = options.project, find_compose(), COMPOSE_FILE
+        self.image, self.base = image_of(options.project), options.base
+        first = free_port(len(NODES) + 2)
         self.ports = dict(zip(NODES, range(first, first + len(NODES))))
-        self.environment = dict(os.environ, LETHE_IMAGE=self.image, LETHE_BASE=self.base,
-                                DOCKER_BUILDKIT="0", COMPOSE_DOCKER_CLI_BUILD="0")
+        self.environment = dict(LETHE_IMAGE=self.image, LETHE_BASE=self.base, DOCKER_BUILDKIT="0", COMPOSE_DOCKER_CLI_BUILD="0")
         self.prometheus_port, self.grafana_port = first + len(NODES), first + len(NODES) + 1
         self.environment.update(PROMETHEUS_PORT=str(self.prometheus_port), GRAFANA_PORT=str(self.grafana_port))
         self.environment.update({f"LETHE_PORT{n}": str(port) for n, port in self.ports.items()})
@@ -66,8 +58,8 @@ class Set:
         self.deleted = {channel: set() for channel in CHANNELS}
 
     def compose(self, *words, seconds=120, may_fail=False):
-        return run([*self.compose_words, "-f", self.file, "-p", self.project, *words], seconds,
-                   self.environment, may_fail)[1]
+        return command([*self.compose_words, "-f", self.file, "-p", self.project, *words], seconds, may_fail,
+                       **self.environment)[1]
 
     def container(self, node):
         # By labels, because Compose v2 does not list stopped containers.
@@ -83,20 +75,9 @@ class Set:
         return self.inspect(node, "{{.State.Health.Status}}")
 
     def call(self, node, method, path, body=None, seconds=15):
-        """(status, parsed JSON or text); raises Failed without a complete reply."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.ports[node], timeout=seconds)
-        headers = {"Accept": "application/json"}
-        if body is not None:
-            body, headers["Content-Type"] = json.dumps(body), "application/json"
-        try:
-            connection.request(method, path, body, headers)
-            reply = connection.getresponse()
-            text = reply.read().decode()
-        except (OSError, http.client.HTTPException) as fault:
-            raise Failed(f"node {node}: {method} {path}: {fault!r}") from fault
-        finally:
-            connection.close()
-        return reply.status, json.loads(text) if "json" in reply.headers["Content-Type"] else text
+        """(status, parsed JSON or text)"""
+        reply = ask(self.ports[node], method, path, body, {"Accept": "application/json"}, timeout=seconds)
+        return reply.status, reply.json if "json" in reply.type else reply.body.decode()
 
     def is_ready(self, node):
         status, body = self.call(node, "GET", "/readyz", seconds=3)
@@ -105,7 +86,7 @@ class Set:
 
     def wait_ready(self, nodes, seconds=60):
         for node in nodes:
-            wait_until(f"node {node} is ready", seconds, self.is_ready, node)
+            retry(lambda: self.is_ready(node), seconds, f"node {node} is ready")
 
     def path(self, channel, rest=""):
         return f"/v1/channels/2/{urllib.parse.quote(channel, safe='')}{rest}"
@@ -113,7 +94,7 @@ class Set:
     def send(self, node, channel, number):
         """Sends a message, and repeats it with the same client_msg_no after 503 and 504."""
         payload = f"{channel} {number} through {node}"
-        body = {"payload": payload, "payload_encoding": "utf8", "from_uid": "tester",
+        body = {"payload": payload, "from_uid": "tester",
                 "client_msg_no": f"no-{number}"}
 
         def once():
@@ -121,7 +102,7 @@ class Set:
             check(status in (200, 201), f"send through node {node}: {status} {reply}")
             return reply["message_seq"]
 
-        seq = wait_until(f"a send through node {node}", 30, once)
+        seq = retry(once, 30, f"a send through node {node}")
         self.sent[channel].append((seq, payload))
 
     def send_round(self, nodes, start, count):
@@ -142,7 +123,7 @@ class Set:
         check(status == 200, f"{consistency} read at node {node}: {status} {reply}")
         check(reply["read"]["served_by"] == self.ids[node] or consistency == "leader",
               f"node {node} did not serve itself: {reply['read']}")
-        return [(m["message_seq"], payload_of(m)) for m in reply["messages"]]
+        return [(m["message_seq"], m["payload"]) for m in reply["messages"]]
 
     def expected(self, channel):
         return sorted(m for m in self.sent[channel] if m[0] not in self.deleted[channel])
@@ -174,8 +155,8 @@ class Set:
     def check_equal(self, seconds=45):
         """Checks that every node has exactly the acknowledged messages, and that all digests are equal."""
         for node in NODES:
-            wait_until(f"node {node}'s local reads show all messages", seconds, self.check_view, node, "local")
-        wait_until("all slots are equal on all nodes", seconds, self.are_equal)
+            retry(lambda: self.check_view(node, "local"), seconds, f"node {node}'s local reads show all messages")
+        retry(self.are_equal, seconds, "all slots are equal on all nodes")
 
     def peers_network(self):
         names = docker("network", "ls", "--format", "{{.Name}}", "--filter",
@@ -195,14 +176,29 @@ class Set:
         return self.compose("logs", "--no-color", "--tail", "25", may_fail=True)
 
 
+def save_output(words, path, **environment):
+    with open(path, "wb") as file:
+        done = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.PIPE, timeout=120,
+                              env=dict(os.environ, **environment), check=False)
+    check(done.returncode == 0, f"{' '.join(words)} exited with {done.returncode}: {done.stderr}")
+
+
+def restore_in_image(one, folder):
+    """Restores night.tar and journal of the folder into a new volume, and returns what lethed prints."""
+    os.chmod(folder, 0o777)
+    return docker("run", "--rm", "-v", f"{folder}:/shared:ro", "--entrypoint", "sh", one.image, "-c",
+                  "tar -xf /shared/night.tar -C /tmp && lethed restore --from /tmp/night --journal /shared/journal "
+                  "--data-dir /var/lib/lethe --node-id 1 --address peer1:11110", seconds=120)
+
+
 # ---- tests; each continues with the state of the previous one ------------------------------------
 
 def image_builds(one):
     """the image builds from a clean context, and is small"""
     version = open(os.path.join(ROOT, "VERSION"), encoding="utf-8").read().strip()
     before = docker("images", "-q", "--no-trunc", one.image)
-    run(["docker", "build", "-q", "--force-rm", "--build-arg", f"BASE={one.base}", "--build-arg",
-         f"VERSION={version}", "-t", one.image, ROOT], 900, one.environment)
+    command(["docker", "build", "-q", "--force-rm", "--build-arg", f"BASE={one.base}", "--build-arg",
+         f"VERSION={version}", "-t", one.image, ROOT], 900, **one.environment)
     if before and before != docker("images", "-q", "--no-trunc", one.image):
         docker("rmi", before, may_fail=True)  # from the last run
     size = int(docker("image", "inspect", "--format", "{{.Size}}", one.image))
@@ -219,9 +215,10 @@ def image_is_sane(one):
     check(config["Entrypoint"] == ["lethed"], f"entry point {config['Entrypoint']}")
     check(set(config["ExposedPorts"]) == {"5001/tcp", "11110/tcp"}, f"{config['ExposedPorts']}")
     for program in ("gcc", "make", "curl"):
-        code = run(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60,
+        code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60,
                    may_fail=True)[0]
         check(code == 1, f"{program} is in the image")
+    docker("run", "--rm", "--entrypoint", "ls", one.image, "/etc/ssl/certs/ca-certificates.crt")  # for HTTPS without --cacert
     owner = docker("run", "--rm", "--entrypoint", "stat", one.image, "-c", "%u:%g:%a",
                    "/var/lib/lethe")
     check(owner == "10001:10001:750", f"the data directory is {owner}")
@@ -229,7 +226,7 @@ def image_is_sane(one):
 
 def refuses_to_be_open(one):
     """a single container refuses non-loopback addresses without authentication"""
-    code, text = run(["docker", "run", "--rm", "-e", "LETHE_HTTP_LISTEN=0.0.0.0:5001", one.image],
+    code, text = command(["docker", "run", "--rm", "-e", "LETHE_HTTP_LISTEN=0.0.0.0:5001", one.image],
                      60, may_fail=True)
     check(code != 0 and "allow_insecure" in text, f"exited with {code}: {text}")
 
@@ -239,8 +236,8 @@ def runs_read_only(one):
     name = f"{one.project}-alone"
     docker("run", "-d", "--name", name, "--read-only", "--tmpfs", "/tmp", "--cap-drop", "ALL", "--security-opt",
            "no-new-privileges", one.image)
-    wait_until("it is healthy", 90, lambda: docker(
-        "inspect", "--format", "{{.State.Health.Status}}", name) == "healthy")
+    retry(lambda: docker(
+        "inspect", "--format", "{{.State.Health.Status}}", name) == "healthy", 90, "it is healthy")
     check("seq 1," in docker("exec", name, "lethectl", "send", "2/room", "hello"), "it does not accept a message")
     changed = docker("diff", name)
     check(changed == "", f"it changed its root file system: {changed}")
@@ -253,14 +250,14 @@ def runs_read_only(one):
 def starts_in_any_order(one):
     """started as 3, 1, 2: the cluster is created only when all three nodes are connected"""
     one.compose("up", "-d", "--no-build", "node3")
-    wait_until("node 3 is alive", 30, lambda: one.call(3, "GET", "/livez", seconds=3)[0] == 200)
+    retry(lambda: one.call(3, "GET", "/livez", seconds=3)[0] == 200, 30, "node 3 is alive")
     status, reply = one.call(3, "GET", "/readyz")
     check(status == 503, f"node 3 is ready without a majority: {status} {reply}")
-    status, reply = one.call(3, "POST", one.path("room/0", "/messages"), {"payload": "aGk="})
+    status, reply = one.call(3, "POST", one.path("room/0", "/messages"), {"payload": "hi"})
     check(status == 503, f"node 3 accepted a message without a majority: {status} {reply}")
-    wait_until("node 3 is healthy", 90, lambda: one.health(3) == "healthy")
+    retry(lambda: one.health(3) == "healthy", 90, "node 3 is healthy")
     one.compose("up", "-d", "--no-build", "node1")
-    wait_until("node 1 is alive", 30, lambda: one.call(1, "GET", "/livez", seconds=3)[0] == 200)
+    retry(lambda: one.call(1, "GET", "/livez", seconds=3)[0] == 200, 30, "node 1 is alive")
     time.sleep(5)
     for node in (3, 1):  # two empty nodes of three do not create a cluster
         status, reply = one.call(node, "GET", "/readyz")
@@ -272,7 +269,7 @@ def starts_in_any_order(one):
 def all_become_healthy(one):
     """all containers are healthy, and only loopback ports are published"""
     for node in NODES:
-        wait_until(f"node {node} is healthy", 90, lambda n=node: one.health(n) == "healthy")
+        retry(lambda n=node: one.health(n) == "healthy", 90, f"node {node} is healthy")
         published = json.loads(one.inspect(node, "{{json .NetworkSettings.Ports}}"))
         check(not published.get("11110/tcp"), f"the peers' port is published: {published}")
         check({p["HostIp"] for p in published["5001/tcp"]} == {"127.0.0.1"}, f"{published}")
@@ -301,17 +298,12 @@ def redirect_works(one):
     """?redirect=1 names an address that a client on this machine can reach"""
     seen = set()
     for channel in CHANNELS:
-        connection = http.client.HTTPConnection("127.0.0.1", one.ports[1], timeout=10)
-        connection.request("POST", one.path(channel, "/deletes?redirect=1"),
-                           json.dumps({"start_seq": 1, "end_seq": 1, "dry_run": True}),
-                           {"Content-Type": "application/json"})
-        reply = connection.getresponse()
-        reply.read()
+        reply = ask(one.ports[1], "POST", one.path(channel, "/deletes?redirect=1"),
+                    {"start_seq": 1, "end_seq": 1, "dry_run": True})
         seen.add(reply.status)
         if reply.status == 307:
             port = urllib.parse.urlsplit(reply.headers["Location"]).port
             check(port in one.ports.values(), f"Location: {reply.headers['Location']}")
-        connection.close()
     check(seen == {200, 307}, f"statuses {seen}")
 
 
@@ -332,8 +324,7 @@ def comes_back_by_itself(one):
     before = one.inspect(3, "{{.State.Pid}}")
     os.kill(int(before), signal.SIGKILL)
     one.send_round((1, 2), 38, 4)
-    wait_until("node 3 runs again", 30,
-               lambda: one.inspect(3, "{{.State.Pid}}") not in (before, "0"))
+    retry(lambda: one.inspect(3, "{{.State.Pid}}") not in (before, "0"), 30, "node 3 runs again")
     one.wait_ready(NODES)
     one.check_equal()
 
@@ -348,8 +339,8 @@ def survives_a_partition(one):
     def cut_off():
         return one.call(1, "GET", "/readyz", seconds=3)[0] == 503
 
-    wait_until("node 1 knows that it is alone", 30, cut_off)
-    status, reply = one.call(1, "POST", one.path(CHANNELS[0], "/messages"), {"payload": "aGk="})
+    retry(cut_off, 30, "node 1 knows that it is alone")
+    status, reply = one.call(1, "POST", one.path(CHANNELS[0], "/messages"), {"payload": "hi"})
     check(status == 503, f"a minority accepted a message: {status} {reply}")
     status, reply = one.call(1, "GET", one.path(CHANNELS[2], "/messages"))
     check(status == 503, f"a minority served a linearizable read: {status} {reply}")
@@ -384,6 +375,44 @@ def lethectl_works_inside(one):
     check("3: 3 ready" in text, text)
 
 
+def saves_and_restores(one):
+    """a backup and a journal that lethectl in the image writes to standard output can be restored with the image"""
+    inside = [*one.compose_words, "-f", one.file, "-p", one.project, "exec", "-T", "node1", "lethectl"]
+    with tempfile.TemporaryDirectory() as folder:
+        command([*inside, "backup", "create", "night"], 120, **one.environment)
+        one.delete(1, CHANNELS[3], 20, 22)
+        save_output([*inside, "backup", "download", "night"], os.path.join(folder, "night.tar"), **one.environment)
+        save_output([*inside, "journal"], os.path.join(folder, "journal"), **one.environment)
+        report = restore_in_image(one, folder)
+    check(" 1 deletes of the journal" in report, report)
+
+
+def downloads_over_tls(one):
+    """from another container, over TLS; a server that the client does not trust leaves no file"""
+    name = f"{one.project}-alone"
+    with tempfile.TemporaryDirectory() as folder:
+        os.chmod(folder, 0o777)
+        command(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-subj", "/CN=localhost", "-addext",
+                 "subjectAltName=DNS:localhost", "-keyout", f"{folder}/key.pem", "-out", f"{folder}/cert.pem"])
+        os.chmod(f"{folder}/key.pem", 0o644)
+        docker("run", "-d", "--name", name, "-v", f"{folder}:/shared:ro", "-e", "LETHE_HTTP_TLS_CERTIFICATE=/shared/cert.pem",
+               "-e", "LETHE_HTTP_TLS_KEY=/shared/key.pem", one.image)
+        client = ["docker", "run", "--rm", "--network", f"container:{name}", "-v", f"{folder}:/shared", "-e",
+                  "LETHE_SERVER=https://localhost:5001", "--entrypoint", "lethectl", one.image]
+        trusting = [*client, "--cacert", "/shared/cert.pem"]
+        for _ in range(8):  # many records of TLS
+            retry(lambda: command([*trusting, "send", "2/room", os.urandom(50000).hex()]), 90, "it accepts a message")
+        command([*trusting, "backup", "create", "night"], 120)
+        command([*trusting, "delete", "2/room", "--all", "--yes"])
+        code, text = command([*client, "backup", "download", "night", "--file", "/shared/night.tar"], may_fail=True)
+        check(code != 0 and "certificate" in text and len(os.listdir(folder)) == 2, f"{code} {text} {os.listdir(folder)}")
+        command([*trusting, "backup", "download", "night", "--file", "/shared/night.tar"])
+        command([*trusting, "journal", "--file", "/shared/journal"])
+        docker("rm", "-f", "-v", name)
+        report = restore_in_image(one, folder)
+    check(" 1 deletes of the journal" in report, report)
+
+
 def replaces_a_lost_volume(one):
     """a lost volume, with the commands of README.md: the node gets a new id, and its data from the others"""
     readme = os.path.join(os.path.dirname(COMPOSE_FILE), "README.md")
@@ -393,17 +422,17 @@ def replaces_a_lost_volume(one):
     one.compose("rm", "-sf", "node2")
     docker("volume", "rm", f"{one.project}_data2")
     one.compose("up", "-d", "--no-build", "node2")  # as an operator does who has not noticed the loss
-    wait_until("node 2 is alive", 30, lambda: one.call(2, "GET", "/livez", seconds=3)[0] == 200)
+    retry(lambda: one.call(2, "GET", "/livez", seconds=3)[0] == 200, 30, "node 2 is alive")
     check(one.call(2, "GET", "/readyz", seconds=3)[0] == 503, "node 2 serves with an empty volume")
     others = {node: one.container(node) for node in (1, 3)}
     one.file = os.path.join(os.path.dirname(COMPOSE_FILE), f".{one.project}.yaml")
     shutil.copy(COMPOSE_FILE, one.file)
-    run(["sh", "-c", edits[0].replace(os.path.relpath(COMPOSE_FILE, ROOT), one.file)], 10)
+    command(["sh", "-c", edits[0].replace(os.path.relpath(COMPOSE_FILE, ROOT), one.file)], 10)
     one.ids[2] = 4
     one.compose("up", "-d", "--no-build", "--remove-orphans")
     docker("volume", "rm", f"{one.project}_data2")
     check({node: one.container(node) for node in (1, 3)} == others, "the other nodes were recreated")
-    wait_until("node 4 is alive", 30, lambda: one.call(2, "GET", "/livez", seconds=3)[0] == 200)
+    retry(lambda: one.call(2, "GET", "/livez", seconds=3)[0] == 200, 30, "node 4 is alive")
     one.compose("exec", "-T", "node1", "lethectl", "node", "replace", "2", "4@peer4:11110", "--yes")
     one.wait_ready(NODES)
     one.check_equal()
@@ -421,26 +450,7 @@ def survives_new_containers(one):
 
 
 def ask_prometheus(one, path):
-    connection = http.client.HTTPConnection("127.0.0.1", one.prometheus_port, timeout=5)
-    try:
-        connection.request("GET", "/api/v1/" + path)
-        return json.loads(connection.getresponse().read())["data"]
-    except (OSError, http.client.HTTPException, ValueError, KeyError) as fault:
-        raise Failed(f"Prometheus: {path}: {fault!r}") from fault
-    finally:
-        connection.close()
-
-
-def ask_grafana(one, path):
-    connection = http.client.HTTPConnection("127.0.0.1", one.grafana_port, timeout=5)
-    try:
-        connection.request("GET", path)
-        reply = connection.getresponse()
-        return reply.status == 200 and json.loads(reply.read())
-    except (OSError, http.client.HTTPException, ValueError) as fault:
-        raise Failed(f"Grafana: {path}: {fault!r}") from fault
-    finally:
-        connection.close()
+    return ask(one.prometheus_port, "GET", "/api/v1/" + path, expect=200).json["data"]
 
 
 def is_watched(one):
@@ -452,42 +462,37 @@ def is_watched(one):
         check(len(found) == 3, f"up: {found}")
         return True
 
-    wait_until("Prometheus has scraped three nodes", 60, all_up)
+    retry(all_up, 60, "Prometheus has scraped three nodes")
     leaders = ask_prometheus(one, "query?query=" + urllib.parse.quote("sum(lethe_slots_led)"))["result"]
     check(leaders and leaders[0]["value"][1] == str(SLOTS), f"slots that are led: {leaders}")
     rules = [rule["name"] for group in ask_prometheus(one, "rules")["groups"] for rule in group["rules"]]
     check("LetheNoLeader" in rules and "LetheQuorumAtRisk" in rules, f"rules: {rules}")
     note = f"{len(rules)} rules"
-    grafana = one.environment.get("GRAFANA_IMAGE", "grafana/grafana:9.5.21")
+    grafana = os.environ.get("GRAFANA_IMAGE", "grafana/grafana:9.5.21")
     if not docker("images", "-q", grafana):
         return f"{note}; Grafana not tried: no image {grafana}"
     one.compose("--profile", "watch", "up", "-d", "--no-build", "grafana")
-    wait_until("Grafana has the dashboard", 60, ask_grafana, one, "/api/dashboards/uid/lethe")
+    retry(lambda: ask(one.grafana_port, "GET", "/api/dashboards/uid/lethe", expect=200).json, 60, "Grafana has the dashboard")
     return f"{note}; Grafana has the dashboard"
 
 
 TESTS = [image_builds, image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
          any_node_answers, deletes_reach_all, redirect_works, survives_a_kill, comes_back_by_itself,
-         survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, is_watched, replaces_a_lost_volume]
+         survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_and_restores,
+         downloads_over_tls, is_watched, replaces_a_lost_volume]
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--base", default=os.environ.get("BASE", "lethe-base:bookworm"))
+    parser.add_argument("--base", default=os.environ.get("BASE", "lethe-base:trixie"))
     parser.add_argument("--project", default="lethe-docker-test")
     parser.add_argument("--remove-image", action="store_true",
                         help="as a rule it stays: its layers make the next run fast")
     options = parser.parse_args()
-
-    def prepare():
-        need_engine(options.base)
-        return Set(options, find_compose())
-
-    def after(one):
-        if options.remove_image:
-            docker("rmi", one.image, may_fail=True)
-
-    return run_main("docker", options.project, prepare, TESTS, after)
+    code = run_in_turn(TESTS, options, Set)
+    if options.remove_image and shutil.which("docker"):
+        docker("rmi", image_of(options.project), may_fail=True)
+    return code
 
 
 if __name__ == "__main__":

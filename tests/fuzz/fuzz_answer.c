@@ -88,8 +88,7 @@ static void probe_placement(struct bytes bytes)
         return;
     demand(placement->nodes_count <= NODE_MEMBERS_MAX && placement->moves_count <= SLOTS_MAX);
     demand(placement->earlier_count <= NODE_OPERATIONS_EARLIER_MAX);
-    demand(placement->operation.state <= NODE_OPERATION_CANCELLED &&
-           placement->operation.what < NODE_MEMBER_WHATS);
+    demand(placement->operation.state <= NODE_OPERATION_CANCELLED && placement->operation.what < NODE_MEMBER_WHATS);
     for (uint32_t i = 0; i < placement->nodes_count; i++)
         (void)is_full(placement->nodes[i].zone, sizeof(placement->nodes[i].zone));
     for (uint32_t i = 0; i < placement->moves_count; i++) {

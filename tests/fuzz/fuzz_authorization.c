@@ -14,8 +14,7 @@ static struct tokens *known_tokens(void)
     static struct tokens *tokens;
     if (tokens == NULL) {
         struct buf line = BUF_INIT;
-        enum err err =
-            token_make_line("ops", "admin,read@2/room-", bytes_of_string(known), &line, NULL);
+        enum err err = token_make_line("ops", "admin,read@2/room-", bytes_of_string(known), &line, NULL);
         assert(err == OK);
         err = tokens_parse("file", buf_bytes(&line), &tokens, NULL);
         assert(err == OK);
@@ -28,9 +27,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     char *header = malloc(size + 1);
     assert(header != NULL);
-    if (size > 0) {
+    if (size > 0)
         memcpy(header, data, size);
-    }
     header[size] = '\0';
     size_t len = strlen(header);
     struct bytes token = token_of_header(header);

@@ -21,6 +21,7 @@
 enum { SLOTS = 3, BIT_CHANNELS = 1, BIT_ATOMIC = 2, BIT_SLOT_FAILS = 4, BIT_DUPLICATES = 8 };
 
 static uint8_t drawn;
+static request_handler *next_handler;
 
 static void demand(bool holds)
 {
@@ -29,25 +30,6 @@ static void demand(bool holds)
 }
 
 /* ---- functions that src/http calls ----------------------------------------------------------------- */
-struct node *http_node(const struct http *http)
-{
-    (void)http;
-    return NULL;
-}
-
-const struct http_options *http_options_of(const struct http *http)
-{
-    static const struct http_options options = {.max_message_bytes = 200};
-    (void)http;
-    return &options;
-}
-
-bool http_has_tls(const struct http *http)
-{
-    (void)http;
-    abort(); /* used only by redirects */
-}
-
 uint32_t node_slot_count(const struct node *node)
 {
     (void)node;
@@ -64,24 +46,21 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
 enum err access_check_channel(struct request *req, struct channel channel, struct why *why)
 {
     (void)req;
-    return channel.id.data[0] == 'x' ? why_set(why, ERR_FORBIDDEN, "not allowed with this token")
-                                     : OK;
+    return channel.id.data[0] == 'x' ? why_set(why, ERR_FORBIDDEN, "not allowed with this token") : OK;
 }
 
-void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot,
-                             struct blob *command)
+void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command)
 {
     (void)req;
     *call = (struct node_call){.kind = NODE_CALL_COMMAND, .slot = slot, .command = command};
 }
 
-void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count,
-                        request_handler *next)
+void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next)
 {
-    demand(count > 0 && req->status == 0 && req->next == NULL);
+    demand(count > 0 && req->status == 0 && next_handler == NULL);
     req->calls = calls;
     req->calls_count = count;
-    req->next = next;
+    next_handler = next;
 }
 
 /* Used only by streams. */
@@ -121,14 +100,14 @@ static void store(const struct command *command, struct msg_result *result)
     for (uint32_t i = 0; i < command->append.parts_count; i++) {
         const struct command_part *part = &command->append.parts[i];
         for (uint32_t k = 0; k < part->messages_count; k++) {
-            const struct command_message *message = &part->messages[k];
+            const struct message_body *message = &part->messages[k];
             uint64_t seq = seq_of(message->payload, message->client_msg_no);
             bool fails = part->has_expected_last_seq && part->expected_last_seq % 2 == 1;
-            result->appends[at++] = (struct msg_append_result){
-                .err = fails ? ERR_SEQ_MISMATCH : OK,
-                .seq = seq,
-                .duplicate = (drawn & BIT_DUPLICATES) != 0 && message->client_msg_no.len > 0,
-                .last_seq = 8};
+            result->appends[at++] =
+                (struct msg_append_result){.err = fails ? ERR_SEQ_MISMATCH : OK,
+                                           .seq = seq,
+                                           .duplicate = (drawn & BIT_DUPLICATES) != 0 && message->client_msg_no.len > 0,
+                                           .last_seq = 8};
         }
     }
 }
@@ -158,8 +137,8 @@ static void answer(struct node_call *call, const struct request *req)
     } else {
         call->result = msg_result_new(COMMAND_APPEND);
         call->result->appends_count = messages_of(&command);
-        call->result->appends = arena_alloc(
-            &call->result->arena, call->result->appends_count * sizeof(*call->result->appends));
+        call->result->appends =
+            arena_alloc(&call->result->arena, call->result->appends_count * sizeof(*call->result->appends));
         store(&command, call->result);
     }
     blob_unref(call->command);
@@ -170,17 +149,18 @@ static void answer(struct node_call *call, const struct request *req)
 /* Executes a request. Returns the number of calls to the node. */
 static uint32_t run(struct request *req, struct bytes body, enum body_form form)
 {
-    static const struct route route = {
-        .parameters = "atomic",
-        .members = "messages",
-        .message_members =
-            "channel_type channel_id payload payload_encoding from_uid client_msg_no "
-            "expected_last_seq"};
+    static const struct route route = {.parameters = "atomic",
+                                       .members = "messages",
+                                       .message_members =
+                                           "channel_type channel_id payload payload_encoding from_uid client_msg_no "
+                                           "expected_last_seq"};
+    static struct http_shared http = {.options.max_message_bytes = 200};
     struct why why;
-    *req = (struct request){.body = body, .body_form = form, .id = "fuzzed", .route = &route};
+    *req = (struct request){.body = body, .body_form = form, .id = "fuzzed", .route = &route, .http = &http};
     req->accepts = form == BODY_IS_NDJSON ? MEDIA_NDJSON : MEDIA_JSON;
     req->channel = (struct channel){2, bytes_of_string("room")};
     req->slot = channel_slot(req->channel, SLOTS);
+    next_handler = NULL;
     arena_init(&req->arena);
     struct bytes query = bytes_of_string((drawn & BIT_ATOMIC) != 0 ? "atomic=true" : "");
     demand(query_parse(query, "atomic", &req->arena, &req->query, &why) == OK);
@@ -190,8 +170,8 @@ static uint32_t run(struct request *req, struct bytes body, enum body_form form)
         batch_channel_run(req);
     for (uint32_t i = 0; i < req->calls_count; i++)
         answer(&req->calls[i], req);
-    if (req->next != NULL)
-        req->next(req);
+    if (next_handler != NULL)
+        next_handler(req);
     demand(req->status != 0);
     return req->calls_count;
 }
@@ -212,10 +192,9 @@ static bool next_line(struct bytes *rest, struct bytes *ret)
         *ret = bytes_of(rest->data, len);
         len += end != NULL;
         *rest = bytes_of(rest->data + len, rest->len - len);
-        for (size_t i = 0; i < ret->len; i++) {
+        for (size_t i = 0; i < ret->len; i++)
             if (strchr(" \t\r", ret->data[i]) == NULL || ret->data[i] == '\0')
                 return true;
-        }
     }
     return false;
 }
@@ -228,8 +207,7 @@ static json_t *json_of(struct bytes text)
 static struct bytes text_of(const json_t *object, const char *name)
 {
     const json_t *value = json_object_get(object, name);
-    return value == NULL ? BYTES_NONE
-                         : bytes_of(json_string_value(value), json_string_length(value));
+    return value == NULL ? BYTES_NONE : bytes_of(json_string_value(value), json_string_length(value));
 }
 
 /* Checks that the result belongs to this line. */
@@ -240,7 +218,9 @@ static void judge_stored(struct bytes line, const json_t *result)
         return;
     struct bytes client_msg_no = text_of(message, "client_msg_no");
     demand(bytes_is_equal(client_msg_no, text_of(result, "client_msg_no")));
-    if (bytes_is_equal(text_of(message, "payload_encoding"), bytes_of_string("utf8"))) {
+    struct bytes encoding = text_of(message, "payload_encoding");
+    if (json_is_string(json_object_get(message, "payload")) &&
+        (encoding.len == 0 || bytes_is_equal(encoding, bytes_of_string("utf8")))) {
         uint64_t seq = seq_of(text_of(message, "payload"), client_msg_no);
         demand((uint64_t)json_integer_value(json_object_get(result, "message_seq")) == seq);
     }
@@ -266,8 +246,8 @@ static void judge_lines(struct bytes body, struct bytes reply)
         json_decref(result);
     }
     char end[96];
-    snprintf(end, sizeof(end), "{\"done\":true,\"ok\":%llu,\"failed\":%llu}",
-             (unsigned long long)ok, (unsigned long long)failed);
+    snprintf(end, sizeof(end), "{\"done\":true,\"ok\":%llu,\"failed\":%llu}", (unsigned long long)ok,
+             (unsigned long long)failed);
     demand(next_line(&reply, &shown) && bytes_is_equal(shown, bytes_of_string(end)));
     demand(!next_line(&reply, &shown));
 }
@@ -282,8 +262,7 @@ static bool is_unread(const struct request *req, uint32_t calls)
     bool ret = json_object_get(problem, "index") == NULL;
     if (ret && req->err != ERR_TOO_LARGE) {
         demand(req->err == ERR_BAD_JSON);
-        demand(strstr(json_string_value(json_object_get(problem, "detail")), "input line ") !=
-               NULL);
+        demand(strstr(json_string_value(json_object_get(problem, "detail")), "input line ") != NULL);
     }
     json_decref(problem);
     return ret;

@@ -8,6 +8,7 @@
 #include "base/crc.h"
 #include "text/base64.h"
 #include "http/request/cursor.h"
+#include "msg/feed_cursor.h"
 
 static void demand(bool holds)
 {
@@ -75,6 +76,28 @@ static void probe_made(struct bytes bytes, struct arena *arena)
     buf_done(&text);
 }
 
+/* The same bytes as the slots and the scan of a feed's cursor. */
+static void probe_feed(struct bytes bytes, struct arena *arena)
+{
+    enum { SLOTS = 4, HEAD_BYTES = 13 };
+    struct buf raw = BUF_INIT, first = BUF_INIT, second = BUF_INIT;
+    struct feed_cursor cursor = {.cluster = 1, .ancestor = 2, .slot_count = SLOTS};
+    cursor.slots = arena_zero(arena, SLOTS * sizeof(*cursor.slots));
+    feed_cursor_encode(&raw, &cursor);
+    raw.len = HEAD_BYTES;
+    buf_append_bytes(&raw, bytes);
+    buf_put_le32(&raw, crc32c(buf_bytes(&raw)));
+    if (feed_cursor_decode(buf_bytes(&raw), SLOTS, arena, &cursor, NULL) == OK) {
+        feed_cursor_encode(&first, &cursor);
+        demand(feed_cursor_decode(buf_bytes(&first), SLOTS, arena, &cursor, NULL) == OK);
+        feed_cursor_encode(&second, &cursor);
+        demand(bytes_is_equal(buf_bytes(&first), buf_bytes(&second)));
+    }
+    buf_done(&raw);
+    buf_done(&first);
+    buf_done(&second);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct arena arena;
@@ -89,6 +112,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         probe_sealed(bytes, &arena);
     else
         probe_made(bytes, &arena);
+    probe_feed(bytes, &arena);
     arena_done(&arena);
     return 0;
 }

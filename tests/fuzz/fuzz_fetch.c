@@ -5,7 +5,7 @@
 #include "tests/fuzz/fuzz.h"
 
 #include "base/alloc.h"
-#include "msg/installing.h"
+#include "msg/install/installing.h"
 #include "tests/unit/msg/transfer.h"
 #include "wire/frame.h"
 
@@ -45,8 +45,7 @@ static void check_rows(const struct buf *frame, uint32_t slot, uint32_t max_rows
     ck_assert_uint_le(chunk.rows.count, max_rows);
     struct reader rows = reader_of(chunk.rows.rows);
     while (chunk_row_next(&rows, &raw)) {
-        enum err err =
-            store_row_decode((enum store_family)raw.family, raw.key, raw.value, &extra, &row);
+        enum err err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &extra, &row);
         ck_assert_int_eq(err, OK);
         ck_assert_uint_eq(row.slot, slot);
     }
@@ -61,8 +60,7 @@ static bool fetch(struct msg_source *source, struct buf *cursor, uint32_t max_ro
     struct why why = {.err = OK};
     bool done = false;
     chunk_out_init(&chunk, source->slot, 7, 1, 0);
-    enum err err =
-        msg_source_next(source, buf_bytes(cursor), max_rows, 0, &chunk, &next, &done, &why);
+    enum err err = msg_source_next(source, buf_bytes(cursor), max_rows, 0, &chunk, &next, &done, &why);
     if (err == OK) {
         chunk_out_end(&chunk, buf_bytes(&next), &frame);
         check_rows(&frame, source->slot, max_rows);
@@ -87,8 +85,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     bool is_delta = data[0] / 2 % 2 == 0;
     ck_assert_ok(msg_source_open(rig->msg, data[0] % 2, &source, why));
     uint64_t base = is_delta ? source->state.floor : 0;
-    ck_assert_ok(
-        msg_source_start(source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL, base, why));
+    ck_assert_ok(msg_source_start(source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL, base, why));
     take_over(bytes_of(data + 1, size - 1), source, &cursor);
     uint32_t chunks = 0, max_rows = 1 + data[0] / 4;
     while (fetch(source, &cursor, max_rows, chunks == 0))

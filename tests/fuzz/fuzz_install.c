@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "msg/installing.h"
+#include "msg/install/installing.h"
 #include "node/catchup/marker.h"
 #include "tests/unit/wire/probe.h"
 #include "wire/config.h"

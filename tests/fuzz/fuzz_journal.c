@@ -50,8 +50,12 @@ static void demand_bounds(const struct journal_record *record, uint32_t slots)
         return;
     }
     demand(record->after_index < record->log_index && record->ranges_count > 0);
-    demand(channel_check(record->channel, NULL) == OK);
-    demand(channel_slot(record->channel, slots) == record->slot);
+    if (record->channel.id.len == 0) {
+        demand(record->trace.number != 0);
+    } else {
+        demand(channel_check(record->channel, NULL) == OK);
+        demand(channel_slot(record->channel, slots) == record->slot);
+    }
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         const struct range *range = &record->ranges[i];
         demand(range->start > (i == 0 ? 0 : range[-1].end) && range->end >= range->start);
@@ -68,14 +72,16 @@ static void put_line(struct buf *buf, const struct journal_record *record)
     if (!record->is_mark) {
         jwrite_member_u64(buf, "channel_type", record->channel.type);
         jwrite_member_string(buf, "channel_id", record->channel.id);
+        jwrite_member_u64(buf, "channel_number", record->trace.number);
+        jwrite_member_u64(buf, "channel_hash", record->trace.hash);
+        jwrite_member_bool(buf, "forgets", record->trace.is_last);
         jwrite_member_u64(buf, "deleted_at", record->deleted_at_ms);
-        jwrite_member_string(buf, "operator", record->operator_name);
-        jwrite_member_string(buf, "reason", record->reason);
-        jwrite_member_string(buf, "request_id", record->request_id);
+        jwrite_member_string(buf, "operator", record->origin.operator_name);
+        jwrite_member_string(buf, "reason", record->origin.reason);
+        jwrite_member_string(buf, "request_id", record->origin.request_id);
         jwrite_key(buf, "ranges");
         for (uint32_t i = 0; i < record->ranges_count; i++)
-            buf_printf(buf, "%s[%llu,%llu]", i == 0 ? "[" : ",",
-                       (unsigned long long)record->ranges[i].start,
+            buf_printf(buf, "%s[%llu,%llu]", i == 0 ? "[" : ",", (unsigned long long)record->ranges[i].start,
                        (unsigned long long)record->ranges[i].end);
         buf_put_u8(buf, ']');
     }
@@ -122,7 +128,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     journal_init(&journal);
     journal_init(&again);
     if (read_file(&journal, file, slots) == OK) {
-        demand(journal.count == count_lines(file));
+        demand(journal.count <= count_lines(file)); /* jobs and limits are no records */
         for (uint32_t i = journal.count; i > 0; i--) {
             demand_bounds(&journal.records[i - 1], slots);
             put_line(&text, &journal.records[i - 1]);

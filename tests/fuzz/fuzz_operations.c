@@ -52,8 +52,7 @@ static void replay(struct rig *rig, uint32_t slot, const struct log *log)
         const struct entry *entry = &log->items[i];
         if (entry->index > rig->index[slot]) {
             ck_assert_uint_eq(entry->index, rig->index[slot] + 1);
-            ck_assert_ok(
-                msg_apply(rig->msg, slot, entry->index, 1, blob_bytes(entry->blob), NULL, why));
+            ck_assert_ok(msg_apply(rig->msg, slot, entry->index, 1, blob_bytes(entry->blob), NULL, why));
             rig->index[slot] = entry->index;
         }
     }
@@ -73,14 +72,12 @@ static void apply(struct run *run, uint32_t slot, struct command *command)
     }
     struct entry *entry = &log->items[log->count++];
     *entry = (struct entry){++leader->index[slot], command_encode(command)};
-    ck_assert_ok(
-        msg_apply(leader->msg, slot, entry->index, 1, blob_bytes(entry->blob), &result, why));
+    ck_assert_ok(msg_apply(leader->msg, slot, entry->index, 1, blob_bytes(entry->blob), &result, why));
     ck_assert_ptr_nonnull(result);
     model_apply(&run->pair.model, slot, entry->index, command, result);
     msg_result_free(result);
-    if (!run->is_away[slot]) {
+    if (!run->is_away[slot])
         replay(&run->pair.follower, slot, log);
-    }
 }
 
 static struct bytes name_of(struct run *run, const char *format, uint32_t number)
@@ -90,11 +87,11 @@ static struct bytes name_of(struct run *run, const char *format, uint32_t number
     return arena_copy(&run->arena, bytes_of_string(text));
 }
 
-static struct command_message take_message(struct run *run)
+static struct message_body take_message(struct run *run)
 {
     uint8_t head = reader_u8(&run->in);
     uint32_t number = head % 24; /* few numbers: retries are common, some with another payload */
-    struct command_message message = {.from_uid = name_of(run, "u%u", head / 24 % 3)};
+    struct message_body message = {.from_uid = name_of(run, "u%u", head / 24 % 3)};
     if (number != 0) {
         message.client_msg_no = name_of(run, "n%u", number);
         message.payload = name_of(run, "payload of %u", number + (head >= 216));
@@ -108,22 +105,19 @@ static struct command_message take_message(struct run *run)
     return message;
 }
 
-static void take_part(struct run *run, const struct model_channel *channel,
-                      struct command_part *ret)
+static void take_part(struct run *run, const struct model_channel *channel, struct command_part *ret)
 {
     uint8_t head = reader_u8(&run->in);
     uint32_t count = 1 + head % 8;
-    struct command_message *messages = arena_alloc(&run->arena, count * sizeof(*messages));
-    for (uint32_t i = 0; i < count; i++) {
+    struct message_body *messages = arena_alloc(&run->arena, count * sizeof(*messages));
+    for (uint32_t i = 0; i < count; i++)
         messages[i] = take_message(run);
-    }
     *ret = (struct command_part){.channel = channel_of(channel->name),
                                  .has_expected_last_seq = head >= 192,
                                  .messages = messages,
                                  .messages_count = count};
-    if (ret->has_expected_last_seq) {
+    if (ret->has_expected_last_seq)
         ret->expected_last_seq = channel->last_seq + (head >= 224);
-    }
 }
 
 static void do_append(struct run *run)
@@ -147,12 +141,10 @@ static void do_fill(struct run *run)
 {
     const struct model_channel *channel = any_channel(run);
     uint32_t count = 1 + below(run, 40);
-    struct command_message *messages = arena_alloc(&run->arena, count * sizeof(*messages));
-    for (uint32_t i = 0; i < count; i++) {
-        messages[i] = (struct command_message){.payload = bytes_of_string("filling")};
-    }
-    struct command_part part = {
-        .channel = channel_of(channel->name), .messages = messages, .messages_count = count};
+    struct message_body *messages = arena_alloc(&run->arena, count * sizeof(*messages));
+    for (uint32_t i = 0; i < count; i++)
+        messages[i] = (struct message_body){.payload = bytes_of_string("filling")};
+    struct command_part part = {.channel = channel_of(channel->name), .messages = messages, .messages_count = count};
     struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
     apply(run, channel->slot, &command);
 }
@@ -167,24 +159,23 @@ static struct range take_range(struct run *run, uint64_t last_seq)
         uint64_t back = start - 128u;
         range.start = last_seq > back ? last_seq - back : 1;
     }
-    if (len >= 250) {
+    if (len >= 250)
         range.end = last_seq > range.start ? last_seq : range.start;
-    } else {
+    else
         range.end = range.start + len % 100 * (len >= 200 ? 7u : 1u);
-    }
     return range;
 }
 
-static void delete_ranges(struct run *run, const struct model_channel *channel,
-                          const struct range *ranges, size_t count, bool clamp)
+static void delete_ranges(struct run *run, const struct model_channel *channel, const struct range *ranges,
+                          size_t count, bool clamp)
 {
     struct command command = {.kind = COMMAND_DELETE,
                               .flags = clamp ? COMMAND_CLAMP : 0,
                               .delete_ = {.channel = channel_of(channel->name),
                                           .ranges = ranges,
                                           .ranges_count = (uint32_t)count,
-                                          .operator_name = bytes_of_string("op"),
-                                          .request_id = bytes_of_string("q")}};
+                                          .origin.operator_name = bytes_of_string("op"),
+                                          .origin.request_id = bytes_of_string("q")}};
     apply(run, channel->slot, &command);
 }
 
@@ -203,8 +194,8 @@ static void do_delete(struct run *run)
 }
 
 /* Whether the delete covers this message. newer: number of visible messages after it. */
-static bool form_takes(const struct msg_delete_request *request, uint64_t seq,
-                       const struct model_message *message, uint64_t newer)
+static bool form_takes(const struct msg_delete_request *request, uint64_t seq, const struct model_message *message,
+                       uint64_t newer)
 {
     switch (request->form) {
     case MSG_DELETE_THROUGH:
@@ -221,8 +212,7 @@ static bool form_takes(const struct msg_delete_request *request, uint64_t seq,
     }
 }
 
-static void judge_preview(const struct model_channel *channel,
-                          const struct msg_delete_request *request,
+static void judge_preview(const struct model_channel *channel, const struct msg_delete_request *request,
                           const struct msg_delete_result *got)
 {
     uint64_t newer = 0, expected = 0;
@@ -230,9 +220,8 @@ static void judge_preview(const struct model_channel *channel,
     for (uint64_t seq = channel->last_seq; seq >= 1; seq--) {
         const struct model_message *message = &channel->messages[seq - 1];
         bool is_inside = false;
-        for (uint32_t i = 0; i < got->ranges_count; i++) {
+        for (uint32_t i = 0; i < got->ranges_count; i++)
             is_inside |= seq >= got->ranges[i].start && seq <= got->ranges[i].end;
-        }
         if (!message->deleted) {
             ck_assert_int_eq(is_inside, form_takes(request, seq, message, newer));
             expected += is_inside;
@@ -245,8 +234,8 @@ static void judge_preview(const struct model_channel *channel,
 /* Deletes that the leader resolves into ranges: through, keep, before, all. */
 static void do_delete_form(struct run *run)
 {
-    static const enum msg_delete_form forms[] = {MSG_DELETE_THROUGH, MSG_DELETE_KEEP,
-                                                 MSG_DELETE_BEFORE, MSG_DELETE_ALL};
+    static const enum msg_delete_form forms[] = {MSG_DELETE_THROUGH, MSG_DELETE_KEEP, MSG_DELETE_BEFORE,
+                                                 MSG_DELETE_ALL};
     const struct model_channel *channel = any_channel(run);
     uint8_t head = reader_u8(&run->in);
     uint64_t number = reader_u8(&run->in);
@@ -256,8 +245,7 @@ static void do_delete_form(struct run *run)
                                          .clamp = head >= 128,
                                          .through_seq = 1 + number,
                                          .keep = number};
-    request.before_ms =
-        last == 0 ? number : channel->messages[number % last].timestamp_ms + head / 4 % 2;
+    request.before_ms = last == 0 ? number : channel->messages[number % last].timestamp_ms + head / 4 % 2;
     struct rig *leader = &run->pair.leader;
     struct msg_delete_result got;
     rig_flush(leader);
@@ -268,9 +256,8 @@ static void do_delete_form(struct run *run)
     }
     ck_assert_int_eq(got.err, OK);
     judge_preview(channel, &request, &got);
-    if (got.ranges_count > 0) {
+    if (got.ranges_count > 0)
         delete_ranges(run, channel, got.ranges, got.ranges_count, false);
-    }
 }
 
 /* ---- other operations ----------------------------------------------------------------------------- */
@@ -286,9 +273,8 @@ static void do_small(struct run *run)
         command.dedup_generation.window_ms = number * 16u;
     } else if (what == 1) {
         command.kind = COMMAND_RAISE_FLOOR;
-        command.raise_floor.floor = slot->records_count == 0
-                                        ? slot->floor + number % 3
-                                        : slot->records[number % slot->records_count].log_index;
+        command.raise_floor.floor =
+            slot->records_count == 0 ? slot->floor + number % 3 : slot->records[number % slot->records_count].log_index;
     } else if (what == 2) {
         command.kind = COMMAND_SET_RETENTION;
         command.set_retention = (struct command_set_retention){.channel = channel_of(channel->name),
@@ -335,18 +321,15 @@ static void do_leader_restart(struct run *run)
 {
     struct rig *leader = &run->pair.leader;
     uint8_t how = reader_u8(&run->in);
-    if (run->is_open) {
+    if (run->is_open)
         return;
-    }
-    if (how % 2 == 0) {
+    if (how % 2 == 0)
         rig_crash(leader, take_kept(run, leader));
-    } else {
+    else
         rig_reopen(leader);
-    }
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-        if (how >= 128) {
+        if (how >= 128)
             rig_check(leader, slot);
-        }
         replay(leader, slot, &run->logs[slot]);
     }
 }
@@ -355,27 +338,23 @@ static void do_follower_crash(struct run *run)
 {
     struct rig *follower = &run->pair.follower;
     int64_t keep = take_kept(run, follower);
-    if (run->is_open) {
+    if (run->is_open)
         transfer_crash(&run->transfer, keep);
-    } else {
+    else
         rig_crash(follower, keep);
-    }
-    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-        if (!run->is_away[slot]) {
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
+        if (!run->is_away[slot])
             replay(follower, slot, &run->logs[slot]);
-        }
-    }
 }
 
 static void do_write(struct run *run)
 {
     uint8_t how = reader_u8(&run->in);
     struct rig *rig = how % 2 == 0 ? &run->pair.leader : &run->pair.follower;
-    if (how / 2 % 2 == 0) {
+    if (how / 2 % 2 == 0)
         rig_flush(rig);
-    } else {
+    else
         rig_sync(rig);
-    }
 }
 
 /* ---- absence and return of the follower ----------------------------------------------------------- */
@@ -391,11 +370,10 @@ static void come_back(struct run *run, uint32_t slot)
 static void do_away(struct run *run)
 {
     uint32_t slot = below(run, RIG_SLOTS);
-    if (run->is_away[slot]) {
+    if (run->is_away[slot])
         come_back(run, slot);
-    } else {
+    else
         run->is_away[slot] = true;
-    }
 }
 
 /* The delete records are gone, so the source refuses a delta. */
@@ -432,9 +410,8 @@ static void begin(struct run *run, uint32_t slot, bool full, uint8_t back, uint3
 static void do_begin(struct run *run)
 {
     uint8_t head = reader_u8(&run->in), back = reader_u8(&run->in);
-    if (!run->is_open) {
+    if (!run->is_open)
         begin(run, head % RIG_SLOTS, head / 2 % 4 == 0, back, 1 + head / 8u);
-    }
 }
 
 /* Sends the next chunk: once, twice, after a later one, or after a damaged copy. */
@@ -442,9 +419,8 @@ static void do_step(struct run *run)
 {
     struct transfer *transfer = &run->transfer;
     uint8_t how = reader_u8(&run->in), bit = reader_u8(&run->in);
-    if (!run->is_open || transfer->done) {
+    if (!run->is_open || transfer->done)
         return;
-    }
     struct chunk chunk;
     struct why told = {0};
     transfer_make(transfer, &chunk);
@@ -462,9 +438,8 @@ static void do_step(struct run *run)
         free(copy);
     }
     ck_assert_ok(msg_sink_rows(transfer->sink, &chunk.rows, why));
-    if (how % 4 == 3) {
+    if (how % 4 == 3)
         ck_assert_ok(msg_sink_rows(transfer->sink, &chunk.rows, why));
-    }
 }
 
 static void finish(struct run *run, bool compare)
@@ -475,17 +450,15 @@ static void finish(struct run *run, bool compare)
     run->is_open = false;
     run->unfinished[slot] = 0;
     come_back(run, slot);
-    if (compare) {
+    if (compare)
         pair_compare(&run->pair, slot);
-    }
 }
 
 static void do_end(struct run *run)
 {
     uint32_t how = below(run, 3);
-    if (!run->is_open) {
+    if (!run->is_open)
         return;
-    }
     if (how < 2) {
         finish(run, how == 0);
         return;
@@ -503,9 +476,8 @@ static void (*const operations[])(struct run *run) = {
 static void settle(struct run *run)
 {
     struct rng rng = rng_of(run->time_ms);
-    if (run->is_open) {
+    if (run->is_open)
         finish(run, false);
-    }
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
         if (run->unfinished[slot] != 0) {
             begin(run, slot, false, 0, 8);
@@ -515,9 +487,8 @@ static void settle(struct run *run)
         pair_compare(&run->pair, slot);
         model_compare_slot(&run->pair.model, &run->pair.leader, slot);
     }
-    for (uint32_t channel = 0; channel < MODEL_CHANNELS; channel++) {
+    for (uint32_t channel = 0; channel < MODEL_CHANNELS; channel++)
         model_compare_channel(&run->pair.model, &run->pair.leader, channel, &rng);
-    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -533,9 +504,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     pair_close(&run.pair);
     arena_done(&run.arena);
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-        for (size_t i = 0; i < run.logs[slot].count; i++) {
+        for (size_t i = 0; i < run.logs[slot].count; i++)
             blob_unref(run.logs[slot].items[i].blob);
-        }
         free(run.logs[slot].items);
     }
     return 0;

@@ -90,12 +90,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     disable_log();
     struct world *world = test_world(3, &leader);
     bool to_leader = reader_u8(&in) % 2 == 0;
-    node_id other = leader % 3 + 1, id = to_leader ? leader : other,
-            from = to_leader ? other : leader;
+    node_id other = leader % 3 + 1, id = to_leader ? leader : other, from = to_leader ? other : leader;
     (void)test_send(world, leader, "x");
     world_cut(world, 0, other, true); /* keeps its requests pending */
-    ck_assert_int_eq(test_call_command(world, other, &write, 0, test_append("c", "y", NULL), 200),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, other, &write, 0, test_append("c", "y", NULL), 200), OK);
     ck_assert_int_eq(test_call_read(world, other, &read, 0, NODE_LINEARIZABLE, 0, 200), OK);
     world_run(world, 10);
     bool has_link = true;
@@ -107,7 +105,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     world_run(world, AFTER_MS);
     for (node_id node = 1; node <= 3; node++) {
         ck_assert_int_eq(world->machines[node].fatal, OK);
-        ck_assert(!node_group(world_node(world, node), 0)->is_halted);
+        ck_assert(!replica_is_halted(node_group(world_node(world, node), 0)));
     }
     test_call_done(&write);
     test_call_done(&read);

@@ -51,8 +51,7 @@ static void seal(struct buf *file)
     put_crc(file->data + HEAD_USED, crc32c(bytes_of(file->data, HEAD_USED)));
     uint32_t bound = crc32c(bytes_of(file->data + 24, 8));
     for (size_t at = HEAD_BYTES; at + PLACE_BYTES <= file->len; at += PLACE_BYTES)
-        put_crc(file->data + at + RECORD_USED,
-                crc32c_more(bound, bytes_of(file->data + at, RECORD_USED)));
+        put_crc(file->data + at + RECORD_USED, crc32c_more(bound, bytes_of(file->data + at, RECORD_USED)));
 }
 
 static void open_again(struct engine *engine, const struct promise_row *first)

@@ -131,18 +131,10 @@ static const struct {
     enum store_family family;
     prober *probe;
 } kinds[] = {
-    {STORE_DEFAULT, probe_identity},
-    {STORE_DEFAULT, probe_boot},
-    {STORE_DEFAULT, probe_peer},
-    {STORE_SLOTS, probe_applied},
-    {STORE_SLOTS, probe_config},
-    {STORE_MESSAGES, probe_message},
-    {STORE_CHANNELS, probe_channel},
-    {STORE_DELETED, probe_deleted},
-    {STORE_DELETE_LOG, probe_delete_record},
-    {STORE_DEDUP, probe_dedup},
-    {STORE_USERS, probe_user_channel},
-    {STORE_USERS, probe_user_deletion},
+    {STORE_DEFAULT, probe_identity}, {STORE_DEFAULT, probe_boot},       {STORE_DEFAULT, probe_peer},
+    {STORE_SLOTS, probe_applied},    {STORE_SLOTS, probe_config},       {STORE_MESSAGES, probe_message},
+    {STORE_CHANNELS, probe_channel}, {STORE_DELETED, probe_deleted},    {STORE_DELETE_LOG, probe_delete_record},
+    {STORE_DEDUP, probe_dedup},      {STORE_USERS, probe_user_channel}, {STORE_USERS, probe_user_deletion},
 };
 
 static void key_of(struct store_key *ret, unsigned kind)

@@ -32,9 +32,8 @@ static void check_file(struct bytes text)
     assert(tokens_find(tokens, hash) == NULL); /* an empty token gives no access */
     token_hash(text, hash);
     const struct token *found = tokens_find(tokens, hash);
-    if (found != NULL) {
+    if (found != NULL)
         check_grants(found);
-    }
     tokens_free(tokens);
 }
 
@@ -69,13 +68,11 @@ static void check_line(struct bytes text)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    if (size == 0 || size > TOKENS_FILE_MAX_BYTES) {
+    if (size == 0 || size > TOKENS_FILE_MAX_BYTES)
         return 0;
-    }
-    if (data[0] % 2 == 0) {
+    if (data[0] % 2 == 0)
         check_file(bytes_of(data + 1, size - 1));
-    } else {
+    else
         check_line(bytes_of(data + 1, size - 1));
-    }
     return 0;
 }

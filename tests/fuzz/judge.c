@@ -13,9 +13,8 @@ void _ck_assert_failed(const char *file, int line, const char *expr, const char 
     va_list args;
     fprintf(stderr, "%s:%d: %s: ", file, line, expr);
     va_start(args, msg);
-    if (msg != NULL) {
+    if (msg != NULL)
         vfprintf(stderr, msg, args);
-    }
     va_end(args);
     fputc('\n', stderr);
     abort();

@@ -8,11 +8,12 @@ be a valid request for that channel.
 """
 import json
 import re
-import time
 import urllib.parse
 
-from live_lib import Tester, lib, mutate
-from contract import Contract  # noqa: E402  (in the folder of lib)
+from ..api.contract import Contract
+from ..api.lib import Client, path_of
+from ..cluster.lib import Daemon, Failure, Reply, check, equal, retry, wait_job
+from .live_lib import Tester, mutate
 
 ROOM = (2, "room-1")
 NEIGHBOURS = [(2, "room-10"), (2, "room-2"), (2, "room-"), (2, "Room-1"), (1, "room-1")]
@@ -23,7 +24,6 @@ HONEST = {501, 503, 504, 507}
 # Errors that libmicrohttpd sends itself, as an HTML page, before there is a request. If Content-Length is not a
 # number, version 0.9.75 sends the head of that page twice.
 LIBRARY = {400, 413, 414, 431, 501, 505}
-STAMP_TRIES = 100
 
 
 # ---- requests ------------------------------------------------------------------------------------
@@ -56,12 +56,12 @@ def lines(*values):
 
 
 def appends(rng):
-    room, key = lib.path_of(ROOM), f"k{rng.randrange(20)}"
+    room, key = path_of(ROOM), f"k{rng.randrange(20)}"
     named = {"channel_type": ROOM[0], "channel_id": ROOM[1]}
     reused = {409, 422}  # a key with another payload, or an expectation that is not met
-    one = {"payload": "aGk=", "client_msg_no": key, "from_uid": "u1"}
-    text = {"payload": f"text {rng.randrange(9)}", "payload_encoding": "utf8"}
-    tree = {"payload": {"a": [1, 2.5, None, "x"]}, "payload_encoding": "json"}
+    one = {"payload": "AP8B", "payload_encoding": "base64", "client_msg_no": key, "from_uid": "u1"}
+    text = {"payload": f"text {rng.randrange(9)}"}
+    tree = {"payload": {"a": [1, 2.5, None, "x"]}}
     return [
         Form("POST", room + "/messages", one, also=reused),
         Form("POST", room + "/messages", tree),
@@ -83,7 +83,7 @@ def appends(rng):
 
 
 def deletes(rng):
-    room, start = lib.path_of(ROOM), rng.randrange(1, 60)
+    room, start = path_of(ROOM), rng.randrange(1, 60)
     end, why = start + rng.randrange(4), {"reason": "r", "operator": "o"}
     beyond = {409, 410, 422}  # the range ends after the last seq
     return [
@@ -104,7 +104,7 @@ def deletes(rng):
 
 
 def reads(rng):
-    room, seq = lib.path_of(ROOM), rng.randrange(1, 60)
+    room, seq = path_of(ROOM), rng.randrange(1, 60)
     return [
         Form("GET", room + "/messages?limit=5&order=desc"),
         Form("GET", room + f"/messages?from_seq={seq}&to_seq={seq + 9}&consistency=local"),
@@ -164,6 +164,7 @@ def operations(rng):
         Form("POST", "/v1/admin/leaders/balance", {"dry_run": True}, also={409}),
         Form("POST", "/v1/admin/upgrade:finalize", {"dry_run": True}, also={409}),
         Form("POST", "/v1/jobs/1-1-1:cancel", {}, also={404, 409}),
+        Form("POST", "/v1/admin/backups/none:download", {}, also={404}),
         Form("POST", "/v1/admin/backups/none:verify", {}, also={404, 409}),
         Form("POST", "/v1/alarms/1-disk:clear", {}, also={400, 404, 409}),
     ]
@@ -214,10 +215,10 @@ def body_of(headers, rest):
 
 
 def replies_of(got):
-    """Returns every complete reply, as a lib.Reply without a request."""
+    """Returns every complete reply, as a Reply without a request."""
     while got:
         head = HEAD.match(got)
-        lib.check(head or b"\r\n" not in got, "the reply is not HTTP")
+        check(head or b"\r\n" not in got, "the reply is not HTTP")
         text, mark, rest = got.partition(b"\r\n\r\n")
         if not mark:
             return
@@ -232,29 +233,29 @@ def replies_of(got):
         whole = (b"", rest) if status in (204, 304) else body_of(headers, rest)
         if whole is None:
             return
-        yield lib.Reply("?", "?", status, headers, whole[0])
+        yield Reply("?", "?", status, headers, whole[0])
         got = whole[1]
 
 
 def judge(reply, contract):
     """Checks that hold for every reply."""
     if reply.status in LIBRARY and "x-request-id" not in reply.headers:
-        lib.check(reply.body.startswith((b"<html>", b"HTTP/1.1 ")), "unknown format of an error:", reply)
+        check(reply.body.startswith((b"<html>", b"HTTP/1.1 ")), "unknown format of an error:", reply)
         return
-    lib.check(reply.status < 500 or reply.status in HONEST, "the node reports an internal error:", reply)
+    check(reply.status < 500 or reply.status in HONEST, "the node reports an internal error:", reply)
     try:
         if reply.type in ("application/json", "application/problem+json"):
-            lib.check(reply.json is not None, "no JSON:", reply)
+            check(reply.json is not None, "no JSON:", reply)
         elif reply.type == "application/x-ndjson":
-            lib.check(reply.status == 200 and reply.lines is not None, "not one JSON value per line:", reply)
+            check(reply.status == 200 and reply.lines is not None, "not one JSON value per line:", reply)
     except ValueError as fault:
-        raise lib.Failed(f"invalid JSON: {fault}: {reply}") from fault
+        raise Failure(f"invalid JSON: {fault}: {reply}") from fault
     if reply.status < 400:
         return
-    lib.check("x-request-id" in reply.headers, "an error without X-Request-Id:", reply)
+    check("x-request-id" in reply.headers, "an error without X-Request-Id:", reply)
     if reply.type == "application/json":  # routes of WuKongIM
-        lib.check(isinstance(reply.json.get("msg"), str), "lacks 'msg':", reply)
-        lib.equal(reply.json["status"], reply.status, "status")
+        check(isinstance(reply.json.get("msg"), str), "lacks 'msg':", reply)
+        equal(reply.json["status"], reply.status, "status")
     else:
         contract.check_problem(reply, str(reply))
 
@@ -264,7 +265,7 @@ def prepare(client):
     for channel in [ROOM] + NEIGHBOURS:
         client.fill(channel, 30)
     for channel in NEIGHBOURS:
-        client.post(lib.path_of(channel) + "/deletes", {"ranges": [[3, 5], [29, 30]]}, expect=200)
+        client.post(path_of(channel) + "/deletes", {"ranges": [[3, 5], [29, 30]]}, expect=200)
 
 
 def stamp(client):
@@ -272,45 +273,31 @@ def stamp(client):
     ret = []
     for channel in NEIGHBOURS:
         for target in ("", "/messages:export", "/retention"):
-            for _ in range(STAMP_TRIES):
-                reply = client.get(lib.path_of(channel) + target)
-                if reply.status == 200:
-                    break
-                time.sleep(0.1)
+            reply = retry(lambda: client.get(path_of(channel) + target, expect=200), 10, "the channel is readable")
             ret.append((channel, target, reply.status, reply.body))
     return ret
 
 
 def check_sound(client):
     """Runs a consistency check of all data at the end."""
-    job = None
-    for _ in range(STAMP_TRIES):
-        if job is None:
-            reply = client.post("/v1/admin/checks", {})
-            job = reply.json["id"] if reply.status == 202 else None
-        else:
-            state = client.get(f"/v1/jobs/{job}", expect=200).json
-            if state["state"] not in ("queued", "running"):
-                bad = [item for item in state["items"] if item["result"] != "ok"]
-                lib.check(state["state"] == "done" and not bad, "the check found faults:", state["state"], bad)
-                return
-        time.sleep(0.1)
-    raise lib.Failed("the check has not ended in time")
+    started = retry(lambda: client.post("/v1/admin/checks", {}, expect=202), 10, "a check starts")
+    job = wait_job(client, f"/v1/jobs/{started.json['id']}")
+    bad = [item for item in job["items"] if item["result"] != "ok"]
+    check(job["state"] == "done" and not bad, "the check found faults:", job["state"], bad)
 
 
 def ask_sound(client, contract, form):
     reply = client.ask(form.method, form.target, form.body, form.headers())
-    lib.check(200 <= reply.status < 300 or reply.status in form.also,
+    check(200 <= reply.status < 300 or reply.status in form.also,
               "a valid request was refused:", form.body, reply)
     judge(reply, contract)
     contract.check_reply(reply)
 
 
-def run(rng, seconds):
-    daemon = lib.Daemon("--cluster-slot-count", "16")
+def fuzz(daemon, rng, seconds):
     parts = []
     try:
-        client = lib.Client(daemon, record=False)
+        client = Client(daemon, record=False)
         contract = Contract(client.get("/openapi.json", expect=200).json)
         prepare(client)
         before, tester, passed = stamp(client), Tester(daemon, rng, seconds), 0
@@ -335,12 +322,14 @@ def run(rng, seconds):
                 judge(reply, contract)
             tester.look()
         parts = []
-        lib.equal(stamp(lib.Client(daemon, record=False)), before, "contents of the other channels")
-        check_sound(lib.Client(daemon, record=False))
+        equal(stamp(Client(daemon, record=False)), before, "contents of the other channels")
+        check_sound(Client(daemon, record=False))
         tester.words = f", {passed} left out"
         return tester
-    except (lib.Failed, OSError) as fault:
-        raise lib.Failed(f"{fault}\nlast input: {parts}") from fault
-    finally:
-        code, log = daemon.stop()
-        lib.check(code == 0, f"lethed exited with {code}:\n{log}")
+    except (Failure, OSError) as fault:
+        raise Failure(f"{fault}\nlast input: {parts}") from fault
+
+
+def run(rng, seconds):
+    with Daemon("--cluster-slot-count", "16") as daemon:
+        return fuzz(daemon, rng, seconds)

@@ -1,14 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Shared by the live fuzzers: random damage from a seed, and checks of the node."""
-import os
 import socket
 import struct
-import sys
 import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "api"))
-import lib  # noqa: E402
+from ..cluster.lib import check
 
 GROWTH_MAX_BYTES = 256 << 20
 
@@ -53,12 +49,12 @@ class Tester:
         return time.monotonic() < self.end
 
     def look(self):
-        lib.check(self.daemon.process.poll() is None,
+        check(self.daemon.process.poll() is None,
                   f"lethed exited after {self.sent} inputs:\n{self.daemon.log_text()}")
         rss = rss_of(self.daemon.process)
         self.first_rss = self.first_rss or rss
         self.most_rss = max(self.most_rss, rss)
-        lib.check(rss < self.first_rss + GROWTH_MAX_BYTES,
+        check(rss < self.first_rss + GROWTH_MAX_BYTES,
                   f"memory grew from {self.first_rss >> 20} to {rss >> 20} MiB")
 
     def talk(self, port, parts, wait, more=0.0, until_closed=0.0):

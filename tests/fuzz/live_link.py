@@ -7,25 +7,17 @@ damage, the repeated request stores the message again; each round checks this fi
 must not: node 1 must close the connection, log the reason and count it. Then node 2 connects again and
 all three nodes work.
 """
-import http.client
-import json
-import os
 import re
 import socket
 import struct
-import sys
 import tempfile
 import threading
 import time
 import zlib
 
-from live_lib import ROOT, Tester, lib
-from live_peer import (DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUEST, RESPONSE, bodies, crc32c,
-                       frame)
-
-sys.path.insert(0, os.path.join(ROOT, "tests"))
-from cluster.lib.cluster import Cluster  # noqa: E402
-from cluster.lib.daemon import Failure, free_port  # noqa: E402
+from ..cluster.lib import NO_REPLY, Cluster, Failure, check, equal, free_port, wait_until
+from .live_lib import Tester
+from .live_peer import DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUEST, RESPONSE, bodies, crc32c, frame
 
 HEAD_BYTES, MAIN_LANE, LANE_AT = 16, 1, 2
 SLOTS = 6
@@ -138,13 +130,7 @@ class Relay:
 
 
 def wait_for(what, words):
-    end = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < end:
-        found = what()
-        if found:
-            return found
-        time.sleep(0.02)
-    raise lib.Failed(f"timeout after {TIMEOUT_S} s, expected: {words}")
+    return wait_until(what, TIMEOUT_S, words, pause=0.02)
 
 
 # ---- damage --------------------------------------------------------------------------------------
@@ -200,18 +186,11 @@ class Trial:
 
     def ask(self, node, method, path, body=None):
         """Repeats a request until it succeeds. While a link is down, 503 and 504 are correct replies."""
-        end = time.monotonic() + TIMEOUT_S
-        while True:
-            try:
-                status, _, data = node.get(path, method=method, body=body and json.dumps(body), timeout=10,
-                                           headers={"Content-Type": "application/json"} if body else {})
-                if status in (200, 201):
-                    return json.loads(data)
-                lib.check(status in (503, 504), f"node {node.id}: {method} {path} -> {status} {data[:300]}")
-            except (OSError, http.client.HTTPException) as fault:
-                data = repr(fault)
-            lib.check(time.monotonic() < end, f"node {node.id} does not execute: {method} {path}: {data[:300]}")
-            time.sleep(0.05)
+        def executed():
+            reply = node.ask(method, path, body, timeout=10)
+            check(reply.status in (200, 201, 503, 504), f"node {node.id}:", reply)
+            return reply.status < 300 and reply
+        return wait_until(executed, TIMEOUT_S, f"node {node.id} executes {method} {path}", ignore=NO_REPLY).json
 
     def channel_of_node(self):
         """A channel whose slot is led by node 1."""
@@ -229,14 +208,14 @@ class Trial:
         """Stores a message exactly once, with retries. Returns its seq."""
         self.number += 1
         return self.ask(node, "POST", channel + "/messages",
-                        {"payload": "aGk=", "client_msg_no": f"n-{self.number}"})["message_seq"]
+                        {"payload": "hi", "client_msg_no": f"n-{self.number}"})["message_seq"]
 
     def record_request(self, channel):
         """Records the frame in which node 2 asks node 1 to store a message."""
         def heard():
             self.relay.request = None
             self.ask(self.cluster.node(2), "POST", channel + "/messages",
-                     {"payload": WORD.decode(), "payload_encoding": "utf8"})
+                     {"payload": WORD.decode()})
             return self.relay.request
         return wait_for(heard, "node 2 forwards a request to node 1")
 
@@ -258,15 +237,15 @@ class Trial:
         link.send(data + request)
         wait_for(lambda: link.closed_by, f"{name}: the link is closed")
         self.lost_s = time.monotonic()
-        lib.equal(link.closed_by, "node 1", f"{name}: side that closed the link")
+        equal(link.closed_by, "node 1", f"{name}: side that closed the link")
         seq = self.send_through(self.cluster.node(3), channel)
-        lib.equal(seq, before + 2, f"{name}: seq of the next message, without the request after the damage")
+        equal(seq, before + 2, f"{name}: seq of the next message, without the request after the damage")
         lines = wait_for(lambda: self.log_since(log_at), f"{name}: a log message")
-        lib.check(words in lines[0], f"{name}: the log should say '{words}':", lines)
-        lib.equal(self.cluster.metric(self.node, "peer_garbage_total"), garbage + 1, f"{name}: garbage")
+        check(words in lines[0], f"{name}: the log should say '{words}':", lines)
+        equal(self.cluster.metric(self.node, "peer_garbage_total"), garbage + 1, f"{name}: garbage")
         self.relay.link()
         for i, node in enumerate(self.cluster.nodes):
-            lib.equal(self.send_through(node, channel), before + 3 + i, f"{name}: next seq through node {node.id}")
+            equal(self.send_through(node, channel), before + 3 + i, f"{name}: next seq through node {node.id}")
 
 
     def refuse(self, rng):
@@ -278,7 +257,7 @@ class Trial:
         at = request.index(WORD) + rng.randrange(len(WORD))
         link.send(sealed_with(request, at, bytes([request[at] ^ 1 << rng.randrange(8)])) + request)
         wait_for(lambda: self.count(channel) == before + 1, "the request after an invalid command is executed")
-        lib.equal(link.closed_by, None, "side that closed the link after an invalid command")
+        equal(link.closed_by, None, "side that closed the link after an invalid command")
 
 
 def start(directory):
@@ -310,10 +289,11 @@ def run(rng, seconds):
             tester.words = f", {kinds} kinds of damage, each closed its link"
             cluster.settle()
             for node in cluster.nodes:
-                lib.equal(node.stop(), 0, f"exit code of node {node.id}")
+                equal(node.stop(), 0, f"exit code of node {node.id}")
             return tester
         except Failure as fault:
-            raise lib.Failed(f"{fault}\n{cluster.node(1).log_tail()}") from fault
+            fault.add_note(cluster.node(1).log_tail())
+            raise
         finally:
             cluster.close()
             relay.listener.close()

@@ -5,9 +5,9 @@ with damaged bodies."""
 import glob
 import os
 import struct
-import time
 
-from live_lib import ROOT, Tester, lib, mutate
+from ..cluster.lib import ROOT, Daemon, check, free_port
+from .live_lib import Tester, mutate
 
 HELLO, PACKETS, HEARTBEATS, REQUEST, RESPONSE, INSTALL, DIGESTS, PING = 1, 3, 4, 5, 6, 7, 8, 9
 CLUSTER = b"fuzzed"
@@ -75,44 +75,24 @@ def peer_parts(rng, samples):
     ])()
 
 
-class LoneNode(lib.Daemon):
-    """Node 1 of three. It runs, but is not ready."""
-
-    def wait_ready(self, seconds=30):
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            try:
-                if lib.Client(self, record=False).get("/livez").status == 200:
-                    return
-            except OSError:
-                pass
-            lib.check(self.process.poll() is None, f"lethed exited:\n{self.log_text()}")
-            time.sleep(0.05)
-        raise lib.Failed(f"lethed does not reply:\n{self.log_text()}")
-
-
 def garbage_of(daemon):
-    text = lib.Client(daemon, record=False).get("/metrics").body.decode()
+    text = daemon.ask("GET", "/metrics").body.decode()
     return sum(float(line.split()[-1]) for line in text.splitlines()
                if "peer_garbage_total" in line and not line.startswith("#"))
 
 
 def run(rng, seconds):
-    port = lib.free_run(1)
-    daemon = LoneNode("--node-id", "1", "--cluster-id", CLUSTER.decode(), "--cluster-slot-count", "16",
-                      "--cluster-listen", f"127.0.0.1:{port}", "--cluster-members",
-                      f"1@127.0.0.1:{port},2@127.0.0.1:9,3@127.0.0.1:10")
-    try:
+    port = free_port()
+    with Daemon("--node-id", "1", "--cluster-id", CLUSTER.decode(), "--cluster-slot-count", "16",
+                "--cluster-listen", f"127.0.0.1:{port}", "--cluster-members",
+                f"1@127.0.0.1:{port},2@127.0.0.1:9,3@127.0.0.1:10", probe="/livez") as daemon:
         tester, samples = Tester(daemon, rng, seconds), bodies()
         welcome, _ = tester.talk(port, [hello(rng)], 5)
-        lib.check(welcome and welcome.startswith(b"LETH\x01\x02"), "no reply to a valid HELLO")
+        check(welcome and welcome.startswith(b"LETH\x01\x02"), "no reply to a valid HELLO")
         while tester.goes_on():
             parts, must_end = peer_parts(rng, samples)
             _, is_closed = tester.talk(port, parts, 0.02, until_closed=END_S if must_end else 0)
-            lib.check(is_closed or not must_end, f"connection not closed within {END_S} s after", parts)
+            check(is_closed or not must_end, f"connection not closed within {END_S} s after", parts)
             tester.look()
-        lib.check(garbage_of(daemon) > 0, "no damaged frame was counted")
+        check(garbage_of(daemon) > 0, "no damaged frame was counted")
         return tester
-    finally:
-        code, log = daemon.stop()
-        lib.check(code == 0, f"lethed exited with {code}:\n{log}")

@@ -2,7 +2,7 @@
 /* Writes seeds for the fuzzers of binary formats: `seed tests/fuzz/corpus` creates some valid
  * inputs in the folder of each. The files are always the same. */
 #include "http/request/cursor.h"
-#include "msg/installing.h"
+#include "msg/install/installing.h"
 #include "msg/remote.h"
 #include "node/calls/admin_codec.h"
 #include "node/calls/state.h"
@@ -88,8 +88,7 @@ static void put_chunk(struct rng *rng, struct arena *arena, uint32_t number, str
     }
     chunk_out_init(&out, 17, rng_next(rng), 9, number);
     for (uint32_t i = 0; i < number; i++) {
-        struct chunk_row row = {(uint8_t)i, gen_bytes(rng, arena, 0, 9),
-                                gen_bytes(rng, arena, 0, 20)};
+        struct chunk_row row = {(uint8_t)i, gen_bytes(rng, arena, 0, 9), gen_bytes(rng, arena, 0, 20)};
         if (!chunk_out_add(&out, &row))
             abort();
     }
@@ -159,17 +158,16 @@ static struct msg_query query_of(struct rng *rng, struct arena *arena, uint8_t k
     struct channel channel = {.type = 2, .id = bytes_of_string("room")};
     struct bytes *name = arena_alloc(arena, sizeof(*name));
     *name = gen_text(rng, arena, 1, 9);
-    struct msg_query query = {.kind = kind,
-                              .channel = channel,
-                              .number = gen_number(rng),
-                              .names = name,
-                              .names_count = 1};
+    struct msg_query query = {
+        .kind = kind, .channel = channel, .number = gen_number(rng), .names = name, .names_count = 1};
     if (kind == MSG_QUERY_PAGE)
         query.page = (struct msg_page_query){.channel = channel, .limit = 9, .from_seq = 3};
     if (kind == MSG_QUERY_DELETES)
         query.deletes = (struct msg_deletes_query){.since_index = gen_number(rng), .limit = 5};
     if (kind == MSG_QUERY_CHANNELS)
         query.channels = (struct msg_channels_query){.type = -1, .after = channel, .limit = 5};
+    if (kind == MSG_QUERY_FEED)
+        query.feed = (struct feed_query){.place = {.scan.phase = FEED_CHANNELS, .at = channel}, .max_bytes = 5};
     if (kind == MSG_QUERY_PREVIEW)
         query.preview = (struct msg_delete_request){.channel = channel, .keep = gen_number(rng)};
     return query;
@@ -178,19 +176,18 @@ static struct msg_query query_of(struct rng *rng, struct arena *arena, uint8_t k
 static void make_remote(struct rng *rng, struct arena *arena, uint32_t number, struct buf *buf)
 {
     static const struct range ranges[] = {{1, 4}, {9, 9}};
-    struct msg_message messages[2] = {{.seq = 5, .payload = gen_bytes(rng, arena, 0, 20)},
-                                      {.seq = 6, .client_msg_no = gen_text(rng, arena, 1, 9)}};
+    struct msg_message messages[2] = {{.seq = 5, .body.payload = gen_bytes(rng, arena, 0, 20)},
+                                      {.seq = 6, .body.client_msg_no = gen_text(rng, arena, 1, 9)}};
     struct msg_delete_record record = {.log_index = 7, .ranges = ranges, .ranges_count = 2};
     struct msg_channel channel = {.last_seq = gen_number(rng)};
     uint8_t kind = (uint8_t)(number % (MSG_QUERY_KINDS + 1));
     buf_put_u8(buf, kind);
     if (kind == MSG_QUERY_KINDS) {
         struct msg_append_result append = {.err = ERR_SEQ_MISMATCH, .seq = gen_number(rng)};
-        msg_encode_result(buf,
-                          &(struct msg_result){.kind = COMMAND_APPEND,
-                                               .appends = &append,
-                                               .appends_count = 1,
-                                               .deleted = {.ranges = ranges, .ranges_count = 2}});
+        msg_encode_result(buf, &(struct msg_result){.kind = COMMAND_APPEND,
+                                                    .appends = &append,
+                                                    .appends_count = 1,
+                                                    .deleted = {.ranges = ranges, .ranges_count = 2}});
         return;
     }
     if (kind == 0) {
@@ -249,18 +246,15 @@ static void encode_small_row(struct buf *value, uint32_t kind, struct rng *rng, 
     struct totals totals = {rng_below(rng, 9999), {rng_next(rng), rng_next(rng)}};
     switch (kind) {
     case 0:
-        record_identity_encode(value, key,
-                               &(struct store_identity){.format = STORE_FORMAT,
-                                                        .cluster_id = "c",
-                                                        .node_id = 3,
-                                                        .incarnation = 9,
-                                                        .slot_count = 64});
+        record_identity_encode(
+            value, key,
+            &(struct store_identity){
+                .format = STORE_FORMAT, .cluster_id = "c", .node_id = 3, .incarnation = 9, .slot_count = 64});
         break;
     case 1:
-        record_boot_encode(value, key,
-                           &(struct store_identity){.boot = rng_next(rng),
-                                                    .starts = {"first", "second"},
-                                                    .starts_count = 2});
+        record_boot_encode(
+            value, key,
+            &(struct store_identity){.boot = rng_next(rng), .starts = {"first", "second"}, .starts_count = 2});
         break;
     case 2:
         record_peer_encode(value, key, &(struct row_peer){1, 300, "0123456789abcde"});
@@ -283,39 +277,29 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
     static const struct range ranges[] = {{3, 9}, {12, 12}, {400, 70000}};
     switch (kind) {
     case 5:
-        record_message_encode(value, key, 3,
-                              &(struct row_message){message_id_of(3, 70, 2),
-                                                    1234567,
-                                                    text,
-                                                    text,
-                                                    text,
-                                                    PAYLOAD_UTF8,
-                                                    {1, 0, 1},
-                                                    3,
-                                                    60,
-                                                    text,
-                                                    "0123456789abcde",
-                                                    totals});
+        record_message_encode(
+            value, key, 3,
+            &(struct row_message){message_id_of(3, 70, 2),
+                                  1234567,
+                                  {text, text, text, text, "0123456789abcde", PAYLOAD_UTF8, {1, 0, 1}, 3, 60},
+                                  totals});
         break;
     case 6:
-        record_channel_encode(
-            value, key, &(struct row_channel){7, 1, 300, 2, totals, 4, 400, 2, text, BYTES_NONE});
+        record_channel_encode(value, key, &(struct row_channel){7, 1, 300, 2, totals, 4, 400, 2, text, BYTES_NONE, 9});
         break;
     case 8:
         record_delete_record_encode(
-            value, key,
-            &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, text, text, text});
+            value, key, &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, {text, text, text, 5, 0}, {0}});
         break;
     case 9:
-        record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1, totals.digest});
+        record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1});
         break;
     case 10:
-        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3});
+        record_user_channel_encode(value, key, &(struct row_user_channel){7, 3, 5});
         break;
     case 11:
         record_user_deletion_encode(
-            value, key,
-            &(struct row_user_deletion){.changed_index = 9, .job = text, .from_uid = text});
+            value, key, &(struct row_user_deletion){.changed_index = 9, .job = text, .selection.from_uid = text});
         break;
     default:
         encode_small_row(value, kind, rng, key);
@@ -420,8 +404,7 @@ static void put_placement(struct rng *rng, struct buf *buf)
     members_copy(&from, &to);
     for (uint32_t i = 0; i < to.places_count; i += 2)
         to.places[i].count = 1;
-    struct blob *blob =
-        placement_encode(&from, &to, &(struct placement_progress){to.places_count, 1, 1});
+    struct blob *blob = placement_encode(&from, &to, &(struct placement_progress){to.places_count, 1, 1});
     buf_append_bytes(buf, blob_bytes(blob));
     blob_unref(blob);
     members_done(&from);
@@ -569,11 +552,14 @@ static void make_peer(struct rng *rng, struct arena *arena, uint32_t number, str
     } while (body.len > 200);
     put_said(buf, FRAME_REQUEST, &body);
     for (uint32_t i = number; i < NODE_CALL_KINDS; i += SEEDS) {
-        struct node_call call = {.kind = (enum node_call_kind)i,
-                                 .to = 2,
-                                 .only_here = number % 4 == 0,
-                                 .queries = &query,
-                                 .queries_count = 1};
+        struct node_call call = test_admin((enum node_call_kind)i, 0, 2, false);
+        call.priv.is_part = number % 4 == 0;
+        if (call.kind == NODE_CALL_READ) {
+            call.read.queries = &query;
+            call.read.queries_count = 1;
+        } else if (call.kind == NODE_CALL_GONE) {
+            call.gone.node = 2;
+        }
         call.command = asked_of(call.kind, number);
         put_asked(&body, &call);
         put_said(buf, FRAME_REQUEST, &body);
@@ -600,22 +586,10 @@ static const struct {
     const char *name;
     seed_maker *make;
 } makers[] = {
-    {"command", make_command},
-    {"packet", make_packet},
-    {"chunk", make_chunk},
-    {"hello", make_hello},
-    {"call", make_call},
-    {"frame", make_frame},
-    {"record", make_record},
-    {"cursor", make_cursor},
-    {"remote", make_remote},
-    {"manifest", make_manifest},
-    {"operations", make_operations},
-    {"members", make_members},
-    {"answer", make_answer},
-    {"install", make_install},
-    {"fetch", make_fetch},
-    {"peer", make_peer},
+    {"command", make_command}, {"packet", make_packet},     {"chunk", make_chunk},           {"hello", make_hello},
+    {"call", make_call},       {"frame", make_frame},       {"record", make_record},         {"cursor", make_cursor},
+    {"remote", make_remote},   {"manifest", make_manifest}, {"operations", make_operations}, {"members", make_members},
+    {"answer", make_answer},   {"install", make_install},   {"fetch", make_fetch},           {"peer", make_peer},
 };
 
 static void make_folder(const char *path)

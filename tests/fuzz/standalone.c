@@ -34,10 +34,9 @@ static int run_file(const char *path)
 
 int main(int argc, char **argv)
 {
-    for (int i = 1; i < argc; i++) {
+    for (int i = 1; i < argc; i++)
         if (run_file(argv[i]) != 0)
             return 1;
-    }
     printf("%s: %d files\n", argv[0], argc - 1);
     return argc > 1 ? 0 : 1;
 }

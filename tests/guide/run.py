@@ -1,28 +1,22 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the commands of documentation pages. run.py [PAGE ...]
+"""Runs the commands of documentation pages. The arguments name pages. Each section is a test.
 
 All blocks of a page that begin with ```sh form one bash script, so variables are kept. Expected output
 follows a command in lines that begin with `#>`. The output must contain these texts in this order; `...`
 matches anything. `#> exit 22` is the expected exit code, if not 0. A comment `<!-- nodes: 3 -->` before a
 section starts a new script with this number of nodes. They replace `localhost:5001` to `:5003`.
-`/tmp/lethe` is replaced by a folder that is removed afterwards.
-
-LETHED is the daemon to test. Prints a line per section, then `N passed, N failed`.
+`/tmp/lethe`, and `build` before the name of a file, are replaced by a folder that is removed afterwards.
 """
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "ops"))
-from run import Cluster, Failed  # noqa: E402  pylint: disable=wrong-import-position
+from ..cluster.lib import BIN, ROOT, Failure, Runner, check, equal
+from ..ops.script_cluster import ScriptCluster
 
 PAGES = ["README.md", "docs/api-guide.md", "docs/erasure.md"]
-BIN = os.path.dirname(os.environ.get("LETHED", os.path.join(ROOT, "build", "bin", "lethed")))
 SECONDS = 240
 
 
@@ -47,7 +41,7 @@ def read_page(text):
         elif is_code and line.startswith("#>"):
             wanted = line[2:].strip()
             if step is None:
-                raise Failed(f"line {number}: '{line}' follows no command")
+                raise Failure(f"line {number}: '{line}' follows no command")
             if wanted.startswith("exit "):
                 step.exit = int(wanted[5:])
             else:
@@ -102,8 +96,7 @@ def run_script(steps, folder, environment, replace):
     return results
 
 
-def judge(page, results):
-    """Prints a line per section. Returns (passed, failed)."""
+def faults_by_section(page, results):
     sections = {}
     for step, code, output in results:
         faults = sections.setdefault(step.section, [])
@@ -114,33 +107,21 @@ def judge(page, results):
         if fault:
             faults.append(f"{page}:{step.line}: {fault}\n    " + "\n    ".join(step.commands) +
                           "\n  output:\n    " + output[-3000:].replace("\n", "\n    "))
-    for section, faults in sections.items():
-        print(f"{'FAIL' if faults else 'ok  '} {page}: {section}" + "".join("\n  " + f for f in faults), flush=True)
-    failed = sum(1 for faults in sections.values() if faults)
-    return len(sections) - failed, failed
+    return sections
 
 
-def run_page(page, text):
-    passed = failed = 0
+def run_page(runner, page, text):
     for nodes, steps in read_page(text):
-        cluster, folder = Cluster(), tempfile.mkdtemp(prefix="lethe-guide-")
-        os.mkdir(os.path.join(folder, "tmp"))
+        with ScriptCluster(nodes) as cluster, tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder:
+            os.mkdir(os.path.join(folder, "tmp"))
 
-        def replace(commands, cluster=cluster, folder=folder):
-            commands = commands.replace("/tmp/lethe", os.path.join(folder, "tmp"))
-            return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.http_port + int(m[1]) - 1}", commands)
-        environment = dict(cluster.environment, PATH=BIN + ":" + os.environ["PATH"])
-        try:
-            if nodes:
-                cluster.sh("up", str(nodes))
-            good, bad = judge(page, run_script(steps, folder, environment, replace))
-            passed, failed = passed + good, failed + bad
-        finally:
-            if nodes:
-                cluster.sh("down")
-            shutil.rmtree(cluster.dir, ignore_errors=True)
-            shutil.rmtree(folder, ignore_errors=True)
-    return passed, failed
+            def replace(commands, cluster=cluster, folder=folder):
+                commands = re.sub(r"/tmp/lethe|\bbuild(?=/\w+\.)", os.path.join(folder, "tmp"), commands)
+                return re.sub(r"localhost:500([123])", lambda m: f"localhost:{cluster.port(int(m[1]))}", commands)
+            environment = dict(os.environ, **cluster.environment, PATH=BIN + ":" + os.environ["PATH"])
+            results = run_script(steps, folder, environment, replace)
+        for section, faults in faults_by_section(page, results).items():
+            runner.run(f"{page}: {section}", check, not faults, "\n".join(faults))
 
 
 SELF = """# one
@@ -173,21 +154,17 @@ def check_self():
     """Checks this program with a page whose last three sections are wrong."""
     (_, steps), = read_page(SELF)
     with tempfile.TemporaryDirectory() as folder:
-        wrong = {step.section for step, code, output in run_script(steps, folder, os.environ, str)
-                 if code != step.exit or mismatch(step, output)}
-    if wrong != {"two", "three", "four"}:
-        raise Failed(f"fault in this program: it reports {sorted(wrong)}")
+        sections = faults_by_section("", run_script(steps, folder, os.environ, str))
+    equal([name for name, faults in sections.items() if faults], ["two", "three", "four"], "sections reported as wrong")
 
 
 def main():
+    runner = Runner()
     check_self()
-    passed = failed = 0
     for page in sys.argv[1:] or PAGES:
         with open(os.path.join(ROOT, page), encoding="utf-8") as file:
-            good, bad = run_page(page, file.read())
-        passed, failed = passed + good, failed + bad
-    print(f"{passed} passed, {failed} failed")
-    return 1 if failed or not passed else 0
+            run_page(runner, page, file.read())
+    return runner.finish()
 
 
 if __name__ == "__main__":

@@ -207,8 +207,7 @@ static bool is_durable(const struct memdisk *disk, uint64_t seq)
     return seq <= disk->flushed_seq || !is_at_risk(disk, low);
 }
 
-bool memdisk_get_durable(struct memdisk *disk, enum store_family family, struct bytes key,
-                         struct buf *ret)
+bool memdisk_get_durable(struct memdisk *disk, enum store_family family, struct bytes key, struct buf *ret)
 {
     mutex_lock(&disk->lock);
     const struct memtable_node *node = memtable_find(&disk->tables[family], key);
@@ -294,8 +293,8 @@ struct memdisk *memdisk_clone(struct memdisk *disk)
         for (; node != NULL; node = node->next[0]) {
             const struct version *version = memtable_visible(node, disk->seq);
             if (version != NULL)
-                memtable_put(&copy->tables[i], memtable_key(node), ++copy->seq,
-                             bytes_of(version->data, version->len), false);
+                memtable_put(&copy->tables[i], memtable_key(node), ++copy->seq, bytes_of(version->data, version->len),
+                             false);
         }
     }
     copy->flushed_seq = copy->seq;
@@ -355,6 +354,13 @@ void memdisk_set_space(struct memdisk *disk, uint64_t free_bytes, uint64_t total
     mutex_unlock(&disk->lock);
 }
 
+void memdisk_set_table_bytes(struct memdisk *disk, uint64_t bytes)
+{
+    mutex_lock(&disk->lock);
+    disk->table_bytes = bytes;
+    mutex_unlock(&disk->lock);
+}
+
 uint64_t memdisk_free_bytes(struct memdisk *disk)
 {
     mutex_lock(&disk->lock);
@@ -387,8 +393,7 @@ static uint64_t count_rows(const struct memdisk *disk, enum store_family family)
     return count;
 }
 
-static struct memtable_node *row_at(const struct memdisk *disk, enum store_family family,
-                                    uint64_t row)
+static struct memtable_node *row_at(const struct memdisk *disk, enum store_family family, uint64_t row)
 {
     struct memtable_node *node = disk->tables[family].head[0];
     for (; node != NULL; node = node->next[0])
@@ -467,8 +472,8 @@ void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, v
     for (uint32_t i = 0; i < disk->leftovers_count; i++) {
         struct bytes key = disk->leftovers[i].key;
         const struct memtable_node *node = memtable_find(table, key);
-        bool is_back = node != NULL && bytes_is_equal(memtable_key(node), key) &&
-                       memtable_visible(node, disk->seq) != NULL;
+        bool is_back =
+            node != NULL && bytes_is_equal(memtable_key(node), key) && memtable_visible(node, disk->seq) != NULL;
         if (!is_back)
             visit(key, arg);
     }

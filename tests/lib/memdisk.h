@@ -39,8 +39,7 @@ void memdisk_crash(struct memdisk *disk, int64_t keep);
 /* Number of flushes and synced writes. Only these change what memdisk_get_durable returns. */
 uint64_t memdisk_syncs(struct memdisk *disk);
 /* Returns the value of a row after a power cut now, without unsynced batches. False: there is none. */
-bool memdisk_get_durable(struct memdisk *disk, enum store_family family, struct bytes key,
-                         struct buf *ret);
+bool memdisk_get_durable(struct memdisk *disk, enum store_family family, struct bytes key, struct buf *ret);
 /* Half of the unsynced data of the promise file survives a power cut. */
 void memdisk_tear_promise(struct memdisk *disk);
 
@@ -59,13 +58,23 @@ void memdisk_fail_sync(struct memdisk *disk, uint64_t n, enum memdisk_outcome ou
 void memdisk_fail_read(struct memdisk *disk, uint64_t n);
 /* The n-th write or sync of the promise file from now on fails. 0: none. */
 void memdisk_fail_promise(struct memdisk *disk, uint64_t n);
-/* Sets the space that store_stats reports. Without a free byte every write fails. Default: 1
- * TiB, all free. */
+/* Sets the space that store_stats reports. Writes do not change it. Without a free byte every write fails,
+ * and a file of the Raft log is made only if it fits. Default: 1 TiB, all free. */
 void memdisk_set_space(struct memdisk *disk, uint64_t free_bytes, uint64_t total_bytes);
+void memdisk_set_table_bytes(struct memdisk *disk, uint64_t bytes); /* likewise. Default: 0 */
 uint64_t memdisk_free_bytes(struct memdisk *disk);
 void memdisk_set_free(struct memdisk *disk, uint64_t free_bytes); /* keeps the total */
 /* The next opens report a damaged log: ERR_LOG_TOO_SHORT. */
 void memdisk_refuse_log(struct memdisk *disk, bool refuse);
+
+/* ---- slow reads ----------------------------------------------------------------------------- */
+/* Gives the disk an empty cache of blocks. A read of a block that is not in it fails with ERR_WOULD_WAIT if the thread
+ * must not wait (store_forbid_waiting), and otherwise loads the block. Every n-th read removes some block from the
+ * cache; the seed says which. 0, the default: everything is in memory. */
+void memdisk_set_cache(struct memdisk *disk, uint32_t n, uint64_t seed);
+/* While it is set, reads that may wait load no block: they are those of the test. */
+void memdisk_bypass_cache(struct memdisk *disk, bool bypasses);
+uint64_t memdisk_waits(struct memdisk *disk); /* number of reads that have loaded a block */
 
 /* ---- purging -------------------------------------------------------------------------------- */
 /* Calls visit with the key of each removed message that no purge has removed from the files. visit must not use the

@@ -29,6 +29,8 @@ struct memfile {
     struct buf now, synced; /* current contents, and contents after a power cut */
 };
 
+enum { MEMLOG_MOST_BYTES = 16384 }; /* of a file of the Raft log, unless one write needs more */
+
 /* A file of the Raft log. What was written from dirty_from to dirty_to is not synced. */
 struct memlog {
     uint32_t number;
@@ -75,15 +77,21 @@ struct memdisk {
     struct memfile promise;
     struct memlog **logs; /* owned; stay where they are while they are open */
     uint32_t logs_count, logs_capacity, last_log;
+    uint32_t secrets; /* how many the log has drawn */
 
     uint64_t fail_write_in, fail_sync_in, fail_read_in, fail_promise_in; /* 0: no planned fault */
     enum memdisk_outcome fail_outcome;
     bool writes_fail, reads_fail, promise_fails;
     struct buf doubtful; /* rows of a failed batch that the next open will find */
-    uint64_t free_bytes, total_bytes;
-    struct leftover *leftovers; /* owned, by seq */
+    uint64_t free_bytes, total_bytes, table_bytes;
+    uint64_t rewritten_with_bytes; /* free when tables were last rewritten; 0: never */
+    struct leftover *leftovers;    /* owned, by seq */
     uint32_t leftovers_count, leftovers_capacity;
     struct bad_block bad;
+    uint32_t evicts_every; /* memdisk_set_cache */
+    uint64_t cached;       /* a bit for each block */
+    uint64_t reads, waits;
+    bool bypasses_cache;
     bool is_stopped; /* a compaction met the bad block: writes fail until the next open */
 };
 
@@ -102,6 +110,7 @@ void memlog_crash(struct memdisk *disk, unsigned keep);
 void memlog_reorder(struct memdisk *disk);
 void memlog_wipe(struct memdisk *disk);
 void memlog_copy(struct memdisk *to, const struct memdisk *from);
+uint64_t memlog_secret(uint32_t n); /* the n-th secret of a log, from 1: runs can be repeated */
 struct log_files *memlog_files(struct memdisk *disk);
 /* As each write to the disk, these may have to fail. Needs the lock. */
 enum err memdisk_begin_write(struct memdisk *disk, bool sync, struct why *why);

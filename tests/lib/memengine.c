@@ -4,6 +4,7 @@
  * began. An iterator points to a node that its reader can see. This node has a version at or
  * below the reader's number, so it is not removed while the iterator is open. */
 #include "base/alloc.h"
+#include "base/hash.h"
 #include "memdisk_internal.h"
 
 enum operation { OPERATION_PUT = 1, OPERATION_DELETE = 2, OPERATION_DELETE_RANGE = 3 };
@@ -61,8 +62,8 @@ static void memory_batch_clear(struct engine_batch *batch)
     buf_clear(operations_of(batch));
 }
 
-static void add(struct engine_batch *batch, enum operation operation, enum store_family family,
-                struct bytes key, struct bytes value)
+static void add(struct engine_batch *batch, enum operation operation, enum store_family family, struct bytes key,
+                struct bytes value)
 {
     struct buf *buf = operations_of(batch);
     buf_put_u8(buf, (uint8_t)operation);
@@ -71,23 +72,22 @@ static void add(struct engine_batch *batch, enum operation operation, enum store
     buf_put_block(buf, value);
 }
 
-static void memory_batch_put(struct engine *engine, struct engine_batch *batch,
-                             enum store_family family, struct bytes key, struct bytes value)
+static void memory_batch_put(struct engine *engine, struct engine_batch *batch, enum store_family family,
+                             struct bytes key, struct bytes value)
 {
     (void)engine;
     add(batch, OPERATION_PUT, family, key, value);
 }
 
-static void memory_batch_delete(struct engine *engine, struct engine_batch *batch,
-                                enum store_family family, struct bytes key)
+static void memory_batch_delete(struct engine *engine, struct engine_batch *batch, enum store_family family,
+                                struct bytes key)
 {
     (void)engine;
     add(batch, OPERATION_DELETE, family, key, BYTES_NONE);
 }
 
-static void memory_batch_delete_range(struct engine *engine, struct engine_batch *batch,
-                                      enum store_family family, struct bytes start,
-                                      struct bytes end)
+static void memory_batch_delete_range(struct engine *engine, struct engine_batch *batch, enum store_family family,
+                                      struct bytes start, struct bytes end)
 {
     (void)engine;
     add(batch, OPERATION_DELETE_RANGE, family, start, end);
@@ -97,8 +97,7 @@ static void note_change(struct memdisk *disk, struct memtable *table, struct mem
 {
     size_t end = disk->changes_start + disk->changes_count;
     if (end == disk->changes_capacity && disk->changes_start > disk->changes_capacity / 2) {
-        memmove(disk->changes, disk->changes + disk->changes_start,
-                disk->changes_count * sizeof(*disk->changes));
+        memmove(disk->changes, disk->changes + disk->changes_start, disk->changes_count * sizeof(*disk->changes));
         disk->changes_start = 0;
         end = disk->changes_count;
     }
@@ -112,14 +111,14 @@ static void note_change(struct memdisk *disk, struct memtable *table, struct mem
 
 static void note_leftover(struct memdisk *disk, struct bytes key)
 {
-    disk->leftovers = alloc_grow(disk->leftovers, disk->leftovers_count, &disk->leftovers_capacity,
-                                 sizeof(*disk->leftovers));
+    disk->leftovers =
+        alloc_grow(disk->leftovers, disk->leftovers_count, &disk->leftovers_capacity, sizeof(*disk->leftovers));
     disk->leftovers[disk->leftovers_count++] =
         (struct leftover){bytes_of(alloc_copy(key.data, key.len), key.len), disk->seq};
 }
 
-static void write_row(struct memdisk *disk, struct memtable *table, struct bytes key,
-                      struct bytes value, bool is_delete)
+static void write_row(struct memdisk *disk, struct memtable *table, struct bytes key, struct bytes value,
+                      bool is_delete)
 {
     note_change(disk, table, memtable_put(table, key, ++disk->seq, value, is_delete));
     if (is_delete && table == &disk->tables[STORE_MESSAGES])
@@ -129,15 +128,13 @@ static void write_row(struct memdisk *disk, struct memtable *table, struct bytes
 static void delete_row(struct memdisk *disk, struct memtable *table, struct bytes key)
 {
     struct memtable_node *node = memtable_find(table, key);
-    if (node != NULL && bytes_is_equal(memtable_key(node), key) &&
-        memtable_visible(node, disk->seq) != NULL)
+    if (node != NULL && bytes_is_equal(memtable_key(node), key) && memtable_visible(node, disk->seq) != NULL)
         write_row(disk, table, key, BYTES_NONE, true);
 }
 
 /* ---- a bad block ------------------------------------------------------------------------------- */
 /* Newer tables say that everything in [start, end) is removed: gets end there. Scans read all tables. */
-static void note_covered(struct memdisk *disk, const struct memtable *table, struct bytes start,
-                         struct bytes end)
+static void note_covered(struct memdisk *disk, const struct memtable *table, struct bytes start, struct bytes end)
 {
     if (disk->bad.is_there && table == &disk->tables[disk->bad.family]) {
         buf_put_block(&disk->bad.covered, start);
@@ -157,11 +154,9 @@ static bool is_covered(const struct bad_block *bad, struct bytes key)
 }
 
 /* Does the block have keys in [from, to]? */
-static bool is_in_block(const struct bad_block *bad, enum store_family family, struct bytes from,
-                        struct bytes to)
+static bool is_in_block(const struct bad_block *bad, enum store_family family, struct bytes from, struct bytes to)
 {
-    return bad->is_there && bad->family == family &&
-           bytes_compare(to, buf_bytes(&bad->first)) >= 0 &&
+    return bad->is_there && bad->family == family && bytes_compare(to, buf_bytes(&bad->first)) >= 0 &&
            bytes_compare(from, buf_bytes(&bad->last)) <= 0;
 }
 
@@ -177,8 +172,7 @@ static void note_met(struct bad_block *bad, struct bytes key)
     bad->is_known = true;
 }
 
-static void delete_rows(struct memdisk *disk, struct memtable *table, struct bytes start,
-                        struct bytes end)
+static void delete_rows(struct memdisk *disk, struct memtable *table, struct bytes start, struct bytes end)
 {
     struct memtable_node *node = memtable_find(table, start);
     note_covered(disk, table, start, end);
@@ -212,8 +206,7 @@ void memdisk_apply(struct memdisk *disk, struct bytes operations)
 
 static void note_batch(struct memdisk *disk, struct bytes operations, enum engine_write how)
 {
-    disk->batches = alloc_grow(disk->batches, disk->batches_count, &disk->batches_capacity,
-                               sizeof(*disk->batches));
+    disk->batches = alloc_grow(disk->batches, disk->batches_count, &disk->batches_capacity, sizeof(*disk->batches));
     struct written *batch = &disk->batches[disk->batches_count++];
     *batch = (struct written){.end = disk->seq, .is_logged = how != ENGINE_UNLOGGED};
     if (batch->is_logged)
@@ -244,13 +237,12 @@ enum err memdisk_begin_write(struct memdisk *disk, bool sync, struct why *why)
     return OK;
 }
 
-static enum err write_locked(struct memdisk *disk, struct bytes operations, enum engine_write how,
-                             struct why *why)
+static enum err write_locked(struct memdisk *disk, struct bytes operations, enum engine_write how, struct why *why)
 {
     bool is_first = !disk->writes_fail;
     enum err err = memdisk_begin_write(disk, how == ENGINE_SYNCED, why);
-    if (err == ERR_DISK_FAILED && is_first && disk->free_bytes > 0 &&
-        disk->fail_outcome == MEMDISK_PRESENT && how != ENGINE_UNLOGGED)
+    if (err == ERR_DISK_FAILED && is_first && disk->free_bytes > 0 && disk->fail_outcome == MEMDISK_PRESENT &&
+        how != ENGINE_UNLOGGED)
         buf_append_bytes(&disk->doubtful, operations);
     if (err != OK)
         return err;
@@ -259,8 +251,7 @@ static enum err write_locked(struct memdisk *disk, struct bytes operations, enum
     return OK;
 }
 
-static enum err memory_write(struct engine *engine, struct engine_batch *batch,
-                             enum engine_write how, struct why *why)
+static enum err memory_write(struct engine *engine, struct engine_batch *batch, enum engine_write how, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
     mutex_lock(&disk->lock);
@@ -291,8 +282,7 @@ static void memory_snapshot_free(struct engine *engine, struct engine_snapshot *
 
 static uint64_t seq_of(const struct memdisk *disk, const struct engine_snapshot *snapshot)
 {
-    return snapshot == NULL ? disk->seq
-                            : ((const struct memory_snapshot *)(const void *)snapshot)->pin.seq;
+    return snapshot == NULL ? disk->seq : ((const struct memory_snapshot *)(const void *)snapshot)->pin.seq;
 }
 
 static bool read_fails(struct memdisk *disk)
@@ -302,8 +292,58 @@ static bool read_fails(struct memdisk *disk)
     return disk->reads_fail;
 }
 
-static enum err memory_get(struct engine *engine, const struct engine_snapshot *snapshot,
-                           enum store_family family, struct bytes key, struct buf *ret)
+void memdisk_set_cache(struct memdisk *disk, uint32_t n, uint64_t seed)
+{
+    mutex_lock(&disk->lock);
+    disk->evicts_every = n;
+    disk->cached = 0;
+    disk->reads = seed;
+    mutex_unlock(&disk->lock);
+}
+
+void memdisk_bypass_cache(struct memdisk *disk, bool bypasses)
+{
+    mutex_lock(&disk->lock);
+    disk->bypasses_cache = bypasses;
+    mutex_unlock(&disk->lock);
+}
+
+uint64_t memdisk_waits(struct memdisk *disk)
+{
+    mutex_lock(&disk->lock);
+    uint64_t waits = disk->waits;
+    mutex_unlock(&disk->lock);
+    return waits;
+}
+
+/* The hash of a key chooses one of 64 blocks. */
+static bool would_wait(struct memdisk *disk, enum store_family family, struct bytes key)
+{
+    if (disk->evicts_every == 0 || (disk->bypasses_cache && engine_no_wait_section() == 0))
+        return false;
+    if (++disk->reads % disk->evicts_every == 0)
+        disk->cached &= ~((uint64_t)1 << hash64_of(BYTES_NONE, disk->reads) % 64);
+    uint64_t block = (uint64_t)1 << hash64_of(key, family) % 64;
+    if ((disk->cached & block) != 0)
+        return false;
+    if (engine_no_wait_section() != 0)
+        return true;
+    disk->cached |= block;
+    disk->waits++;
+    return false;
+}
+
+/* A bad block is never in the cache. */
+static enum err read_bad_block(struct memdisk *disk, struct bytes key)
+{
+    if (disk->evicts_every != 0 && engine_no_wait_section() != 0)
+        return engine_would_wait();
+    note_met(&disk->bad, key);
+    return ERR_CORRUPT;
+}
+
+static enum err memory_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
+                           struct bytes key, struct buf *ret)
 {
     struct memdisk *disk = disk_of(engine);
     enum err err = ERR_NOT_FOUND;
@@ -312,12 +352,13 @@ static enum err memory_get(struct engine *engine, const struct engine_snapshot *
     const struct version *version = NULL;
     if (read_fails(disk))
         err = ERR_DISK_FAILED;
+    else if (would_wait(disk, family, key))
+        err = engine_would_wait();
     else if (node != NULL && bytes_is_equal(memtable_key(node), key))
         version = memtable_visible(node, seq_of(disk, snapshot));
-    if (err != ERR_DISK_FAILED && is_in_block(&disk->bad, family, key, key) &&
+    if (err == ERR_NOT_FOUND && is_in_block(&disk->bad, family, key, key) &&
         (version == NULL || version->seq <= disk->bad.seq) && !is_covered(&disk->bad, key)) {
-        note_met(&disk->bad, key);
-        err = ERR_CORRUPT;
+        err = read_bad_block(disk, key);
     } else if (version != NULL) {
         buf_clear(ret);
         buf_append(ret, version->data, version->len);
@@ -332,10 +373,9 @@ static struct memory_iter *iter_of(struct engine_iter *iter)
     return CONTAINER_OF(iter, struct memory_iter, iter);
 }
 
-static struct engine_iter *memory_iter_new(struct engine *engine,
-                                           const struct engine_snapshot *snapshot,
-                                           enum store_family family, struct bytes lower,
-                                           struct bytes upper, bool is_scan)
+static struct engine_iter *memory_iter_new(struct engine *engine, const struct engine_snapshot *snapshot,
+                                           enum store_family family, struct bytes lower, struct bytes upper,
+                                           bool is_scan)
 {
     (void)is_scan;
     struct memdisk *disk = disk_of(engine);
@@ -353,12 +393,13 @@ static struct engine_iter *memory_iter_new(struct engine *engine,
 
 /* Moves to node, or to the next one in this direction that the reader sees. from: where the
  * search began. */
-static void settle_on(struct memory_iter *it, struct bytes from, struct memtable_node *node,
-                      bool forward)
+static void settle_on(struct memory_iter *it, struct bytes from, struct memtable_node *node, bool forward)
 {
     const struct version *version = NULL;
     if (read_fails(it->disk))
         it->err = ERR_DISK_FAILED;
+    else if (it->err == OK && would_wait(it->disk, it->family, from))
+        it->err = engine_would_wait();
     if (it->err != OK)
         node = NULL;
     for (; node != NULL; node = forward ? node->next[0] : node->previous) {
@@ -374,10 +415,8 @@ static void settle_on(struct memory_iter *it, struct bytes from, struct memtable
     struct bytes to = node != NULL ? memtable_key(node) : forward ? it->upper : it->lower;
     struct bad_block *bad = &it->disk->bad;
     if (it->err == OK && is_in_block(bad, it->family, forward ? from : to, forward ? to : from)) {
-        note_met(bad, bytes_compare(it->lower, buf_bytes(&bad->first)) > 0
-                          ? it->lower
-                          : buf_bytes(&bad->first));
-        it->err = ERR_CORRUPT;
+        struct bytes first = buf_bytes(&bad->first);
+        it->err = read_bad_block(it->disk, bytes_compare(it->lower, first) > 0 ? it->lower : first);
         node = NULL;
     }
     it->node = node;
@@ -475,36 +514,53 @@ static uint64_t memory_family_bytes(struct engine *engine, enum store_family fam
     return bytes;
 }
 
+/* New tables leave the reserve free. */
+static enum err begin_rewrite(struct engine *engine, struct why *why)
+{
+    struct memdisk *disk = disk_of(engine);
+    mutex_lock(&disk->lock);
+    bool fits = disk->free_bytes > atomic_load(&engine->reserve_bytes);
+    if (fits)
+        disk->rewritten_with_bytes = disk->free_bytes;
+    mutex_unlock(&disk->lock);
+    return fits ? OK : why_set(why, ERR_DISK_FULL, "no space for new tables");
+}
+
 /* A compaction only flushes, because nothing is stored twice. */
 static enum err memory_compact(struct engine *engine, enum store_family family, struct why *why)
 {
     (void)family;
-    return memory_flush(engine, true, why);
+    enum err err = begin_rewrite(engine, why);
+    return err == OK ? memory_flush(engine, true, why) : err;
 }
 
-static enum err memory_purge(struct engine *engine, struct store_purge *purge,
-                             const char **ret_kept, struct why *why)
+static enum err memory_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
+    enum err err = begin_rewrite(engine, why);
+    if (err != OK)
+        return err;
     mutex_lock(&disk->lock);
     bool is_damaged = disk->bad.is_there && disk->bad.is_known;
     if (!purge->is_rewritten)
         purge->change = disk->seq;
     purge->is_rewritten = true;
     struct list *first = list_first(&disk->pins);
-    bool is_seen =
-        first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->change;
+    bool is_seen = first != NULL && CONTAINER_OF(first, struct memdisk_pin, link)->seq < purge->change;
     if (!is_damaged && !is_seen)
         memdisk_mark_flushed(disk);
     *ret_kept = is_seen ? "snapshot" : NULL;
     uint32_t kept = 0;
     for (uint32_t i = 0; i < disk->leftovers_count; i++) {
         struct leftover *leftover = &disk->leftovers[i];
-        uint32_t slot = slot_of_key(leftover->key);
+        struct buf key = BUF_INIT;
         bool is_in_range = false;
+        buf_put_u8(&key, STORE_MESSAGES);
+        buf_append_bytes(&key, leftover->key);
         for (uint32_t r = 0; r < purge->ranges_count; r++)
-            is_in_range |=
-                slot >= purge->ranges[r].first_slot && slot <= purge->ranges[r].last_slot;
+            is_in_range |= bytes_compare(buf_bytes(&key), purge->ranges[r].start) >= 0 &&
+                           bytes_compare(buf_bytes(&key), purge->ranges[r].end) < 0;
+        buf_done(&key);
         if (is_damaged || is_seen || leftover->seq > purge->change || !is_in_range)
             disk->leftovers[kept++] = *leftover;
         else
@@ -528,8 +584,7 @@ static bool memory_find_damage(struct engine *engine, struct store_damage *ret)
 }
 
 /* The rows of the block are lost. */
-static enum err memory_cut_damage(struct engine *engine, const struct store_damage *damage,
-                                  struct why *why)
+static enum err memory_cut_damage(struct engine *engine, const struct store_damage *damage, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
     (void)damage, (void)why;
@@ -537,8 +592,7 @@ static enum err memory_cut_damage(struct engine *engine, const struct store_dama
     struct bad_block *bad = &disk->bad;
     struct memtable *table = &disk->tables[bad->family];
     struct memtable_node *node = memtable_find(table, buf_bytes(&bad->first));
-    for (; node != NULL && bytes_compare(memtable_key(node), buf_bytes(&bad->last)) <= 0;
-         node = node->next[0]) {
+    for (; node != NULL && bytes_compare(memtable_key(node), buf_bytes(&bad->last)) <= 0; node = node->next[0]) {
         const struct version *version = memtable_visible(node, disk->seq);
         if (version != NULL && version->seq <= bad->seq)
             write_row(disk, table, memtable_key(node), BYTES_NONE, true);
@@ -561,7 +615,10 @@ static void memory_stop_compacting(struct engine *engine)
 
 static void memory_forget_cached(struct engine *engine)
 {
-    (void)engine; /* it has none */
+    struct memdisk *disk = disk_of(engine);
+    mutex_lock(&disk->lock);
+    disk->cached = 0;
+    mutex_unlock(&disk->lock);
 }
 
 static void memory_stats(struct engine *engine, struct store_stats *ret)
@@ -572,10 +629,18 @@ static void memory_stats(struct engine *engine, struct store_stats *ret)
         ret->memtable_bytes += disk->tables[i].bytes;
         ret->estimated_keys += disk->tables[i].nodes;
     }
+    ret->live_sst_bytes = disk->table_bytes;
     ret->disk_free_bytes = disk->free_bytes;
     ret->disk_total_bytes = disk->total_bytes;
     ret->background_errors = disk->writes_fail || disk->reads_fail || disk->is_stopped;
     mutex_unlock(&disk->lock);
+}
+
+static bool memory_has_room(struct engine *engine, uint64_t bytes)
+{
+    struct store_stats stats = {0};
+    memory_stats(engine, &stats);
+    return stats.disk_total_bytes == 0 || stats.disk_free_bytes >= atomic_load(&engine->reserve_bytes) + bytes;
 }
 
 static void memory_close(struct engine *engine)
@@ -613,8 +678,7 @@ static enum err open_locked(struct memdisk *disk, struct why *why)
     return OK;
 }
 
-static enum err memory_open(struct engine *engine, const struct store_options *options, bool create,
-                            struct why *why)
+static enum err memory_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct memory *memory = CONTAINER_OF(engine, struct memory, engine);
     (void)options;
@@ -669,8 +733,7 @@ static enum err memory_replace_promise(struct engine *engine, struct bytes bytes
     return promise_result(fails, why);
 }
 
-static enum err memory_open_promise(struct engine *engine, size_t max_bytes, struct buf *ret,
-                                    struct why *why)
+static enum err memory_open_promise(struct engine *engine, size_t max_bytes, struct buf *ret, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
     (void)max_bytes;
@@ -681,8 +744,7 @@ static enum err memory_open_promise(struct engine *engine, size_t max_bytes, str
     return OK;
 }
 
-static enum err memory_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset,
-                                     struct why *why)
+static enum err memory_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset, struct why *why)
 {
     struct memdisk *disk = disk_of(engine);
     mutex_lock(&disk->lock);
@@ -738,6 +800,7 @@ static const struct engine_ops memory_ops = {
     .purge = memory_purge,
     .forget_cached = memory_forget_cached,
     .stats = memory_stats,
+    .has_room = memory_has_room,
     .log_files = memory_log_files,
     .has_promise = memory_has_promise,
     .replace_promise = memory_replace_promise,
@@ -754,8 +817,8 @@ struct engine *memdisk_engine(struct memdisk *disk)
     return &memory->engine;
 }
 
-enum err memdisk_open_store(struct memdisk *disk, const struct store_options *options,
-                            struct store **ret_store, struct why *why)
+enum err memdisk_open_store(struct memdisk *disk, const struct store_options *options, struct store **ret_store,
+                            struct why *why)
 {
     return store_open_on(memdisk_engine(disk), options, ret_store, why);
 }

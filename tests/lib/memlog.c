@@ -4,7 +4,7 @@
 #include "memdisk_internal.h"
 #include "raftlog/files.h"
 
-enum { FIRST_BYTES = 4096, MOST_BYTES = 16384, BLOCK_BYTES = 128 };
+enum { FIRST_BYTES = 4096, BLOCK_BYTES = 128 };
 
 struct memory_files {
     struct log_files files;
@@ -34,8 +34,7 @@ static struct memlog *add(struct memdisk *disk, uint32_t number)
 {
     struct memlog *log = alloc_zero(sizeof(*log));
     log->number = number;
-    disk->logs =
-        alloc_grow(disk->logs, disk->logs_count, &disk->logs_capacity, sizeof(*disk->logs));
+    disk->logs = alloc_grow(disk->logs, disk->logs_count, &disk->logs_capacity, sizeof(*disk->logs));
     disk->logs[disk->logs_count++] = log;
     return log;
 }
@@ -91,6 +90,7 @@ void memlog_copy(struct memdisk *to, const struct memdisk *from)
         log->end = from->logs[i]->end;
     }
     to->last_log = from->last_log;
+    to->secrets = from->secrets;
 }
 
 bool memdisk_flip_log(struct memdisk *disk, uint64_t back, unsigned bit)
@@ -128,8 +128,8 @@ static enum err memory_list(struct log_files *files, struct buf *ret, struct why
     return OK;
 }
 
-static enum err memory_open(struct log_files *files, uint32_t number, bool creates,
-                            struct log_file **ret, uint64_t *ret_bytes, struct why *why)
+static enum err memory_open(struct log_files *files, uint32_t number, bool creates, struct log_file **ret,
+                            uint64_t *ret_bytes, struct why *why)
 {
     (void)why;
     struct memdisk *disk = disk_of(files);
@@ -164,8 +164,7 @@ static enum err memory_remove(struct log_files *files, uint32_t number, struct w
     return OK;
 }
 
-static enum err memory_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset,
-                            struct why *why)
+static enum err memory_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
 {
     struct memdisk *disk = file->disk;
     mutex_lock(&disk->lock);
@@ -193,15 +192,13 @@ static void copy_in(struct memlog *log, struct bytes bytes, size_t offset)
     log->end = offset + bytes.len;
 }
 
-static enum err memory_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync,
-                             struct why *why)
+static enum err memory_write(struct log_file *file, struct bytes bytes, uint64_t offset, bool sync, struct why *why)
 {
     struct memdisk *disk = file->disk;
     mutex_lock(&disk->lock);
     bool is_first = !disk->writes_fail;
     enum err err = memdisk_begin_write(disk, sync, why);
-    bool is_there =
-        err == OK || (is_first && disk->free_bytes > 0 && disk->fail_outcome == MEMDISK_PRESENT);
+    bool is_there = err == OK || (is_first && disk->free_bytes > 0 && disk->fail_outcome == MEMDISK_PRESENT);
     if (is_there && bytes.len > 0) {
         copy_in(file->log, bytes, (size_t)offset);
         disk->last_log = file->log->number;
@@ -214,13 +211,35 @@ static enum err memory_write(struct log_file *file, struct bytes bytes, uint64_t
 
 static enum err memory_extend(struct log_file *file, uint64_t bytes, struct why *why)
 {
-    (void)why;
     mutex_lock(&file->disk->lock);
     size_t more = (size_t)bytes - file->log->now.len;
-    memset(buf_extend(&file->log->now, more), 0, more);
-    memset(buf_extend(&file->log->synced, more), 0, more);
+    bool fits = more <= file->disk->free_bytes;
+    if (fits) {
+        memset(buf_extend(&file->log->now, more), 0, more);
+        memset(buf_extend(&file->log->synced, more), 0, more);
+    }
     mutex_unlock(&file->disk->lock);
-    return OK;
+    return fits ? OK : why_set(why, ERR_DISK_FULL, "no space for a file of the Raft log");
+}
+
+uint64_t memlog_secret(uint32_t n)
+{
+    return n * UINT64_C(0x9e3779b97f4a7c15);
+}
+
+static bool memory_has_room(struct log_files *files, uint64_t bytes)
+{
+    (void)files, (void)bytes;
+    return true; /* it shares its space with no other files */
+}
+
+static uint64_t memory_new_secret(struct log_files *files)
+{
+    struct memdisk *disk = disk_of(files);
+    mutex_lock(&disk->lock);
+    uint32_t n = ++disk->secrets;
+    mutex_unlock(&disk->lock);
+    return memlog_secret(n);
 }
 
 static void memory_free(struct log_files *files)
@@ -236,16 +255,16 @@ static const struct log_files_ops memory_ops = {
     .read = memory_read,
     .write = memory_write,
     .extend = memory_extend,
+    .has_room = memory_has_room,
+    .new_secret = memory_new_secret,
     .free = memory_free,
 };
 
 struct log_files *memlog_files(struct memdisk *disk)
 {
     struct memory_files *files = alloc_zero(sizeof(*files));
-    files->files = (struct log_files){.ops = &memory_ops,
-                                      .first_bytes = FIRST_BYTES,
-                                      .most_bytes = MOST_BYTES,
-                                      .block_bytes = BLOCK_BYTES};
+    files->files = (struct log_files){
+        .ops = &memory_ops, .first_bytes = FIRST_BYTES, .most_bytes = MEMLOG_MOST_BYTES, .block_bytes = BLOCK_BYTES};
     files->disk = disk;
     return &files->files;
 }

@@ -32,8 +32,7 @@ void memtable_done(struct memtable *table)
 
 /* Finds the first node at or after key. If links is not NULL, it receives for each level the
  * link that points at or past this node. *ret_before is the last node before it. */
-static struct memtable_node *descend(const struct memtable *table, struct bytes key,
-                                     struct memtable_node ***links,
+static struct memtable_node *descend(const struct memtable *table, struct bytes key, struct memtable_node ***links,
                                      struct memtable_node **ret_before)
 {
     struct memtable_node *before = NULL, *next = NULL;
@@ -45,8 +44,7 @@ static struct memtable_node *descend(const struct memtable *table, struct bytes 
             before = next;
         }
         if (links != NULL)
-            links[level] = before == NULL ? (struct memtable_node **)&table->head[level]
-                                          : &before->next[level];
+            links[level] = before == NULL ? (struct memtable_node **)&table->head[level] : &before->next[level];
     }
     *ret_before = before;
     return next;
@@ -113,8 +111,8 @@ static struct memtable_node *insert(struct memtable *table, struct bytes key)
     return node;
 }
 
-struct memtable_node *memtable_put(struct memtable *table, struct bytes key, uint64_t seq,
-                                   struct bytes value, bool is_delete)
+struct memtable_node *memtable_put(struct memtable *table, struct bytes key, uint64_t seq, struct bytes value,
+                                   bool is_delete)
 {
     struct memtable_node *node = insert(table, key);
     assert(node->newest == NULL || node->newest->seq < seq);

@@ -49,8 +49,8 @@ struct memtable_node *memtable_find_before(const struct memtable *table, struct 
 /* The version that a reader at seq sees, or NULL. */
 const struct version *memtable_visible(const struct memtable_node *node, uint64_t seq);
 /* Adds a version, which must be newer than all others of the key. Returns its node. */
-struct memtable_node *memtable_put(struct memtable *table, struct bytes key, uint64_t seq,
-                                   struct bytes value, bool is_delete);
+struct memtable_node *memtable_put(struct memtable *table, struct bytes key, uint64_t seq, struct bytes value,
+                                   bool is_delete);
 /* Removes the newest version, and the node if it has no other. */
 void memtable_undo(struct memtable *table, struct memtable_node *node);
 /* Removes versions that no reader at seq or later sees, and the node if none is left. */

@@ -78,26 +78,22 @@ void __wrap__mark_point(const char *file, int line)
 {
     static atomic_bool was_seen[4096];
     uintptr_t place = (uintptr_t)file + (unsigned)line;
-    if (!atomic_exchange_explicit(&was_seen[place % ARRAY_LEN(was_seen)], true,
-                                  memory_order_relaxed))
+    if (!atomic_exchange_explicit(&was_seen[place % ARRAY_LEN(was_seen)], true, memory_order_relaxed))
         __real__mark_point(file, line);
 }
 
 /* The only test to run; NULL: all. The linker replaces the function that adds a test by the one below. */
 static const char *only_test;
-void __real__tcase_add_test(TCase *tcase, const TTest *test, int signal, int exit_code, int start,
-                            int end);
-void __wrap__tcase_add_test(TCase *tcase, const TTest *test, int signal, int exit_code, int start,
-                            int end);
-void __wrap__tcase_add_test(TCase *tcase, const TTest *test, int signal, int exit_code, int start,
-                            int end)
+void __real__tcase_add_test(TCase *tcase, const TTest *test, int signal, int exit_code, int start, int end);
+void __wrap__tcase_add_test(TCase *tcase, const TTest *test, int signal, int exit_code, int start, int end);
+void __wrap__tcase_add_test(TCase *tcase, const TTest *test, int signal, int exit_code, int start, int end)
 {
     if (only_test == NULL || strcmp(only_test, test->name) == 0)
         __real__tcase_add_test(tcase, test, signal, exit_code, start, end);
 }
 
-Suite *unit_suite_with(const char *name, double timeout_s, void (*before)(void),
-                       const TTest *const tests[], size_t count)
+Suite *unit_suite_with(const char *name, double timeout_s, void (*before)(void), const TTest *const tests[],
+                       size_t count)
 {
     Suite *ret = suite_create(name);
     TCase *tcase = tcase_create(name);

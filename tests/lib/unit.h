@@ -17,22 +17,22 @@ int unit_run(unit_suite *const suites[], size_t count);
  * runs fewer with sanitizers, `make soak` more. */
 unsigned unit_rounds(unsigned usual);
 
-#define UNIT_MAIN(...)                                                                             \
-    int main(void)                                                                                 \
-    {                                                                                              \
-        unit_suite *const suites[] = {__VA_ARGS__};                                                \
-        return unit_run(suites, sizeof(suites) / sizeof(suites[0]));                               \
+#define UNIT_MAIN(...)                                                                                                 \
+    int main(void)                                                                                                     \
+    {                                                                                                                  \
+        unit_suite *const suites[] = {__VA_ARGS__};                                                                    \
+        return unit_run(suites, sizeof(suites) / sizeof(suites[0]));                                                   \
     }
 
 /* A suite with one test case that contains these tests. timeout_s: limit for each test. */
 Suite *unit_suite_of(const char *name, double timeout_s, const TTest *const tests[], size_t count);
-#define UNIT_SUITE(name, timeout_s, ...)                                                           \
-    unit_suite_of(name, timeout_s, (const TTest *const[]){__VA_ARGS__},                            \
+#define UNIT_SUITE(name, timeout_s, ...)                                                                               \
+    unit_suite_of(name, timeout_s, (const TTest *const[]){__VA_ARGS__},                                                \
                   sizeof((const TTest *const[]){__VA_ARGS__}) / sizeof(const TTest *))
 
 /* The same, with a function that runs before each test. */
-Suite *unit_suite_with(const char *name, double timeout_s, void (*before)(void),
-                       const TTest *const tests[], size_t count);
+Suite *unit_suite_with(const char *name, double timeout_s, void (*before)(void), const TTest *const tests[],
+                       size_t count);
 
 /* Creates a folder in $TMPDIR (or /tmp) that is removed when the test program exits. Free the
  * path. */

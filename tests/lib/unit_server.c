@@ -78,13 +78,11 @@ static void *run(void *arg)
     while (!atomic_load(&server->is_stopping)) {
         if (poll(server->fds, server->count, 20) <= 0)
             continue;
-        for (size_t i = server->count; i-- > 1;) {
+        for (size_t i = server->count; i-- > 1;)
             if (server->fds[i].revents != 0 && !serve(server, i))
                 drop(server, i);
-        }
         if (server->fds[0].revents != 0 && server->count < CONNECTIONS_MAX) {
-            server->fds[server->count] =
-                (struct pollfd){.fd = accept(server->listener, NULL, NULL), .events = POLLIN};
+            server->fds[server->count] = (struct pollfd){.fd = accept(server->listener, NULL, NULL), .events = POLLIN};
             server->texts[server->count] = calloc(1, REQUEST_MAX + 1);
             server->lens[server->count++] = 0;
         }
@@ -103,8 +101,7 @@ struct unit_server *unit_server_start(unit_server_answer *answer, void *arg)
     server->arg = arg;
     server->listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (bind(server->listener, (struct sockaddr *)&address, sizeof(address)) != 0 ||
-        listen(server->listener, 64) != 0 ||
-        getsockname(server->listener, (struct sockaddr *)&address, &len) != 0) {
+        listen(server->listener, 64) != 0 || getsockname(server->listener, (struct sockaddr *)&address, &len) != 0) {
         perror("unit_server");
         abort();
     }

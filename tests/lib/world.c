@@ -74,8 +74,7 @@ static int remove_one(const char *path, const struct stat *st, int kind, struct 
 static void remove_dir(struct machine *machine)
 {
     enum { DESCRIPTORS_MAX = 8 };
-    if (machine->dir != NULL &&
-        nftw(machine->dir, remove_one, DESCRIPTORS_MAX, FTW_DEPTH | FTW_PHYS) != 0)
+    if (machine->dir != NULL && nftw(machine->dir, remove_one, DESCRIPTORS_MAX, FTW_DEPTH | FTW_PHYS) != 0)
         perror(machine->dir);
     free(machine->dir);
 }
@@ -85,6 +84,9 @@ void world_options_init(struct world_options *options, uint32_t nodes, uint64_t 
     *options = (struct world_options){.nodes = nodes, .seed = seed, .suspects_log = true};
     node_options_init(&options->node);
     options->node.slot_count = 1;
+    options->node.replica_count = RAFT_MEMBERS_MAX; /* every node holds every slot */
+    options->node.data_dir = NULL;                  /* no backups */
+    options->node.disk_ballast_bytes = 0;
 }
 
 struct world *world_new(const struct world_options *options)
@@ -135,8 +137,7 @@ void world_free(struct world *world)
 static uint64_t new_start(struct world *world)
 {
     world->starts++;
-    world->start_before =
-        alloc_resize(world->start_before, world->starts + 1, sizeof(*world->start_before));
+    world->start_before = alloc_resize(world->start_before, world->starts + 1, sizeof(*world->start_before));
     world->start_before[world->starts] = 0;
     return world->starts;
 }
@@ -151,23 +152,28 @@ static void note_starts(struct world *world, const struct store_identity *identi
     }
 }
 
+void machine_store_options(const struct machine *machine, struct store_options *ret)
+{
+    store_options_init(ret);
+    ret->dir = machine->dir;
+    ret->create = true;
+    ret->cluster_id = "simulated";
+    ret->node_id = machine->id;
+    ret->slot_count = machine->world->slots;
+    ret->boot_id = machine->world->options.suspects_log ? 0 : 1;
+}
+
 enum err machine_open_store(struct machine *machine, bool accept_short_log, struct why *why)
 {
     struct world *world = machine->world;
     struct store_options options;
-    store_options_init(&options);
-    options.dir = machine->dir;
-    options.create = true;
-    options.cluster_id = "simulated";
-    options.node_id = machine->id;
-    options.slot_count = world->slots;
+    machine_store_options(machine, &options);
     options.new_incarnation = rng_next(&world->rng);
     uint64_t next = new_start(world);
     memcpy(options.start_nonce, &next, sizeof(next));
     options.accept_short_log = accept_short_log;
-    enum err err = machine->dir == NULL
-                       ? memdisk_open_store(machine->disk, &options, &machine->store, why)
-                       : store_open(&options, &machine->store, why);
+    enum err err = machine->dir == NULL ? memdisk_open_store(machine->disk, &options, &machine->store, why)
+                                        : store_open(&options, &machine->store, why);
     if (err == OK)
         note_starts(world, store_identity(machine->store));
     return err;
@@ -178,23 +184,15 @@ bool world_restarts_machines(const struct world *world)
     return world->options.seed % 4 == 0;
 }
 
-/* Opens a node like the daemon: after a damaged log all slots need a full install. Without
- * suspects_log, Raft finds out which log is shorter than promised. */
+/* Opens a node like the daemon. */
 static enum err open_node(struct machine *machine, struct why *why)
 {
     struct world *world = machine->world;
-    struct node_boot boot = {.has_ballast = machine->ballast_bytes != 0,
-                             .limits = world->options.limits};
-    enum err err = machine_open_store(machine, false, why);
-    if (err == ERR_LOG_TOO_SHORT && world->nodes > 1) {
-        world_note(world, "node %llu: %s", LLU(machine->id), why->text);
-        boot.suspect_log = world->options.suspects_log;
-        err = machine_open_store(machine, true, why);
-    }
+    struct node_boot boot = {.has_ballast = machine->ballast_bytes != 0, .limits = world->options.limits};
+    enum err err = machine_open_store(machine, world->nodes > 1, why);
     if (err != OK)
         return err;
-    machine->msg =
-        msg_new(&(struct msg_options){.store = machine->store, .slot_count = world->slots});
+    machine->msg = msg_new(&(struct msg_options){.store = machine->store, .slot_count = world->slots});
     machine->start = world->starts;
     machine->boots++;
     machine->probe = 0;
@@ -202,7 +200,6 @@ static enum err open_node(struct machine *machine, struct why *why)
     struct node_member members[WORLD_NODES_MAX];
     struct node_world face = machine_face;
     options.id = machine->id;
-    options.check_bytes_per_s = 0;
     options.cluster_id = "simulated";
     options.feature_level = machine->level;
     options.trusts_founders = !world->options.has_handshakes && machine->id <= world->founders;
@@ -343,11 +340,14 @@ bool machine_disk(struct machine *machine, bool is_lost)
     if (job == NULL)
         return false;
     enum node_disk_part part = node_disk_next(job);
-    if (part ==
-        NODE_DISK_PARTS) /* all parts are complete, but the process ended before the node learned
+    if (part == NODE_DISK_PARTS) /* all parts are complete, but the process ended before the node learned
                           * of the last one */
         return false;
+    uint64_t waits = memdisk_waits(machine->disk);
+    memdisk_bypass_cache(machine->disk, false);
     (void)node_disk_run(job);
+    memdisk_bypass_cache(machine->disk, true);
+    machine->disk_waits = memdisk_waits(machine->disk) - waits;
     if (world->observer != NULL)
         world->observer->disk_ran(machine, part);
     if (is_lost)
@@ -359,17 +359,45 @@ bool machine_disk(struct machine *machine, bool is_lost)
     return true;
 }
 
+void machine_slow_reads(struct machine *machine, uint64_t ms, uint32_t n)
+{
+    machine->read_ms = ms;
+    memdisk_set_cache(machine->disk, n, rng_next(&machine->world->rng));
+    memdisk_bypass_cache(machine->disk, true);
+}
+
+void machine_delay_read(struct machine *machine, unsigned lane)
+{
+    struct world *world = machine->world;
+    bool is_slow = lane >= NODE_BACKGROUND_READ && machine->read_ms != 0;
+    machine->read_due_us[lane] = is_slow ? world->now_us + rng_below(&world->rng, machine->read_ms * 1000) : 0;
+}
+
+static bool is_due(const struct machine *machine, unsigned lane)
+{
+    return machine->background[lane] != NULL && machine->read_due_us[lane] <= machine->world->now_us &&
+           (lane < NODE_BACKGROUND_READ || !machine->are_reads_stalled);
+}
+
 bool machine_background(struct machine *machine)
 {
     unsigned lane = 0;
-    while (lane < NODE_BACKGROUND_LANES && machine->background[lane] == NULL)
+    while (lane < NODE_BACKGROUND_LANES && !is_due(machine, lane))
         lane++;
     if (lane == NODE_BACKGROUND_LANES)
         return false;
     struct node_background_job *job = machine->background[lane];
-    machine->background[lane] = NULL; /* node_background_done may start the next one */
-    node_background_run(job);
-    node_background_done(machine->node, job);
-    machine->is_moved = true;
+    if (!machine->has_read[lane]) {
+        memdisk_bypass_cache(machine->disk, false);
+        node_background_run(job);
+        memdisk_bypass_cache(machine->disk, true);
+        machine->has_read[lane] = true;
+        machine_delay_read(machine, lane);
+    }
+    if (is_due(machine, lane)) {
+        machine->background[lane] = NULL; /* node_background_done may start the next one */
+        node_background_done(machine->node, job);
+        machine->is_moved = true;
+    }
     return true;
 }

@@ -29,6 +29,7 @@ struct parcel {
     struct cluster_identity identity;
     uint32_t level;
     int kind;
+    slot_id slot;    /* of a Raft packet */
     bool is_held;    /* remains in its queue */
     uint64_t due_us; /* time at which world_run delivers it, by the world's clock */
 };
@@ -48,8 +49,14 @@ struct machine {
     uint64_t job_due_us; /* when the next part of the job is complete, by the world's clock */
     uint64_t slow_ms;    /* time that each part takes */
     bool is_disk_stalled, is_background_stalled;
-    bool is_paused; /* the process is suspended */
-    bool is_alone;  /* its cluster.members names only itself, from the next start on */
+    /* machine_slow_reads. A job of a read lane runs at some time, and is reported at a later one. */
+    uint64_t read_ms;
+    uint64_t read_due_us[NODE_BACKGROUND_LANES];
+    bool has_read[NODE_BACKGROUND_LANES];
+    bool are_reads_stalled;
+    uint64_t disk_waits; /* for tables, in the part of a disk job that ran last */
+    bool is_paused;      /* the process is suspended */
+    bool is_alone;       /* its cluster.members names only itself, from the next start on */
     bool is_woken, is_moved;
     bool is_dying; /* the process is ending: its packets are lost */
 
@@ -68,7 +75,7 @@ struct machine {
     uint64_t start;       /* number of this start among all starts of the world: its nonce */
     uint64_t known[WORLD_NODES_MAX + 1], known_boots[WORLD_NODES_MAX + 1];
     uint64_t known_starts[WORLD_NODES_MAX + 1];
-    uint64_t met_boots[WORLD_NODES_MAX + 1]; /* the peer's process at the other end; 0: no link */
+    uint64_t met_boots[WORLD_NODES_MAX + 1];     /* the peer's process at the other end; 0: no link */
     uint64_t refused_boots[WORLD_NODES_MAX + 1]; /* the peer's process that refused this one */
     uint32_t level;                              /* feature level of its build */
 
@@ -77,6 +84,7 @@ struct machine {
     const char *cluster_id; /* its answer to such a query; borrowed */
 
     struct history *history; /* the simulator's; NULL in unit tests */
+    uint64_t paused_us;      /* background jobs have asked to wait this long */
 };
 
 /* Faults of the network while world_run delivers packets. */
@@ -85,19 +93,17 @@ struct weather {
 };
 
 struct world_options {
-    uint32_t nodes; /* ids 1..nodes, at most WORLD_NODES_MAX */
-    uint32_t
-        founders; /* 1..founders begin the cluster, the others are added to it; 0: all begin it */
+    uint32_t nodes;    /* ids 1..nodes, at most WORLD_NODES_MAX */
+    uint32_t founders; /* 1..founders begin the cluster, the others are added to it; 0: all begin it */
     uint64_t seed;
     struct node_options node;          /* id, cluster_id and members are set by the world */
     const struct raft_options *limits; /* as in node_boot; borrowed */
     const struct certificate_key *key; /* of all nodes; borrowed; NULL: they sign nothing */
     bool has_handshakes;               /* nodes refuse peers like src/net; otherwise all nodes
                                         * accept each other */
-    bool has_probes;   /* nodes query the address "nodeN:..." before they add node N */
-    bool suspects_log; /* after a damaged log, all slots wait for a full install, as in the
-                       * daemon; otherwise Raft decides for each slot. On by default */
-    bool is_on_rocks;  /* stores use RocksDB in temporary folders, so disks neither fail nor lose
+    bool has_probes;                   /* nodes query the address "nodeN:..." before they add node N */
+    bool suspects_log;                 /* each start may follow a power cut that cost the newest promises */
+    bool is_on_rocks;                  /* stores use RocksDB in temporary folders, so disks neither fail nor lose
                        * data */
 };
 
@@ -125,7 +131,7 @@ struct world {
     bool is_cut[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1];
     bool is_clogged[WORLD_NODES_MAX + 1][WORLD_NODES_MAX + 1]; /* the sender's buffer is full */
     struct weather weather;
-    uint64_t slow_installs_ms; /* time that each INSTALL frame takes, one after the other */
+    uint64_t slow_installs_ms;                             /* time that each INSTALL frame takes, one after the other */
     bool (*drops)(const struct parcel *parcel, void *arg); /* world_drop_if */
     void *drops_arg;
     uint64_t now_us, starts;
@@ -170,9 +176,10 @@ static inline struct node *world_node(struct world *world, node_id id) /* NULL: 
 
 bool machine_is_live(const struct machine *machine); /* up, not failed, not paused */
 uint64_t machine_now_ms(const struct machine *machine);
-/* Opens the store of a stopped node, like its next start. */
 /* A start is that of the whole machine, not only of its process. */
 bool world_restarts_machines(const struct world *world);
+void machine_store_options(const struct machine *machine, struct store_options *ret);
+/* Opens the store of a stopped node, like its next start. */
 enum err machine_open_store(struct machine *machine, bool accept_short_log, struct why *why);
 /* Removes the row of a message from a stopped node, without a wrong checksum. Returns false if
  * its disk failed. */
@@ -181,8 +188,11 @@ void machine_turn(struct machine *machine);
 /* Executes one part of the disk thread's job. Returns false if there is none. is_lost: the
  * process ends before the node learns of it. */
 bool machine_disk(struct machine *machine, bool is_lost);
-bool machine_background(
-    struct machine *machine); /* executes one background job; false: there is none */
+/* The store's cache is empty, and loses a block at every n-th read (memdisk_set_cache). Each job of a read thread takes up
+ * to 2 * ms. Only the reads of disk jobs and background jobs fill the cache. */
+void machine_slow_reads(struct machine *machine, uint64_t ms, uint32_t n);
+void machine_delay_read(struct machine *machine, unsigned lane); /* draws read_due_us */
+bool machine_background(struct machine *machine);                /* executes one background job; false: there is none */
 
 /* ---- world_time.c ------------------------------------------------------------------------------ */
 void world_advance(struct world *world, uint64_t us); /* only advances clocks */
@@ -204,14 +214,12 @@ extern const struct node_world machine_face;
 void world_cut(struct world *world, node_id from, node_id to, bool is_cut);
 /* Calls drops(parcel, arg) for each sent parcel, which is lost if that returns true. NULL: none
  * is lost. */
-void world_drop_if(struct world *world, bool (*drops)(const struct parcel *parcel, void *arg),
-                   void *arg);
+void world_drop_if(struct world *world, bool (*drops)(const struct parcel *parcel, void *arg), void *arg);
 /* Delivers up to n parcels of a kind (-1: any), and then calls the receiving nodes. 0 stands for
  * any node. */
 unsigned world_deliver(struct world *world, node_id from, node_id to, int kind, unsigned n);
 /* The same for one link, without calling the node. is_patient: only parcels that are due. */
-unsigned link_deliver(struct world *world, node_id from, node_id to, int kind, unsigned n,
-                      bool is_patient);
+unsigned link_deliver(struct world *world, node_id from, node_id to, int kind, unsigned n, bool is_patient);
 void world_drop_link(struct world *world, node_id from, node_id to);
 void world_drop_calls(struct world *world, node_id to); /* its links broke */
 struct parcel *parcel_copy(const struct parcel *parcel);

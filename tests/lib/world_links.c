@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Handshakes between nodes, as src/net makes them: both sides must belong to the same cluster, or one of them to none
- * yet. They keep the data directory that they met, and refuse another one, an older copy of it, and whomever the table
- * of nodes does not admit. */
+ * yet. They keep the data directory that they met, and refuse another one, an older copy of it, and whomever the
+ * member table does not admit. */
 #include <stdio.h>
 #include <string.h>
 
@@ -21,8 +21,7 @@ static struct greeting greeting_of(const struct machine *machine)
 }
 
 /* Whether the data directory of the connecting process lists the start that was stored before (src/net/greet.c). */
-static bool continues(const struct world *world, struct greeting peer, uint64_t met_boot,
-                      uint64_t met_start)
+static bool continues(const struct world *world, struct greeting peer, uint64_t met_boot, uint64_t met_start)
 {
     uint64_t start = peer.start;
     for (uint64_t boot = peer.boot; boot > met_boot && start != 0; boot--)
@@ -49,8 +48,8 @@ static enum err admit(const struct machine *machine, struct greeting peer, struc
     if (machine->known_starts[id] != 0 &&
         !continues(machine->world, peer, machine->known_boots[id], machine->known_starts[id]))
         return why_set(why, ERR_OLD_DIRECTORY, "it does not know of the start in which it was met");
-    return node_admits(machine->node, id, peer.incarnation, peer.level,
-                       cluster_identity_is_same(own, &peer.identity), why);
+    return node_admits(machine->node, id, peer.incarnation, peer.level, cluster_identity_is_same(own, &peer.identity),
+                       why);
 }
 
 bool machine_may_send(struct machine *machine, struct machine *to)
@@ -59,13 +58,10 @@ bool machine_may_send(struct machine *machine, struct machine *to)
 }
 
 /* Only a node of the same cluster can say that this one was removed, or has a wrong data directory. */
-static void refuse(const struct machine *machine, struct machine *other, enum err err,
-                   const char *text)
+static void refuse(const struct machine *machine, struct machine *other, enum err err, const char *text)
 {
-    const struct cluster_identity *own = node_identity(machine->node),
-                                  *theirs = node_identity(other->node);
-    bool is_ours = !machine->world->options.has_handshakes ||
-                   cluster_identity_is_same(own, theirs) ||
+    const struct cluster_identity *own = node_identity(machine->node), *theirs = node_identity(other->node);
+    bool is_ours = !machine->world->options.has_handshakes || cluster_identity_is_same(own, theirs) ||
                    (cluster_identity_is_none(theirs) && !cluster_identity_is_none(own));
     node_peer_refused(other->node, machine->id, is_ours, err, text);
 }
@@ -73,6 +69,17 @@ static void refuse(const struct machine *machine, struct machine *other, enum er
 bool machine_accepts(const struct machine *machine, const struct machine *other)
 {
     return admit(machine, greeting_of(other), NULL) == OK;
+}
+
+/* The other node connects, because its member table names this one. */
+static void hear_call(struct machine *machine, const struct machine *other)
+{
+    if (!machine->world->options.has_handshakes || !machine_is_near(machine, other) ||
+        cluster_identity_is_none(node_identity(other->node)))
+        return;
+    const struct members_row *row = members_find(node_members(other->node), machine->id);
+    if (row != NULL && members_is_live(row))
+        node_called(machine->node, other->id, node_identity(other->node));
 }
 
 bool machine_lets_in(struct machine *machine, const struct parcel *parcel)
@@ -97,8 +104,7 @@ bool machine_is_near(const struct machine *machine, const struct machine *other)
 
 static bool is_linked(const struct machine *machine, const struct machine *other)
 {
-    return machine_is_near(machine, other) && machine_accepts(machine, other) &&
-           machine_accepts(other, machine);
+    return machine_is_near(machine, other) && machine_accepts(machine, other) && machine_accepts(other, machine);
 }
 
 /* The other side refuses the handshake and gives the reason. */
@@ -119,14 +125,14 @@ void machine_meet(struct machine *machine)
     struct world *world = machine->world;
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *other = &world->machines[id];
+        hear_call(machine, other);
         if (!is_linked(machine, other)) {
             machine->met_boots[id] = 0;
             hear_refusal(machine, other);
             continue;
         }
         bool is_newer = members_find(node_members(machine->node), id) == NULL;
-        if (machine->met_boots[id] == other->boots ||
-            is_newer) /* then it is reported with the new table */
+        if (machine->met_boots[id] == other->boots || is_newer) /* then it is reported with the new table */
             continue;
         machine->met_boots[id] = other->boots;
         machine->refused_boots[id] = 0;
@@ -136,13 +142,12 @@ void machine_meet(struct machine *machine)
             machine->known_starts[id] = other->start;
         }
         node_peer_up(machine->node, id,
-                     &(struct node_peer_hello){
-                         .http_address = "",
-                         .version = "simulated",
-                         .zone = "",
-                         .incarnation = other->incarnation,
-                         .is_blank = cluster_identity_is_none(node_identity(other->node)),
-                         .feature_level = other->level});
+                     &(struct node_peer_hello){.http_address = "",
+                                               .version = "simulated",
+                                               .zone = "",
+                                               .incarnation = other->incarnation,
+                                               .is_blank = cluster_identity_is_none(node_identity(other->node)),
+                                               .feature_level = other->level});
     }
 }
 
@@ -159,8 +164,7 @@ void machine_set_identity(void *arg, const struct cluster_identity *identity)
     struct machine *machine = arg;
     struct world *world = machine->world;
     assert(cluster_identity_is_same(identity, node_identity(machine->node)));
-    for (node_id id = 1; id <= world->nodes;
-         id++) { /* all links are made again: what was under way is lost */
+    for (node_id id = 1; id <= world->nodes; id++) { /* all links are made again: what was under way is lost */
         struct machine *other = &world->machines[id];
         if (id == machine->id)
             continue;
@@ -187,24 +191,21 @@ const struct members *world_table(struct world *world)
 }
 
 /* Lists live members, without self. Returns their number. */
-static uint32_t list_members(struct world *world, node_id self,
-                             struct node_member members[WORLD_NODES_MAX])
+static uint32_t list_members(struct world *world, node_id self, struct node_member members[WORLD_NODES_MAX])
 {
     const struct members *table = world_table(world);
     uint32_t ret = 0;
     for (node_id id = 1; id <= world->nodes; id++) {
         const struct members_row *row = table == NULL ? NULL : members_find(table, id);
-        bool is_listed = table == NULL || table->revision == 0
-                             ? id <= world->founders
-                             : row != NULL && members_is_live(row);
+        bool is_listed =
+            table == NULL || table->revision == 0 ? id <= world->founders : row != NULL && members_is_live(row);
         if (id != self && is_listed)
             members[ret++] = world->members[id - 1];
     }
     return ret;
 }
 
-void machine_options(struct machine *machine, struct node_options *options,
-                     struct node_member members[WORLD_NODES_MAX])
+void machine_options(struct machine *machine, struct node_options *options, struct node_member members[WORLD_NODES_MAX])
 {
     struct world *world = machine->world;
     machine->incarnation = store_identity(machine->store)->incarnation;

@@ -41,14 +41,12 @@ const char *parcel_name(int kind)
 
 int parcel_kind_of_name(const char *name)
 {
-    for (int i = 1; i < RAFT_PACKET_KINDS; i++) {
+    for (int i = 1; i < RAFT_PACKET_KINDS; i++)
         if (strcmp(packet_names[i], name) == 0)
             return i;
-    }
-    for (int i = 0; i < (int)ARRAY_LEN(frame_names); i++) {
+    for (int i = 0; i < (int)ARRAY_LEN(frame_names); i++)
         if (strcmp(frame_names[i], name) == 0)
             return PARCEL_REQUEST + i;
-    }
     return -1;
 }
 
@@ -60,8 +58,7 @@ bool parcel_is_call(const struct parcel *parcel)
 struct bytes parcel_body(const struct parcel *parcel)
 {
     assert(parcel->kind >= PARCEL_INSTALL);
-    return bytes_of(parcel->frame.data + FRAME_HEADER_BYTES,
-                    parcel->frame.len - FRAME_HEADER_BYTES);
+    return bytes_of(parcel->frame.data + FRAME_HEADER_BYTES, parcel->frame.len - FRAME_HEADER_BYTES);
 }
 
 /* ---- queues ----------------------------------------------------------------------------------- */
@@ -115,8 +112,7 @@ static uint64_t due_us(struct world *world, const struct parcel *parcel)
     uint64_t ret = world->now_us;
     if (weather->delay_ms > 0)
         ret += rng_below(&world->rng, weather->delay_ms) * 1000;
-    if (world->slow_installs_ms > 0 && parcel->kind == PARCEL_INSTALL &&
-        parcel_body(parcel).data[0] == CHUNK_ROWS) {
+    if (world->slow_installs_ms > 0 && parcel->kind == PARCEL_INSTALL && parcel_body(parcel).data[0] == CHUNK_ROWS) {
         const struct parcel *last = last_slow_install(world, parcel->from, parcel->to);
         ret = (last != NULL ? last->due_us : ret) + world->slow_installs_ms * 1000;
     }
@@ -132,8 +128,7 @@ static void post(struct world *world, struct parcel *parcel)
         return;
     }
     parcel->due_us = due_us(world, parcel);
-    if (!parcel_is_call(parcel) && weather->dup_percent > 0 &&
-        rng_below(&world->rng, 100) < weather->dup_percent)
+    if (!parcel_is_call(parcel) && weather->dup_percent > 0 && rng_below(&world->rng, 100) < weather->dup_percent)
         link_add(world, parcel_copy(parcel));
     link_add(world, parcel);
 }
@@ -178,8 +173,7 @@ void world_cut(struct world *world, node_id from, node_id to, bool is_cut)
     }
 }
 
-void world_drop_if(struct world *world, bool (*drops)(const struct parcel *parcel, void *arg),
-                   void *arg)
+void world_drop_if(struct world *world, bool (*drops)(const struct parcel *parcel, void *arg), void *arg)
 {
     world->drops = drops;
     world->drops_arg = arg;
@@ -228,6 +222,8 @@ static void face_background_submit(void *arg, struct node_background_job *job)
     struct node_background_job **at = &machine->background[node_background_lane(job)];
     assert(*at == NULL);
     *at = job;
+    machine->has_read[node_background_lane(job)] = false;
+    machine_delay_read(machine, node_background_lane(job));
 }
 
 static bool is_open(struct machine *machine, node_id to)
@@ -272,6 +268,7 @@ static bool face_send(void *arg, node_id to, enum node_lane lane, const struct r
     if (is_lost)
         return true; /* the sender does not notice */
     struct parcel *parcel = new_parcel(machine, to, packet->kind);
+    parcel->slot = packet->slot;
     struct packet_out out;
     packet_out_begin(&out, &parcel->frame, FRAME_PACKETS);
     bool fits = packet_out_add(&out, packet);
@@ -310,9 +307,7 @@ static bool face_send_frame(void *arg, node_id to, uint8_t kind, struct bytes bo
         return false;
     if (!is_open(machine, to))
         return true;
-    int as = kind == FRAME_INSTALL ? PARCEL_INSTALL
-             : kind == FRAME_CLOCK ? PARCEL_CLOCK
-                                   : PARCEL_DIGESTS;
+    int as = kind == FRAME_INSTALL ? PARCEL_INSTALL : kind == FRAME_CLOCK ? PARCEL_CLOCK : PARCEL_DIGESTS;
     struct parcel *parcel = new_parcel(machine, to, as);
     frame_encode(&parcel->frame, kind, body);
     post(machine->world, parcel);
@@ -331,10 +326,11 @@ static void face_flush(void *arg)
 }
 
 /* Time does not advance during a job, so nodes have no limit on reads per second here. */
-static void face_pause_us(void *arg, uint64_t us)
+static bool face_pause_us(void *arg, uint64_t us)
 {
-    (void)arg, (void)us;
-    abort();
+    struct machine *machine = arg;
+    machine->paused_us += us;
+    return false;
 }
 
 /* The data directory in the table counts, also if this node has met another one (src/node/real/links.c). */
@@ -351,18 +347,17 @@ static void face_set_members(void *arg, const struct members *table)
     }
 }
 
-static void face_link_figures(void *arg, struct node_link_figures *ret)
+static void face_link_figures(void *arg, struct node_link_stats *ret)
 {
     (void)arg;
-    *ret = (struct node_link_figures){0};
+    *ret = (struct node_link_stats){0};
 }
 
-static bool face_probe(void *arg, uint64_t number, const char *address, node_id to,
-                       uint64_t timeout_ms)
+static bool face_probe(void *arg, uint64_t number, const char *address, uint64_t timeout_ms)
 {
     struct machine *machine = arg;
     unsigned id = 0;
-    (void)to, (void)timeout_ms;
+    (void)timeout_ms;
     if (!machine->world->options.has_probes || machine->probe != 0)
         return false;
     machine->probed = sscanf(address, "node%u:", &id) == 1 ? id : 0;
@@ -415,7 +410,7 @@ const struct node_world machine_face = {
     .flush = face_flush,
     .pause_us = face_pause_us,
     .set_members = face_set_members,
-    .link_figures = face_link_figures,
+    .link_stats = face_link_figures,
     .heard_ms = machine_heard_ms,
     .set_identity = machine_set_identity,
     .probe = face_probe,
@@ -427,15 +422,14 @@ const struct node_world machine_face = {
 /* ---- delivering ------------------------------------------------------------------------------- */
 static void note_packet(struct world *world, const struct raft_packet *packet)
 {
-    bool has_pos = packet->kind == RAFT_VOTE || packet->kind == RAFT_PREVOTE ||
-                   packet->kind == RAFT_APPEND || packet->kind == RAFT_APPEND_REPLY;
+    bool has_pos = packet->kind == RAFT_VOTE || packet->kind == RAFT_PREVOTE || packet->kind == RAFT_APPEND ||
+                   packet->kind == RAFT_APPEND_REPLY;
     char pos[64] = "";
     if (has_pos)
         snprintf(pos, sizeof(pos), " %llu:%llu+%u", LLU(packet->pos.index), LLU(packet->pos.term),
                  packet->entries_count);
-    world_note(world, "%llu->%llu %s/%u term=%llu%s%s%s", LLU(packet->from), LLU(packet->to),
-               parcel_name(packet->kind), packet->slot, LLU(packet->term), pos,
-               packet->flags & RAFT_REFUSED ? " refused" : "",
+    world_note(world, "%llu->%llu %s/%u term=%llu%s%s%s", LLU(packet->from), LLU(packet->to), parcel_name(packet->kind),
+               packet->slot, LLU(packet->term), pos, packet->flags & RAFT_REFUSED ? " refused" : "",
                packet->flags & RAFT_AMNESIA ? " amnesia" : "");
 }
 
@@ -455,11 +449,10 @@ static void give_frame(struct machine *machine, node_id from, const struct frame
         err = call_decode_response(frame->body, &response, NULL);
         assert(err == OK);
         node_receive_response(machine->node, from, &response);
-    } else if (frame->kind == FRAME_INSTALL || frame->kind == FRAME_DIGESTS ||
-               frame->kind == FRAME_CLOCK) {
+    } else if (frame->kind == FRAME_INSTALL || frame->kind == FRAME_DIGESTS || frame->kind == FRAME_CLOCK) {
         if (node_receive_frame(machine->node, from, frame->kind, frame->body, &why) != OK)
-            world_fail(world, "I25: node %llu does not understand a frame of node %llu: %s",
-                       LLU(machine->id), LLU(from), why.text);
+            world_fail(world, "I25: node %llu does not understand a frame of node %llu: %s", LLU(machine->id),
+                       LLU(from), why.text);
     } else {
         err = packet_in_decode(frame->body, &in, NULL);
         assert(err == OK);
@@ -488,8 +481,7 @@ static void give(struct world *world, struct parcel *parcel)
         assert(err == OK);
         assert(has);
         if (parcel->kind >= PARCEL_REQUEST)
-            world_note(world, "%llu->%llu %s", LLU(parcel->from), LLU(parcel->to),
-                       parcel_name(parcel->kind));
+            world_note(world, "%llu->%llu %s", LLU(parcel->from), LLU(parcel->to), parcel_name(parcel->kind));
         give_frame(machine, parcel->from, &frame);
         frame_reader_done(&reader);
         machine->is_moved = true;
@@ -497,16 +489,14 @@ static void give(struct world *world, struct parcel *parcel)
     parcel_free(parcel);
 }
 
-unsigned link_deliver(struct world *world, node_id from, node_id to, int kind, unsigned n,
-                      bool is_patient)
+unsigned link_deliver(struct world *world, node_id from, node_id to, int kind, unsigned n, bool is_patient)
 {
     struct list *queue = &world->links[from][to], *item = queue->next;
     unsigned done = 0;
     while (item != queue && done < n) {
         struct parcel *parcel = CONTAINER_OF(item, struct parcel, link);
         item = item->next;
-        if (parcel->is_held || (kind >= 0 && parcel->kind != kind) ||
-            (is_patient && parcel->due_us > world->now_us))
+        if (parcel->is_held || (kind >= 0 && parcel->kind != kind) || (is_patient && parcel->due_us > world->now_us))
             continue;
         give(world, parcel);
         done++;
@@ -520,10 +510,9 @@ unsigned world_deliver(struct world *world, node_id from, node_id to, int kind, 
     for (node_id t = 1; t <= world->nodes; t++) {
         struct machine *machine = &world->machines[t];
         unsigned before = done;
-        for (node_id f = 1; f <= world->nodes; f++) {
+        for (node_id f = 1; f <= world->nodes; f++)
             if ((to == 0 || t == to) && (from == 0 || f == from) && !machine->is_paused)
                 done += link_deliver(world, f, t, kind, n - done, false);
-        }
         if (done > before && machine_is_live(machine))
             machine_turn(machine);
     }

@@ -50,12 +50,10 @@ static bool machine_move(struct machine *machine, const bool in[WORLD_NODES_MAX 
         did |= machine_background(machine);
     if (machine->fatal == OK)
         did |= answer_probe(machine);
-    for (node_id from = 1; from <= world->nodes && machine->fatal == OK; from++) {
+    for (node_id from = 1; from <= world->nodes && machine->fatal == OK; from++)
         if ((in == NULL || in[from]) && !list_is_empty(&world->links[from][machine->id]))
             did |= link_deliver(world, from, machine->id, -1, WORLD_LINK_MAX, true) > 0;
-    }
-    if (machine->fatal == OK &&
-        (did || node_next_deadline_ms(machine->node) <= machine_now_ms(machine))) {
+    if (machine->fatal == OK && (did || node_next_deadline_ms(machine->node) <= machine_now_ms(machine))) {
         machine_turn(machine);
         return true;
     }
@@ -107,6 +105,10 @@ static uint64_t machine_next_us(struct machine *machine)
     }
     if (machine->job != NULL && !machine->is_disk_stalled)
         sooner(&next_us, machine->job_due_us);
+    bool has_reads = machine->read_ms != 0 && !machine->are_reads_stalled && !machine->is_background_stalled;
+    for (unsigned lane = NODE_BACKGROUND_READ; has_reads && lane < NODE_BACKGROUND_LANES; lane++)
+        if (machine->background[lane] != NULL)
+            sooner(&next_us, machine->read_due_us[lane]);
     for (node_id from = 1; from <= world->nodes; from++) {
         struct list *queue = &world->links[from][machine->id];
         for (struct list *item = queue->next; item != queue; item = item->next) {
@@ -121,10 +123,9 @@ static uint64_t machine_next_us(struct machine *machine)
 static void step(struct world *world, uint64_t end_us)
 {
     uint64_t next_us = world->now_us + STEP_MAX_US;
-    for (node_id id = 1; id <= world->nodes; id++) {
+    for (node_id id = 1; id <= world->nodes; id++)
         if (machine_is_live(&world->machines[id]))
             sooner(&next_us, machine_next_us(&world->machines[id]));
-    }
     if (next_us < world->now_us + STEP_MIN_US)
         next_us = world->now_us + STEP_MIN_US;
     sooner(&next_us, end_us);

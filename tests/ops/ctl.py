@@ -1,32 +1,21 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests lethectl with three nodes started by scripts/cluster.sh. ctl.py [WORD ...] runs the tests whose name contains
-one of the words.
-
-LETHED and LETHECTL are the programs to test (default: in build/bin). Prints a line per test, then
-`N passed, N failed`."""
+"""Tests lethectl with three nodes; run.py runs these tests."""
+import contextlib
 import csv
 import io
 import json
 import os
 import re
 import subprocess
-import sys
 import tarfile
 
-from run import NODES, ROOT, Cluster, Failed, check, free_run, run_tests, wait_until
-
-LETHECTL = os.environ.get("LETHECTL", os.path.join(ROOT, "build", "bin", "lethectl"))
+from ..cluster.lib import LETHECTL, ROOT, Node, check, free_port, retry, run
 
 
-def ctl(cluster, *words, seconds=60, nodes=None, **more):
+def ctl(cluster, *words, seconds=60, nodes=None):
     """(exit code, standard output, standard error)"""
-    servers = ",".join(cluster.server(n) for n in nodes) if nodes else cluster.servers()
-    environment = dict(os.environ, LETHE_SERVER=servers)
-    environment.pop("LETHE_TOKEN", None)
-    done = subprocess.run([LETHECTL, *words], env=environment, timeout=seconds, text=True,
-                          capture_output=True, check=False, stdin=subprocess.DEVNULL, **more)
-    return done.returncode, done.stdout, done.stderr
+    servers = ",".join(cluster.node(n).address for n in nodes) if nodes else cluster.servers()
+    return run([LETHECTL, *words], seconds, True, LETHE_SERVER=servers)
 
 
 def good(cluster, *words, **more):
@@ -43,7 +32,7 @@ def test_replicas(cluster):
         check(sum(r["role"] == "leader" for r in replicas) == 64, "leaders")
         return good(cluster, "replicas", "--lagging") == "none of 192 replicas is lagging\n"
 
-    wait_until("all replicas are up to date", 20, level)
+    retry(level, 20, "all replicas are up to date")
     # With one server given, the other nodes are found.
     out = good(cluster, "replicas", "--slot", "7", nodes=[2])
     check(len(out.splitlines()) == 4, out)
@@ -79,7 +68,9 @@ def test_deletes(cluster):
 
 
 def test_log(cluster):
-    slot = json.loads(good(cluster, "deletes", "2/ctl-1", "-o", "json"))["deletes"][0]["slot"]
+    good(cluster, "send", "2/ctl-log", "text")
+    good(cluster, "delete", "2/ctl-log", "1", "--yes")
+    slot = json.loads(good(cluster, "deletes", "2/ctl-log", "-o", "json"))["deletes"][0]["slot"]
     code, _, err = ctl(cluster, "log", "compact", "--slot", str(slot))
     check(code == 6 and "--yes" in err, f"{code} {err}")
     items = json.loads(good(cluster, "log", "compact", "--slot", str(slot), "--yes", "-o",
@@ -92,15 +83,18 @@ def test_log(cluster):
 
 
 def test_full_sync(cluster):
-    leader = cluster.call(1, "GET", "/v1/slots/3")[1]["leader"]
-    follower = leader % 3 + 1
-    good(cluster, "full-sync", "3", str(follower), "--yes")
+    def is_taken():  # the follower may have become the leader
+        code, out, err = ctl(cluster, "full-sync", "3", str(cluster.leader(3).id % 3 + 1), "--yes")
+        check(code == 0 or "this node leads the slot" in err, f"{code} {out} {err}")
+        return code == 0
+
+    retry(is_taken, 20, "a follower is asked for a full copy")
 
     def level():
         rows = json.loads(good(cluster, "replicas", "--slot", "3", "-o", "json"))["replicas"]
         return all(r["state"] == "replicate" and r["lag"] == 0 for r in rows) and len(rows) == 3
 
-    wait_until("all replicas are up to date after the full copy", 20, level)
+    retry(level, 20, "all replicas are up to date after the full copy")
 
 
 def test_check(cluster):
@@ -124,7 +118,7 @@ def test_jobs_of_other_nodes(cluster):
 
     job = good(cluster, "store", "compact", "dedup", "--node", "3", "--no-wait", nodes=[1]).strip()
     check(job.startswith("3-"), job)
-    wait_until("the compaction at node 3 ends", 30, lambda: job_at(2, job)["state"] == "done")
+    retry(lambda: job_at(2, job)["state"] == "done", 30, "the compaction at node 3 ends")
     shown = job_at(2, job)
     check((shown["node"], [item["family"] for item in shown["items"]]) == (3, ["dedup"]), str(shown))
     out = good(cluster, "backup", "create", "from-afar", "--node", "2", nodes=[1])
@@ -183,13 +177,13 @@ def asked_by(cluster, process):
         rows = [line.split() for line in file.readlines()[1:]]
     ports = {int(row[2].split(":")[1], 16) for row in rows
              if row[3] == "01" and f"socket:[{row[9]}]" in mine}
-    return [node for node in (1, 2, 3) if int(cluster.server(node).split(":")[1]) in ports]
+    return [node.id for node in cluster.nodes if node.port in ports]
 
 
 def test_tail(cluster):
     """shows new messages once and in order, and deletes, also when the node of its stream is killed"""
     environment = dict(os.environ, LETHE_SERVER=cluster.servers())
-    path = os.path.join(cluster.dir, "tail.out")
+    path = os.path.join(cluster.directory, "tail.out")
     good(cluster, "send", "2/tail", "0")
     with open(path, "w", encoding="utf-8") as file:
         process = subprocess.Popen([LETHECTL, "tail", "2/tail", "-f", "-o", "ndjson"],
@@ -205,24 +199,24 @@ def test_tail(cluster):
             lines = [json.loads(line) for line in file.read().splitlines()]
         return [[line["start_seq"], line["end_seq"]] for line in lines if "start_seq" in line]
 
-    asked = []
     try:
-        wait_until("the first message is shown", 10, lambda: seen() == ["0"])
+        retry(lambda: seen() == ["0"], 10, "the first message is shown")
         for number in range(1, 6):
             good(cluster, "send", "2/tail", str(number))
-        wait_until("five more messages are shown", 10, lambda: len(seen()) == 6)
+        retry(lambda: len(seen()) == 6, 10, "five more messages are shown")
         asked = asked_by(cluster, process)
         check(len(asked) == 1, f"it reads from {asked}")
         others = [node for node in (1, 2, 3) if node != asked[0]]
-        cluster.sh("kill", str(asked[0]))
+        cluster.node(asked[0]).kill()
         for number in range(6, 11):
-            wait_until("a send succeeds with a node down", 20, lambda n=number: ctl(
-                cluster, "send", "2/tail", str(n), "--client-msg-no", f"t{n}")[0] == 0)
-        wait_until("all messages are shown", 20, lambda: len(seen()) == 11)
+            retry(lambda n=number: ctl(
+                cluster, "send", "2/tail", str(n), "--client-msg-no", f"t{n}")[0] == 0, 20,
+                  "a send succeeds with a node down")
+        retry(lambda: len(seen()) == 11, 20, "all messages are shown")
         check(seen() == [str(n) for n in range(11)], str(seen()))
         good(cluster, "delete", "2/tail", "3-4", "--yes", "--reason", "while one is down")
-        wait_until("the delete is shown", 20, lambda: deleted() == [[3, 4]])
-        wait_until("another node is read", 5, lambda: asked_by(cluster, process)[0] in others)
+        retry(lambda: deleted() == [[3, 4]], 20, "the delete is shown")
+        retry(lambda: asked_by(cluster, process)[0] in others, 5, "another node is read")
         code, out, err = ctl(cluster, "status", nodes=[others[0]])
         check(code == 1 and "NOT HEALTHY" in out and f"node {asked[0]}: no answer" in out, f"{code} {out} {err}")
         code, _, err = ctl(cluster, "health", "--exit-when-healthy", "--timeout", "1s")
@@ -230,19 +224,18 @@ def test_tail(cluster):
     finally:
         process.terminate()
         process.wait()
-    for node in asked:
-        cluster.sh("start", str(node))
+    cluster.node(asked[0]).start().wait_ready(30)
     good(cluster, "health", "--exit-when-healthy", "--timeout", "30s")
 
 
 def test_user(cluster):
     """the export of a user's messages survives the death of the node that sends it; the delete waits for that node"""
     count = 1600
-    path = os.path.join(cluster.dir, "user.in")
+    path = os.path.join(cluster.directory, "user.in")
     with open(path, "w", encoding="utf-8") as file:
         for number in range(count):
             print(json.dumps({"channel_type": 2, "channel_id": f"user-{number % 40}", "payload": f"{number:10000}",
-                              "payload_encoding": "utf8", "from_uid": "ann/1"}), file=file)
+                              "from_uid": "ann/1"}), file=file)
     good(cluster, "import", path, "--number", "user")
     good(cluster, "send", "2/user-1", "stays", "--from-uid", "bob")
     check(json.loads(good(cluster, "user", "show", "ann/1", "-o", "json"))["messages"] == count, "messages")
@@ -252,7 +245,7 @@ def test_user(cluster):
         lines = [process.stdout.readline()]  # the rest is larger than all buffers between the programs
         asked = asked_by(cluster, process)
         check(len(asked) == 1, f"it reads from {asked}")
-        cluster.sh("kill", str(asked[0]))
+        cluster.node(asked[0]).kill()
         lines += process.stdout.readlines()
     check(process.returncode == 0, f"export: {process.returncode}")
     check(sorted(int(json.loads(line)["payload"]) for line in lines) == list(range(count)), f"{len(lines)} lines")
@@ -261,9 +254,9 @@ def test_user(cluster):
     check(code == 7 and f"waits for node {asked[0]} (node_down)" in err, f"{code} {out} {err}")
     job = re.search(r"lethectl job wait (user-\w+)", err)[1]
     check(ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), "messages are left")
-    cluster.sh("start", str(asked[0]))
+    cluster.node(asked[0]).start().wait_ready(30)
     good(cluster, "job", "wait", job)
-    wait_until("there is a certificate", 60, lambda: ctl(cluster, "certificate", "get", job)[0] == 0)
+    retry(lambda: ctl(cluster, "certificate", "get", job)[0] == 0, 60, "there is a certificate")
     out = good(cluster, "user", "delete", "ann/1", "--yes", "--block")
     check(out.startswith("deleted 0 messages of ann/1 on all nodes\n"), out)
     code, _, err = ctl(cluster, "send", "2/user-1", "x", "--from-uid", "ann/1")
@@ -273,12 +266,18 @@ def test_user(cluster):
     check("stays" in good(cluster, "get", "2/user-1"), "the message of another user")
 
 
+def is_even(cluster):
+    leaders = [slot["leader"] for slot in cluster.node(1).ask("GET", "/v1/slots", expect=200).json["slots"]]
+    counts = [leaders.count(node.id) for node in cluster.nodes]
+    return 0 not in leaders and max(counts) - min(counts) <= 1
+
+
 def test_leader_balance(cluster):
     for slot in range(12):
         good(cluster, "leader", "transfer", str(slot), "--to", "1")
     plan = json.loads(good(cluster, "leader", "balance", "--dry-run", "-o", "json"))
     check(plan["dry_run"], str(plan))
-    wait_until("even", 30, lambda: ctl(cluster, "leader", "balance")[0] == 0 and cluster.is_even())
+    retry(lambda: ctl(cluster, "leader", "balance")[0] == 0 and is_even(cluster), 30, "even")
 
 
 def certificate(cluster):
@@ -290,17 +289,18 @@ def certificate(cluster):
 
 
 def test_erase_drill(cluster):
-    dirs = [os.path.join(cluster.dir, str(node)) for node in NODES]
+    dirs = [node.data_dir for node in cluster.nodes]
     out = good(cluster, "erase-drill", "--data-dir", ",".join(dirs), "--wait=60s", seconds=120)
-    check(out.count(": 80 of 80 payloads found") == 3 and out.count(": 0 of 80 payloads found") == 3, out)
+    check(out.count(": 85 of 85 values found") == 3 and out.count(": 0 of 85 values found") == 3, out)
+    check(out.count(": hashes of 0 of 82 payloads found") == 3, out)
     code, _, err = ctl(cluster, "erase-drill", "--data-dir", os.path.join(dirs[0], "db", "nothing"))
     check(code == 8 and "not found before the delete" in err, f"{code} {err}")
     found = json.loads(good(cluster, "erase-drill", "--data-dir", dirs[0], "--wait=60s", "-o", "json", seconds=120))
-    check((found["before"][0]["payloads"], found["after"][0]["payloads"]) == (80, 0), str(found))
+    check((found["before"][0]["values"], found["after"][0]["values"], found["after"][0]["hashes"]) == (85, 0, 0), str(found))
 
 
 def test_certificate(cluster):
-    path, keys = os.path.join(cluster.dir, "certificate"), os.path.join(cluster.dir, "keys")
+    path, keys = os.path.join(cluster.directory, "certificate"), os.path.join(cluster.directory, "keys")
     for name, text in {path: certificate(cluster), keys: good(cluster, "certificate", "keys")}.items():
         with open(name, "w", encoding="utf-8") as file:
             file.write(text)
@@ -313,9 +313,8 @@ def test_certificate(cluster):
 
 def test_bundle(cluster):
     """contains valid replies of all nodes"""
-    path = os.path.join(cluster.dir, "bundle.tar")
-    out = good(cluster, "debug", "bundle", "--file", path, "--log",
-               os.path.join(cluster.dir, "1.log"))
+    path = os.path.join(cluster.directory, "bundle.tar")
+    out = good(cluster, "debug", "bundle", "--file", path, "--log", cluster.node(1).log_path)
     check(out == path + "\n" and os.stat(path).st_mode & 0o777 == 0o600, out)
     with tarfile.open(path) as archive:
         names = [name.split("/", 1)[1] for name in archive.getnames()]
@@ -326,7 +325,7 @@ def test_bundle(cluster):
         check({"key": "node.id", "value": str(node)}.items() <= config[0].items(), str(config[0]))
         check(len(json.loads(files[f"node-{node}/slots.json"])["slots"]) == 64, "slots")
         check(b"raft_log_count" in files[f"node-{node}/metrics.txt"], "metrics")
-    check(b"healthy" in files["status.txt"] and "logs/1-1.log" in files, str(names))
+    check(b"healthy" in files["status.txt"] and "logs/1-log" in files, str(names))
 
 
 def test_node_refusals(cluster):
@@ -346,28 +345,21 @@ def test_node_order(cluster):
         return code == 0
 
     for words in (("node", "drain", "3", "--yes"), ("node", "undrain", "3", "--yes")):
-        wait_until(f"{' '.join(words)} is accepted", 10, lambda words=words: taken(*words))
+        retry(lambda words=words: taken(*words), 10, f"{' '.join(words)} is accepted")
     ids = [one["id"] for one in json.loads(good(cluster, "job", "list", "-o", "json"))["jobs"]]
     check(len(ids) == len(set(ids)) and any(one.startswith("members-") for one in ids), str(ids))
 
 
-def new_node(cluster, node):
-    """Starts an empty node that waits to be added. Returns (process, peer address)."""
-    port = free_run(2)
-    first = int(cluster.environment["PEER_PORT"])
-    members = [f"{n}@127.0.0.1:{first + n - 1}" for n in NODES] + [f"{node}@127.0.0.1:{port}"]
-    name = cluster.call(1, "GET", "/v1/cluster")[1]["cluster_id"]
-    with open(os.path.join(cluster.dir, f"new-{node}.log"), "wb") as log:
-        process = subprocess.Popen(  # pylint: disable=consider-using-with
-            [cluster.environment["LETHED"], "--node-id", str(node), "--cluster-id", name,
-             "--data-dir", os.path.join(cluster.dir, f"new-{node}"),
-             "--http-listen", f"127.0.0.1:{port + 1}", "--cluster-listen", f"127.0.0.1:{port}",
-             "--cluster-members", ",".join(members)], stdout=log, stderr=log)
-    return process, f"{node}@127.0.0.1:{port}"
-
-
-def wait_listening(cluster, address):
-    wait_until(f"{address} listens", 20, lambda: ctl(cluster, "node", "add", address, "--dry-run")[0] == 0)
+def new_node(cluster, stack, node_id):
+    """Starts an empty node that waits to be added, until the stack ends. Returns it and its entry as a member."""
+    own = cluster.node(1).settings["cluster"]
+    address = f"127.0.0.1:{free_port()}"
+    member = f"{node_id}@{address}"
+    node = Node(os.path.join(cluster.directory, f"new-{node_id}"), node_id,
+                {"cluster": dict(own, listen=address, members=[*own["members"], member])}, defaults={})
+    stack.callback(node.start().kill)
+    retry(lambda: ctl(cluster, "node", "add", member, "--dry-run")[0] == 0, 20, f"{member} listens")
+    return node, member
 
 
 def test_new_nodes(cluster):
@@ -376,24 +368,20 @@ def test_new_nodes(cluster):
         return [one["id"] for one in json.loads(good(cluster, "node", "list", "-o", "json"))["nodes"]]
 
     def become(*wanted):  # the other nodes learn of the change a moment after the job is done
-        wait_until(f"the nodes are {wanted}", 5, lambda: nodes() == list(wanted))
+        retry(lambda: nodes() == list(wanted), 5, f"the nodes are {wanted}")
 
     def changed(*words):
         out = good(cluster, "node", *words, "--yes", seconds=120)
         check(re.fullmatch(r"done: [1-9]\d* slots moved in .*\n", out) is not None, out)
 
-    started = []
-    try:
-        started.append(new_node(cluster, 4))
-        wait_listening(cluster, started[0][1])
-        plan = good(cluster, "node", "add", started[0][1], "--dry-run")
+    with contextlib.ExitStack() as stack:
+        fourth, member = new_node(cluster, stack, 4)
+        plan = good(cluster, "node", "add", member, "--dry-run")
         check("48 slots to move" in plan and nodes() == [1, 2, 3], plan)
-        changed("add", started[0][1])
+        changed("add", member)
         become(1, 2, 3, 4)
-        started[0][0].kill()
-        started.append(new_node(cluster, 5))
-        wait_listening(cluster, started[1][1])
-        changed("replace", "4", started[1][1])
+        fourth.kill()
+        changed("replace", "4", new_node(cluster, stack, 5)[1])
         become(1, 2, 3, 5)
         changed("remove", "5")
         become(1, 2, 3)
@@ -403,11 +391,3 @@ def test_new_nodes(cluster):
         jobs = json.loads(good(cluster, "job", "list", "-o", "json"))["jobs"]
         kinds = [one["kind"] for one in jobs if one["id"].startswith("members-")]
         check(kinds[:3] == ["remove_node", "replace_node", "add_node"], str(kinds))
-    finally:
-        for process, _ in started:
-            process.kill()
-            process.wait()
-
-
-if __name__ == "__main__":
-    sys.exit(run_tests(sys.argv[1:], {n: t for n, t in globals().items() if n.startswith("test_")}))

@@ -1,6 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# man.sh: checks that manual pages and completions are valid and contain everything from the programs' help.
+# man.sh: checks that manual pages and completions are valid and contain everything from the programs' help,
+# and that all commands read their flags in the same way.
 # BUILD is the build folder (default: build). Tests that need a missing program are skipped and reported.
 set -eu
 
@@ -107,6 +108,29 @@ check_fish() {
         ask_fish 'lethectl deletes --op' && offers "$temp/offered" --operator
 }
 
+# says TEXT COMMAND...: the command exits with 2, and prints the text
+says() {
+    text=$1
+    shift
+    code=0
+    "$@" 2>"$temp/error" || code=$?
+    cat "$temp/error"
+    [ "$code" -eq 2 ] && grep -qF -- "$text" "$temp/error"
+}
+
+# same_syntax FLAG COMMAND...: both forms of the flag, and the help and errors of all commands
+same_syntax() {
+    flag=$1
+    shift
+    "$@" "$flag=1" -h | grep -e "$flag " && "$@" "$flag" 1 --help | grep -e '-h, --help  ' &&
+        says "$flag needs a value" "$@" "$flag" && says "did you mean '$flag'?" "$@" "${flag}x=1"
+}
+
+for line in "--node-id lethed" "--node-id lethed restore" "--node-id lethed recover" "--data-dir lethed dump" \
+    "--roles lethed token" "--limit lethectl get" "--clients lethe-bench"; do
+    # shellcheck disable=SC2086  # several words
+    run "${line#* } has the common syntax of flags" same_syntax $line
+done
 run "bash completes" check_bash
 if has zsh "completing in zsh"; then
     run "zsh completes" check_zsh

@@ -1,139 +1,38 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests scripts/ops with three nodes started by scripts/cluster.sh, and with a server that has scripted
-replies. run.py [WORD ...] runs the tests whose name contains one of the words.
-
-LETHED is the daemon to test (default: build/bin/lethed, with lethe-bench beside it). NEXT_LETHED is
-another version for the upgrade test (default: build/next/bin/lethed, created by `make next`). Prints a
-line per test, then `N passed, N failed`.
-"""
-import base64
-import http.client
+"""Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
+(ctl.py), and copies of backups (offsite.py). The arguments select tests by a part of their name."""
 import http.server
 import json
 import os
+import pathlib
 import random
-import shutil
 import signal
 import socket
 import subprocess
 import sys
-import tempfile
 import threading
-import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "lib"))
-from ports import free_run  # noqa: E402  pylint: disable=wrong-import-position
+from ..cluster.lib import (LETHE_BENCH, LETHED, NEXT, NO_REPLY, ROOT, Failure, Runner, TemporaryCluster, ask, check,
+                           run, tests_in, wait_until)
+from . import ctl, offsite
+from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
 NODES = (1, 2, 3)
-# Each script, with arguments that it accepts.
-SCRIPTS = {"rolling-restart": ["--command", "true"],
-           "journal": [os.path.join(tempfile.gettempdir(), "unwritten-journal")]}
+SCRIPTS = ("rolling-restart", "offsite")
 
 
-class Failed(Exception):
-    """A failed check."""
-
-
-def check(condition, text):
-    if not condition:
-        raise Failed(text)
-
-
-def payload_of(message):
-    """The payload of a message as text."""
-    text = message["payload"]
-    return base64.b64decode(text).decode() if message["payload_encoding"] == "base64" else text
-
-
-def ops(name, *words, server="", token="", seconds=240):
+def ops(name, *words, server="", token="", **environment):
     """(exit code, standard output, standard error)"""
-    environment = dict(os.environ, LETHE_SERVER=server, LETHE_TOKEN=token)
-    if not server:
-        del environment["LETHE_SERVER"]
-    done = subprocess.run([os.path.join(OPS, name), *words], env=environment, timeout=seconds,
-                          capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL)
-    return done.returncode, done.stdout, done.stderr
+    return run([os.path.join(OPS, name), *words], 240, True, LETHE_SERVER=server, LETHE_TOKEN=token, **environment)
 
 
-def wait_until(what, seconds, step):
-    until, last = time.monotonic() + seconds, None
-    while time.monotonic() < until:
-        try:
-            last = step()
-            if last:
-                return last
-        except (OSError, http.client.HTTPException, Failed) as fault:
-            last = fault
-        time.sleep(0.2)
-    raise Failed(f"timeout after {seconds} s, expected: {what}; last error: {last}")
+def get(cluster, node, path):
+    return ask(cluster.port(node), "GET", path, expect=200).json
 
 
-class Cluster:
-    """Three nodes started by scripts/cluster.sh, with a folder and ports of their own."""
-
-    def __init__(self):
-        self.dir = tempfile.mkdtemp(prefix="lethe-ops-")
-        self.http_port = free_run(6)
-        self.environment = dict(os.environ, CLUSTER_DIR=self.dir, HTTP_PORT=str(self.http_port),
-                                PEER_PORT=str(self.http_port + 3), LETHED=os.environ.get(
-                                    "LETHED", os.path.join(ROOT, "build", "bin", "lethed")))
-
-    def run(self, *words):
-        done = subprocess.run([os.path.join(ROOT, "scripts", "cluster.sh"), *words], timeout=120,
-                              env=self.environment, stdout=subprocess.PIPE, text=True,
-                              stderr=subprocess.STDOUT, check=False, stdin=subprocess.DEVNULL)
-        return done.returncode, done.stdout
-
-    def sh(self, *words):
-        code, text = self.run(*words)
-        check(code == 0, f"cluster.sh {' '.join(words)}: {text}")
-        return text
-
-    def refused(self, word, reason):
-        code, text = self.run(word)
-        check(code == 1 and reason in text, f"cluster.sh {word}: {code} {text}")
-
-    def server(self, node):
-        return f"127.0.0.1:{self.http_port + node - 1}"
-
-    def servers(self):
-        return ",".join(self.server(node) for node in NODES)
-
-    def pids(self):
-        found = {}
-        for node in NODES:
-            with open(os.path.join(self.dir, f"{node}.pid"), encoding="ascii") as file:
-                found[node] = int(file.read())
-        return found
-
-    def call(self, node, method, path, body=None):
-        connection = http.client.HTTPConnection(self.server(node), timeout=15)
-        try:
-            headers = {"Content-Type": "application/json"} if body is not None else {}
-            connection.request(method, path, body and json.dumps(body), headers)
-            reply = connection.getresponse()
-            return reply.status, json.loads(reply.read())
-        finally:
-            connection.close()
-
-    def leaders(self, node=1):
-        """number of slots that each node leads, as reported by this node"""
-        counts = dict.fromkeys(NODES, 0)
-        for slot in self.call(node, "GET", "/v1/slots")[1]["slots"]:
-            check(slot["leader"] != 0, f"slot {slot['slot']} has no leader")
-            counts[slot["leader"]] += 1
-        return counts
-
-    def is_even(self):
-        counts = self.leaders().values()
-        return max(counts) - min(counts) <= 1
-
-    def stop(self):
-        self.sh("down")
-        shutil.rmtree(self.dir)
+def pid_file(cluster, node):
+    return pathlib.Path(cluster.directory, f"{node}.pid")
 
 
 class Scripted:
@@ -181,7 +80,7 @@ class Scripted:
 
 # ---- tests without nodes ---------------------------------------------------------------------------
 
-def test_help(_):
+def test_help():
     for name in SCRIPTS:
         for flag in ("--help", "-h"):
             code, out, err = ops(name, flag)
@@ -189,13 +88,16 @@ def test_help(_):
                   and "Exit codes:" in out and not err, f"{name} {flag}: {code} {out} {err}")
 
 
-def test_usage_errors_send_nothing(_):
+def test_usage_errors_send_nothing():
     lines = [(name, "--nothing") for name in SCRIPTS] + [
         ("rolling-restart",), ("rolling-restart", "1"), ("rolling-restart", "--command"),
         ("rolling-restart", "--command", "true", "x"),
         ("rolling-restart", "--command", "true", "--wait", "long"),
-        ("journal",), ("journal", "a", "b"), ("journal", "a", "--server"),
-        ("journal", "a", "--timeout", "1s")]
+        ("rolling-restart", "--command", "true", "--server"), ("rolling-restart", "--command", "true", "--timeout", "1s"),
+        ("offsite", "list"), ("offsite", "list", "--keys")] + [
+        ("offsite", "--backups", "b", "--keys", "k", *words.split()) for words in (
+            "", "lost", "list x", "list -- x", "journal", "backup --recipient r x", "remove", "remove ../x",
+            "restore --identity i -- --node-id 1")]
     with Scripted() as server:
         for name, *words in lines:
             code, out, err = ops(name, *words, server=server.name)
@@ -204,104 +106,81 @@ def test_usage_errors_send_nothing(_):
         check(server.requests == [], f"sent: {server.requests}")
 
 
-def test_no_server(_):
-    for name, words in SCRIPTS.items():
-        code, _, err = ops(name, *words, server="127.0.0.1:1,127.0.0.1:2")
-        check(code == 3 and "127.0.0.1:1,127.0.0.1:2" in err, f"{name}: {code} {err}")
+def test_no_server():
+    code, _, err = ops("rolling-restart", "--command", "true", server="127.0.0.1:1,127.0.0.1:2")
+    check(code == 3 and "127.0.0.1:1,127.0.0.1:2" in err, f"{code} {err}")
 
 
-MARK = '{"slot":0,"after_index":0,"through_index":9}\n'
+VERSION = (200, {})  # the first request of rolling-restart to each server
 
 
-def test_refusals(_):
+def test_refusals():
     """any reply but 2xx and 503 ends the script, with the problem on standard error"""
     problem = {"code": "some_code", "title": "t", "detail": 'say \\"why\\"'}
     for status in (400, 401, 404, 500):
-        with Scripted((status, problem)) as server:
-            code, _, err = ops("journal", "/nowhere/journal", server=server.name)
+        with Scripted(VERSION, (status, problem)) as server:
+            code, _, err = ops("rolling-restart", "--command", "true", server=server.name)
             check(code == 1 and f"{status} some_code: say" in err, f"{status}: {code} {err}")
 
 
-def test_other_servers(cluster):
+def test_other_servers():
     """a server that is down, closes the connection or replies with 503 is skipped; the token is sent"""
-    path = os.path.join(cluster.dir, "journal")
-    with Scripted((503, {"code": "no_leader"}), (503, {"code": "no_leader"})) as refusing, \
-            Scripted((None, "")) as closing, Scripted((200, MARK)) as good:
-        code, out, err = ops("journal", path, token="s3cret",
-                             server=f"127.0.0.1:1,{refusing.name},{closing.name},http://{good.name}/")
-        check(code == 0 and out == "0 deletes of 1 slots\n", f"{code} {out} {err}")
-        check(good.requests == [("GET", "/v1/deletes?marks=1&limit=10000", "", "Bearer s3cret")],
-              f"{good.requests}")
-        code, _, err = ops("journal", path, server=refusing.name)
+    with Scripted(*[VERSION, (503, {"code": "no_leader"})] * 2) as refusing, \
+            Scripted(VERSION, (None, "")) as closing, Scripted(VERSION, (403, {"code": "forbidden"})) as last:
+        code, _, err = ops("rolling-restart", "--command", "true", token="s3cret",
+                           server=f"127.0.0.1:1,{refusing.name},{closing.name},http://{last.name}/")
+        check(code == 1 and "403 forbidden" in err, f"{code} {err}")
+        check(last.requests[1:] == [("GET", "/v1/nodes", "", "Bearer s3cret")], f"{last.requests}")
+        code, _, err = ops("rolling-restart", "--command", "true", server=refusing.name)
         check(code == 1 and "503 no_leader" in err, f"{code} {err}")
 
 
-def test_failed_up_leaves_nothing_running(_):
+def test_failed_up_leaves_nothing_running():
     """cluster.sh up names a port that is in use, or the node that exits, and stops what it started"""
     for name, reason in {"HTTP_PORT": "port {port} of node 2 is in use", "PEER_PORT": "port {port} of node 2 is in use",
                          "FLAGS": " exited"}.items():
-        cluster = Cluster()
-        try:
+        with ScriptCluster(0) as cluster:
             if name == "FLAGS":
-                port, cluster.environment[name] = 0, "--http-tls-certificate none --http-tls-key none"
-                cluster.refused("up", reason)
+                cluster.environment[name] = "--http-tls-certificate none --http-tls-key none"
+                code, _, err = cluster.sh("up", may_fail=True)
             else:
                 port = int(cluster.environment[name]) + 1
+                reason = reason.format(port=port)
                 with socket.create_server(("127.0.0.1", port)):
-                    cluster.refused("up", reason.format(port=port))
-            text = cluster.sh("status")
+                    code, _, err = cluster.sh("up", may_fail=True)
+            check(code == 1 and reason in err, f"cluster.sh up: {code} {err}")
+            text = cluster.sh("status")[1]
             check(text.count("not running") == 3, text)
-        finally:
-            cluster.stop()
 
 
-def test_a_pid_that_another_process_has(_):
+def test_a_pid_that_another_process_has():
     """cluster.sh takes no other process for a node that has ended, and does not stop it"""
-    cluster = Cluster()
-    try:
-        with subprocess.Popen(["sleep", "60"]) as other:
-            for node in NODES:
-                with open(os.path.join(cluster.dir, f"{node}.pid"), "w", encoding="ascii") as file:
-                    file.write(f"{other.pid}\n")
-            text = cluster.sh("status")
-            cluster.sh("down")
-            code = other.poll()
-            other.kill()
-        check(text.count("not running") == 3 and code is None, f"{code} {text}")
-    finally:
-        cluster.stop()
-
-
-def test_journal_of_another_cluster(cluster):
-    """the journal of the old cluster is kept after a restore; that of the same cluster is replaced"""
-    path = os.path.join(cluster.dir, "journal-of-one")
-    marks = ['{"cluster":"%s","slot":0,"after_index":0,"through_index":%d}\n' % mark
-             for mark in (("0123456789abcdef", 5), ("0123456789abcdef", 6), ("fedcba9876543210", 7))]
-    for mark, expected in zip(marks, (0, 0, 1)):
-        with Scripted((200, mark)) as server:
-            code, _, err = ops("journal", path, server=server.name)
-        check(code == expected, f"{code} {err}")
-    check("another cluster (0123456789abcdef)" in err and "name another FILE" in err, err)
-    with open(path, encoding="utf-8") as file:
-        check(file.read() == marks[1], "the journal of the old cluster was replaced")
+    with ScriptCluster(0) as cluster, subprocess.Popen(["sleep", "60"]) as other:
+        for node in NODES:
+            pid_file(cluster, node).write_text(f"{other.pid}\n")
+        text = cluster.sh("status")[1]
+        cluster.sh("down")
+        code = other.poll()
+        other.kill()
+    check(text.count("not running") == 3 and code is None, f"{code} {text}")
 
 
 # ---- tests with three nodes ------------------------------------------------------------------------
 
 def test_rolling_restart_waits_for_the_missing(cluster):
     """while a node is down, no other node is stopped"""
-    cluster.sh("stop", "3")
-    before = cluster.call(1, "GET", "/version")
+    cluster.sh("kill", "3")
+    before = get(cluster, 1, "/version")
     code, out, err = ops("rolling-restart", "--wait", "3", "--command", "echo ran >&2", "1",
                          server=cluster.servers())
     check(code == 1 and "not safe to stop after 3 s" in err and "ran" not in err,
           f"{code} {out} {err}")
-    check(cluster.call(1, "GET", "/version") == before, "node 1 was restarted")
+    check(get(cluster, 1, "/version") == before, "node 1 was restarted")
     cluster.sh("start", "3")
 
 
 def test_rolling_restart_stops_at_a_failure(cluster):
-    marks = os.path.join(cluster.dir, "marks")
+    marks = os.path.join(cluster.directory, "marks")
     code, _, err = ops("rolling-restart", "--command", f'echo "$NODE $SERVER" >>{marks}; exit 7',
                        server=cluster.servers())
     check(code == 1 and "node 1: the command failed with exit code 7" in err, f"{code} {err}")
@@ -319,21 +198,14 @@ class Writer(threading.Thread):
         self.acknowledged, self.fault = [], None
 
     def send(self, number):
-        body = {"payload": str(number), "payload_encoding": "utf8", "client_msg_no": f"n{number}"}
-        until = time.monotonic() + 30
-        while time.monotonic() < until:
-            try:
-                node = NODES[random.randrange(3)]
-                path = f"/v1/channels/2/ops-{number % 8}/messages"
-                status, reply = self.cluster.call(node, "POST", path, body)
-                if status in (200, 201):
-                    self.acknowledged.append((number % 8, reply["message_seq"], str(number)))
-                    return
-                check(status in (503, 504), f"message {number}: {status} {reply}")
-            except (OSError, http.client.HTTPException):
-                pass
-            time.sleep(0.05)
-        raise Failed(f"message {number} was not accepted within 30 s")
+        body = {"payload": str(number), "client_msg_no": f"n{number}"}
+
+        def accepted():
+            reply = ask(self.cluster.port(random.choice(NODES)), "POST", f"/v1/channels/2/ops-{number % 8}/messages", body)
+            check(reply.status in (200, 201, 503, 504), f"message {number}:", reply)
+            return reply.status < 300 and reply.json["message_seq"]
+        seq = wait_until(accepted, 30, f"message {number} is accepted", ignore=NO_REPLY)
+        self.acknowledged.append((number % 8, seq, str(number)))
 
     def run(self):
         number = 0
@@ -348,21 +220,25 @@ class Writer(threading.Thread):
         self.stopped.set()
         self.join()
         if self.fault:
-            raise Failed(f"writer: {self.fault}")
+            raise Failure(f"writer: {self.fault}")
+
+
+def roll(cluster, lethed, *nodes):
+    """Restarts these nodes, or all, with this program. Returns the output."""
+    code, out, err = ops("rolling-restart", "--wait", "60", "--command", f"{SCRIPT} stop $NODE && {SCRIPT} start $NODE",
+                         *nodes, server=cluster.servers(), **dict(cluster.environment, LETHED=lethed))
+    check(code == 0, f"{code} {out} {err}")
+    return out
 
 
 def test_rolling_restart_under_load(cluster):
-    writer, before = Writer(cluster), cluster.pids()
+    writer, before = Writer(cluster), {node: pid_file(cluster, node).read_text() for node in NODES}
     writer.start()
-    script = os.path.join(ROOT, "scripts", "cluster.sh")
-    settings = " ".join(f"{name}={cluster.environment[name]}" for name in
-                        ("CLUSTER_DIR", "HTTP_PORT", "PEER_PORT", "LETHED"))
-    code, out, err = ops("rolling-restart", "--wait", "60", "--command",
-                         f"export {settings}; {script} stop $NODE && {script} start $NODE",
-                         server=cluster.servers())
-    writer.finish()
-    check(code == 0, f"{code} {out} {err}")
-    after = cluster.pids()
+    try:
+        out = roll(cluster, LETHED)
+    finally:
+        writer.finish()
+    after = {node: pid_file(cluster, node).read_text() for node in NODES}
     check(all(after[node] != before[node] for node in NODES), f"pids {before}, then {after}")
     for node in NODES:
         check(f"node {node} at {cluster.server(node)}: ready, level with the others\n" in out, out)
@@ -370,9 +246,8 @@ def test_rolling_restart_under_load(cluster):
     for channel in range(8):
         wanted = sorted((seq, text) for at, seq, text in writer.acknowledged if at == channel)
         for node in NODES:
-            reply = cluster.call(node, "GET", f"/v1/channels/2/ops-{channel}/messages"
-                                              "?from_seq=1&limit=10000")[1]
-            found = [(m["message_seq"], payload_of(m)) for m in reply["messages"]]
+            reply = get(cluster, node, f"/v1/channels/2/ops-{channel}/messages?from_seq=1&limit=10000")
+            found = [(m["message_seq"], m["payload"]) for m in reply["messages"]]
             check(found == wanted, f"node {node}, channel {channel}: {len(found)} messages, "
                                    f"{len(wanted)} acknowledged")
 
@@ -381,11 +256,10 @@ class Bench:
     """Runs lethe-bench with all kinds of requests until finish(), which also verifies what was stored."""
 
     def __init__(self, cluster):
-        tool = os.path.join(os.path.dirname(cluster.environment["LETHED"]), "lethe-bench")
         self.process = subprocess.Popen(
-            [tool, "mixed", "--target", cluster.servers(), "--clients", "12", "--rate", "300", "--duration", "300s",
+            [LETHE_BENCH, "mixed", "--target", cluster.servers(), "--clients", "12", "--rate", "300", "--duration", "300s",
              "--channels", "24", "--numbers", "--verify", "--verify-local", "--json", "--quiet", "--journal",
-             os.path.join(cluster.dir, "journal")], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+             os.path.join(cluster.directory, "journal")], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def finish(self):
         """results; only refused requests may have failed, no message may be missing, and no deleted one may
@@ -407,33 +281,21 @@ class Bench:
 
 
 def versions(cluster):
-    return [cluster.call(node, "GET", "/version")[1]["version"] for node in NODES]
+    return [get(cluster, node, "/version")["version"] for node in NODES]
 
 
 def test_rolling_upgrade_under_load(cluster):
     """upgrades to a build of another version and back, one node at a time, while lethe-bench uses all three
     nodes"""
-    next_lethed = os.environ.get("NEXT_LETHED", os.path.join(ROOT, "build", "next", "bin", "lethed"))
-    script = os.path.join(ROOT, "scripts", "cluster.sh")
-
-    def restart(lethed, *nodes):
-        environment = dict(cluster.environment, LETHED=lethed)
-        settings = " ".join(f"{name}={environment[name]}" for name in
-                            ("CLUSTER_DIR", "HTTP_PORT", "PEER_PORT", "LETHED"))
-        code, out, err = ops("rolling-restart", "--wait", "60", "--command",
-                             f"export {settings}; {script} stop $NODE && {script} start $NODE",
-                             *nodes, server=cluster.servers())
-        check(code == 0, f"{code} {out} {err}")
-
     old = versions(cluster)[0]
     bench = Bench(cluster)
     try:
-        restart(next_lethed, "1")
+        roll(cluster, NEXT, "1")
         new = versions(cluster)[0]
         check(new != old and versions(cluster) == [new, old, old], f"{versions(cluster)}")
-        restart(next_lethed, "2", "3")
+        roll(cluster, NEXT, "2", "3")
         check(versions(cluster) == [new] * 3, f"{versions(cluster)}")
-        restart(cluster.environment["LETHED"], "3", "1", "2")
+        roll(cluster, LETHED, "3", "1", "2")
         check(versions(cluster) == [old] * 3, f"{versions(cluster)}")
         figures = bench.finish()
     finally:
@@ -442,34 +304,13 @@ def test_rolling_upgrade_under_load(cluster):
             f"{figures['verified']['acknowledged']} messages verified")
 
 
-def run_tests(words, tests):
-    """runs the tests whose name contains one of the words, all with the same cluster; returns the exit code"""
-    tests = [(name, test) for name, test in tests.items()
-             if not words or any(word in name for word in words)]
-    if not tests:  # `make ops-check T=word` passes the word to run.py and to ctl.py
-        print("0 passed, 0 failed")
-        return 0
-    passed = failed = 0
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    cluster = Cluster()
-    try:
-        cluster.sh("up", "3")
-        for name, test in tests:
-            begun = time.monotonic()
-            try:
-                note = test(cluster)
-            except (Failed, OSError, ValueError, KeyError, http.client.HTTPException,
-                    subprocess.TimeoutExpired) as fault:
-                failed += 1
-                print(f"FAIL {name}: {fault!r}", flush=True)
-                continue
-            passed += 1
-            print(f"ok   {name} ({time.monotonic() - begun:.1f} s){' ' + note if note else ''}", flush=True)
-    finally:
-        cluster.stop()
-    print(f"{passed} passed, {failed} failed")
-    return 1 if failed else 0
+def steady_cluster():
+    """Its leaders stay where the tests find or put them."""
+    return TemporaryCluster("--cluster-balance=false")
 
 
 if __name__ == "__main__":
-    sys.exit(run_tests(sys.argv[1:], {n: t for n, t in globals().items() if n.startswith("test_")}))
+    os.environ.pop("LETHE_TOKEN", None)
+    runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
+    runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
+    sys.exit(runner.run_all(tests_in(vars(offsite), "offsite."), steady_cluster).finish())

@@ -1,33 +1,30 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Tests the Debian package in a container with systemd: install, start, kill, reload, stop, upgrade, remove and purge,
 and the sandbox of the unit.
 
-  run.py [--base NAME] [--project NAME]
+  python3 -m tests.package.run [--base NAME] [--project NAME]
 
 BUILD is the build folder (default: build); `make deb-next` creates the packages. The image is based on --base
-(default: lethe-base:bookworm). Without a container engine that can run systemd the tests are skipped; with
-LETHE_NO_SKIP=1 this is a failure. Prints a line per test, then `N passed, N failed`."""
+(default: lethe-base:SUITE, with the release of this machine). Without a container engine that can run systemd the
+tests are skipped."""
 import argparse
-import base64
 import json
 import os
+import platform
 import re
 import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "lib"))
-# pylint: disable=wrong-import-position
-from containers import (ROOT, Failed, Skip, check, docker, need_engine, run, run_main,  # noqa: E402
-                        wait_until)
+from ..cluster.lib import BUILD, ROOT, Skip, check, retry
+from ..docker.engine import command, docker, run_in_turn
 
-BUILD = os.path.join(ROOT, os.environ.get("BUILD", "build"))
-SYSTEMD_IMAGE = "lethe-systemd:bookworm"
+SYSTEMD_IMAGE = "lethe-systemd:latest"
 # With documentation, as on a normal machine.
 SYSTEMD_DOCKERFILE = """FROM {base}
 RUN rm -f /etc/dpkg/dpkg.cfg.d/lethe-base && apt-get -q update && DEBIAN_FRONTEND=noninteractive \
-    apt-get -q -y install --no-install-recommends systemd systemd-sysv dbus && rm -rf /var/lib/apt/lists/*
+    apt-get -q -y install --no-install-recommends systemd systemd-sysv dbus \
+    && rm -rf /var/lib/apt/lists/* /usr/sbin/policy-rc.d
 STOPSIGNAL SIGRTMIN+3
 CMD ["/lib/systemd/systemd"]
 """
@@ -39,17 +36,10 @@ EXPOSURE_MAX = 1.5
 STOP_MAX_S = 10
 
 
-def payload_of(message):
-    """The payload of a message as text."""
-    text = message["payload"]
-    return base64.b64decode(text).decode() if message["payload_encoding"] == "base64" else text
-
-
 def find_package(version):
     found = [name for name in os.listdir(os.path.join(BUILD, "deb"))
              if re.fullmatch(rf"lethe_{re.escape(version)}_[a-z0-9]+\.deb", name)]
-    if len(found) != 1:
-        raise Failed(f"{len(found)} packages of version {version} in {BUILD}/deb: run make deb-next first")
+    check(len(found) == 1, f"{len(found)} packages of version {version} in {BUILD}/deb: run make deb-next first")
     return found[0]
 
 
@@ -57,6 +47,7 @@ class Machine:
     """A container with systemd, and with the two packages in /packages."""
 
     def __init__(self, options):
+        need_systemd(options.base)
         self.name, self.base = options.project, options.base
         with open(os.path.join(ROOT, "VERSION"), encoding="utf-8") as file:
             self.version = file.read().strip()
@@ -72,7 +63,7 @@ class Machine:
             state = self.sh("systemctl is-system-running", may_fail=True)
             return state in ("running", "degraded")
 
-        wait_until("systemd runs as the first process", 30, is_up)
+        retry(is_up, 30, "systemd runs as the first process")
 
     def down(self):
         docker("rm", "-f", self.name, may_fail=True)
@@ -104,7 +95,7 @@ class Machine:
 
     def check_messages(self):
         reply = json.loads(self.sh("lethectl get 2/room -o json --limit 1000"))
-        found = [payload_of(m) for m in reply["messages"]]
+        found = [m["payload"] for m in reply["messages"]]
         check(found == self.sent, f"acknowledged and not deleted: {self.sent}, found {found}")
 
     def owner(self, path):
@@ -207,7 +198,7 @@ def is_started_again(one):
         check(one.show("SubState") == "running", one.show("SubState"))
         return True
 
-    wait_until("it is restarted", 15, is_back)
+    retry(is_back, 15, "it is restarted")
     spent = time.monotonic() - began
     check(one.show("NRestarts") == "1", f"{one.show('NRestarts')} restarts")
     one.check_messages()
@@ -218,8 +209,8 @@ def reloads(one):
     """systemctl reload: the process reloads its configuration"""
     before = one.pid()
     one.sh("sed -i 's/^  #level: .*/  level: debug/' /etc/lethe/lethe.yaml && systemctl reload lethed")
-    wait_until("the configuration was read again", 5, lambda: "configuration reloaded" in one.sh(
-        "journalctl --no-pager -u lethed"))
+    retry(lambda: "configuration reloaded" in one.sh(
+        "journalctl --no-pager -u lethed"), 5, "the configuration was read again")
     check(one.pid() == before and one.show("ActiveState") == "active", "it is another process")
 
 
@@ -288,7 +279,7 @@ def removes(one):
     check(one.sh("systemctl is-active lethed", may_fail=True) == "inactive", "it still runs")
     one.sh("test -f /etc/lethe/lethe.yaml && test -d /var/lib/lethe/db")
     one.install(one.version)
-    check(one.sh("systemctl is-enabled lethed", may_fail=True) == "disabled", "removing left it enabled")
+    check(one.sh("systemctl is-enabled lethed") == "enabled", "the operator's choice was forgotten")
     one.sh("systemctl start lethed")
     one.check_messages()
 
@@ -314,29 +305,21 @@ TESTS = [works_without_systemd, installs, unit_is_sound, starts_when_it_serves, 
 
 def need_systemd(base):
     """Builds the image with systemd and starts a container, or raises Skip."""
-    if run(["docker", "image", "inspect", SYSTEMD_IMAGE], may_fail=True)[0] != 0:
-        with tempfile.TemporaryDirectory() as folder:
-            with open(os.path.join(folder, "Dockerfile"), "w", encoding="utf-8") as file:
-                file.write(SYSTEMD_DOCKERFILE.format(base=base))
-            run(["docker", "build", "-q", "-t", SYSTEMD_IMAGE, folder], 600,
-                dict(os.environ, DOCKER_BUILDKIT="0"))
-    code, text = run(["docker", "run", "--rm", *RIGHTS, SYSTEMD_IMAGE, "true"], may_fail=True)
+    with tempfile.TemporaryDirectory() as folder:
+        with open(os.path.join(folder, "Dockerfile"), "w", encoding="utf-8") as file:
+            file.write(SYSTEMD_DOCKERFILE.format(base=base))
+        command(["docker", "build", "-q", "-t", SYSTEMD_IMAGE, folder], 600, DOCKER_BUILDKIT="0")
+    code, text = command(["docker", "run", "--rm", *RIGHTS, SYSTEMD_IMAGE, "true"], may_fail=True)
     if code != 0:
         raise Skip(f"the engine gives no container the rights that systemd needs: {text[-200:]}")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--base", default=os.environ.get("BASE", "lethe-base:bookworm"))
+    parser.add_argument("--base", default=os.environ.get("BASE") or
+                        f"lethe-base:{platform.freedesktop_os_release().get('VERSION_CODENAME')}")
     parser.add_argument("--project", default="lethe-package-test")
-    options = parser.parse_args()
-
-    def prepare():
-        need_engine(options.base)
-        need_systemd(options.base)
-        return Machine(options)
-
-    return run_main("package", options.project, prepare, TESTS, lambda one: None)
+    return run_in_turn(TESTS, parser.parse_args(), Machine)
 
 
 if __name__ == "__main__":

@@ -253,6 +253,8 @@ tests:
         values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="a",kind="slow_disk"}'
         values: '0x4 1x40'
+      - series: 'lethe_alarms{job="lethe",instance="c",kind="other_cluster"}'
+        values: '0x4 1x40'
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 1m
@@ -262,18 +264,33 @@ tests:
         exp_samples:
           - {labels: '{alertname="LetheClockWrong",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheDataDamaged",severity="warning"}', value: 1}
+          - {labels: '{alertname="LetheOtherCluster",severity="critical"}', value: 1}
 
-  - name: deleted messages are still in the files of one node after the deadline of ten minutes
-    interval: 15s
+  - name: a consumer leaves a delete unconfirmed, and confirms it later
+    interval: 30s
     input_series:
-      - series: 'lethe_erasure_oldest_pending_timestamp_seconds{instance="a"}'
-        values: '60x80'
-      - series: 'lethe_erasure_deadline_seconds{instance="a"}'
-        values: '600x80'
-      - series: 'lethe_erasure_oldest_pending_timestamp_seconds{instance="b"}'
-        values: '0x80'
-      - series: 'lethe_erasure_deadline_seconds{instance="b"}'
-        values: '600x80'
+      - series: 'lethe_background_overdue_seconds{instance="a",work="consumer",blocked_by="unconfirmed"}'
+        values: '1+30x6 stale'
+    promql_expr_test:
+      - expr: 'count by (alertname, work) (ALERTS{alertstate="firing"})'
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="LetheWorkOverdue",work="consumer"}', value: 1}
+      - expr: 'count by (alertname, work) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: []
+
+  - name: a purge is late on one node from the eleventh minute on, and its cause changes
+    interval: 30s
+    input_series:
+      - series: 'lethe_background_overdue_seconds{instance="a",work="purge",blocked_by=""}'
+        values: '0x21 stale'
+      - series: 'lethe_background_overdue_seconds{instance="a",work="purge",blocked_by="disk"}'
+        values: '_x22 1+30x3 stale'
+      - series: 'lethe_background_overdue_seconds{instance="a",work="purge",blocked_by="snapshot"}'
+        values: '_x26 121+30x10'
+      - series: 'lethe_background_overdue_seconds{instance="b",work="purge",blocked_by=""}'
+        values: '0x40'
     promql_expr_test:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 10m
@@ -281,4 +298,4 @@ tests:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 13m
         exp_samples:
-          - {labels: '{alertname="LetheErasureLate",instance="a"}', value: 1}
+          - {labels: '{alertname="LetheWorkOverdue",instance="a"}', value: 1}

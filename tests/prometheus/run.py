@@ -1,33 +1,26 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests the alerts and the dashboard. run.py [WORD ...] runs the tests whose name contains one of the words.
-
-LETHED is the program to test (default: build/bin/lethed). Prints a line per test, then `N passed, N failed`."""
+"""Tests the alerts and the dashboard. The arguments select tests by a part of their name."""
+import contextlib
 import glob
-import http.client
 import json
 import os
 import re
-import ssl
-import subprocess
+import shutil
 import sys
 import tempfile
 import threading
 import time
-import urllib.request
 
 import yaml
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from ..cluster.lib import (NO_REPLY, ROOT, Daemon, Runner, TemporaryCluster, ask, background, check, free_port, retry,
+                           run, tests_in)
+
 HERE = os.path.join(ROOT, "tests", "prometheus")
 RULES = os.path.join(ROOT, "conf", "prometheus", "lethe.rules.yml")
 SAMPLE = os.path.join(ROOT, "conf", "prometheus", "prometheus.yml")
 DASHBOARD = os.path.join(ROOT, "conf", "grafana", "lethe.json")
 GUIDE = os.path.join(ROOT, "docs", "operations.md")
-sys.path.insert(0, os.path.join(ROOT, "tests", "ops"))
-import run as ops  # noqa: E402  three nodes by scripts/cluster.sh
-
-from run import Failed, check, wait_until  # noqa: E402
 
 LAG_THRESHOLD = 5
 CERTIFICATE = "lethe_certificate_expiry_timestamp_seconds"
@@ -39,12 +32,8 @@ TIME_SCALE = 15
 
 
 def promtool(*words):
-    try:
-        done = subprocess.run(["promtool", *words], capture_output=True, text=True, check=False,
-                              timeout=120)
-    except FileNotFoundError:
-        raise Failed("no promtool: scripts/install-deps test") from None
-    check(done.returncode == 0, f"promtool {' '.join(words[:2])}: {done.stdout}{done.stderr}")
+    check(shutil.which("promtool"), "no promtool: scripts/install-deps test")
+    run(["promtool", *words], 600)
 
 
 def alerts():
@@ -195,11 +184,10 @@ def test_dashboard_expressions_parse():
 
 
 # ---- tests with three nodes -------------------------------------------------------------------------------
-def scrape(cluster, node):
-    with urllib.request.urlopen(f"http://{cluster.server(node)}/metrics", timeout=10) as reply:
-        text = reply.read().decode()
+def scrape(node):
+    text = node.ask("GET", "/metrics", expect=200).body.decode()
     wrong = [line for line in text.splitlines() if re.search(r" (-|1844674407)", line) and line[0] != "#"]
-    check(not wrong, f"node {node}: below zero: {wrong[:3]}")
+    check(not wrong, f"node {node.id}: below zero: {wrong[:3]}")
     return text
 
 
@@ -209,8 +197,8 @@ def figures(text, name, labels=""):
             if labels in has]
 
 
-def total(cluster, nodes, name, labels=""):
-    return sum(sum(figures(scrape(cluster, node), name, labels)) for node in nodes)
+def total(nodes, name, labels=""):
+    return sum(sum(figures(scrape(node), name, labels)) for node in nodes)
 
 
 # Keywords of PromQL. All other words are metric names.
@@ -221,7 +209,7 @@ without predict_linear last_over_time le bool""".split())
 def series_of(text):
     """(metric, [(label, values)]) of an expression; a|b gives two values."""
     bare = re.sub(r'"[^"]*"', '""', text)
-    bare = re.sub(r"\boffset +[0-9]+[smh]|\b(?:by|on) *\([^)]*\)|\[[^]]*\]|\{[^}]*\}", " ", bare)
+    bare = re.sub(r"\boffset +[0-9]+[smh]|\b(?:by|on|without) *\([^)]*\)|\[[^]]*\]|\{[^}]*\}", " ", bare)
     names = set(re.findall(r"[a-z_:][a-z0-9_:]*", bare)) - WORDS - {"e", "x"}
     wanted = []
     for name in names:
@@ -233,10 +221,10 @@ def series_of(text):
 
 def test_every_metric_is_scraped(cluster):
     """Every node has the metrics and label values that the rules and the dashboard use."""
-    for node in ops.NODES:
-        cluster.call(node, "POST", "/v1/channels/2/seen/messages", {"payload": "aGk="})
-    for node in ops.NODES:
-        text = scrape(cluster, node)
+    for node in cluster.nodes:
+        node.ask("POST", "/v1/channels/2/seen/messages", {"payload": "hi"})
+    for node in cluster.nodes:
+        text = scrape(node)
         seen = 0
         used = [(rule["alert"], rule["expr"]) for rule in alerts()] + list(panel_expressions())
         for where, expression in used:
@@ -244,13 +232,13 @@ def test_every_metric_is_scraped(cluster):
                 if name in ABSENT:
                     continue
                 rows = re.findall(rf"^{name}(?:\{{(.*)\}})? \S+$", text, re.M)
-                check(rows, f"{where}: node {node} does not export {name}")
+                check(rows, f"{where}: node {node.id} does not export {name}")
                 for label, values in labels:
                     if label in ("instance", "job"):  # added by Prometheus
                         continue
                     for value in values:
                         check(any(re.search(rf'\b{label}="{value}"', row) for row in rows),
-                              f"{where}: {name} of node {node} has no {label}=\"{value}\"")
+                              f"{where}: {name} of node {node.id} has no {label}=\"{value}\"")
                 seen += 1
         check(seen > 100, f"only {seen} names were found in rules and dashboard")
 
@@ -258,68 +246,41 @@ def test_every_metric_is_scraped(cluster):
 def test_certificates_are_scraped():
     """A node with TLS exports the expiry of its certificate, about thirty days from now."""
     with tempfile.TemporaryDirectory(prefix="lethe-alerts-") as folder:
-        subprocess.run([os.path.join(ROOT, "scripts", "make-certs"), "--days", "30", folder, "c", "1"],
-                       check=True, capture_output=True, timeout=60)
-        port = ops.free_run(1)
-        lethed = os.environ.get("LETHED", os.path.join(ROOT, "build", "bin", "lethed"))
-        with open(os.path.join(folder, "log"), "w", encoding="utf-8") as log:
-            daemon = subprocess.Popen(
-                [lethed, "--data-dir", os.path.join(folder, "data"), "--http-listen",
-                 f"127.0.0.1:{port}", "--http-tls-certificate", os.path.join(folder, "node-1.crt"),
-                 "--http-tls-key", os.path.join(folder, "node-1.key")], stdout=log, stderr=log)
-        try:
-            trust = ssl.create_default_context(cafile=os.path.join(folder, "ca.crt"))
-
-            def ask():
-                with urllib.request.urlopen(f"https://127.0.0.1:{port}/metrics", timeout=5,
-                                            context=trust) as reply:
-                    return reply.read().decode()
-            text = wait_until("the node replies over TLS", 20, ask)
-            ends, = figures(text, CERTIFICATE, 'use="http"')
-            check(29 < (ends - time.time()) / 86400 < 31, f"ends at {ends}")
-        finally:
-            daemon.terminate()
-            daemon.wait(30)
+        run([os.path.join(ROOT, "scripts", "make-certs"), "--days", "30", folder, "c", "1"])
+        with Daemon("--http-tls-certificate", f"{folder}/node-1.crt", "--http-tls-key", f"{folder}/node-1.key",
+                    authority=f"{folder}/ca.crt") as daemon:
+            ends, = figures(scrape(daemon), CERTIFICATE, 'use="http"')
+    check(29 < (ends - time.time()) / 86400 < 31, f"ends at {ends}")
 
 
 def test_a_node_that_is_down_shows(cluster):
     """Metrics of pending deletes, lag, slots at risk and unchecked replicas, while a node is down and after."""
-    others = (1, 2)
-    for number in range(40):
-        cluster.call(1, "POST", f"/v1/channels/2/room-{number}/messages", {"payload": "aGk="})
-    cluster.sh("stop", "3")
-    wait_until("the other two nodes lead all slots", 30,
-               lambda: sum(figures(scrape(cluster, 1), "lethe_slots_without_leader")) == 0 and
-               total(cluster, others, "lethe_slots_led") == 64)
-    for number in range(40):
+    first, second, third = cluster.nodes
+    others, rooms = (first, second), [f"/v1/channels/2/room-{number}/messages" for number in range(40)]
+    for room in rooms:
+        first.ask("POST", room, {"payload": "hi"})
+    third.stop(15)
+    retry(lambda: total([first], "lethe_slots_without_leader") == 0 and total(others, "lethe_slots_led") == 64, 30,
+          "the other two nodes lead all slots")
+    for room in rooms:
         for _ in range(LAG_THRESHOLD + 2):
-            status, _ = cluster.call(1, "POST", f"/v1/channels/2/room-{number}/messages",
-                                     {"payload": "aGk="})
-            check(status == 201, status)
-        status, _ = cluster.call(1, "DELETE",
-                                 f"/v1/channels/2/room-{number}/messages?start_seq=1&end_seq=1")
-        check(status == 200, status)
+            retry(lambda: first.ask("POST", room, {"payload": "hi"}, expect=201), 20, "a message is stored")
+        retry(lambda: first.ask("DELETE", room + "?start_seq=1&end_seq=1", expect=200), 20, "a message is deleted")
     pending = "lethe_deletes_pending"
-    wait_until("all 40 deletes are pending on node 3, on no other node", 20, lambda: total(
-        cluster, others, pending, 'replica="3"') == 40 and total(
-            cluster, others, pending, 'replica="1"') + total(
-                cluster, others, pending, 'replica="2"') == 0)
-    wait_until("their age increases", 20, lambda: max(
-        max(figures(scrape(cluster, node), pending + "_oldest_seconds", 'replica="3"'))
-        for node in others) > 2)
-    wait_until("node 3 lags by more than cluster.replica_lag_threshold", 20,
-               lambda: total(cluster, others, "lethe_replica_lag_count") > 10)
-    wait_until("each slot is at risk", 20,
-               lambda: total(cluster, others, "lethe_slots_at_risk") == 64)
-    wait_until("each replica of node 3 is down", 20,
-               lambda: total(cluster, others, "lethe_replicas", 'state="down"') == 64)
-    check(figures(scrape(cluster, 1), "lethe_peer_up", 'peer="3"') == [0], "node 3 counts as up")
-    cluster.sh("start", "3")
-    wait_until("nothing is pending, behind or at risk any more", 60, lambda: all(
-        total(cluster, ops.NODES, name, labels) == 0
-        for name, labels in ((pending, ""), ("lethe_slots_at_risk", ""),
-                             ("lethe_replica_lag_count", ""), ("lethe_replicas", 'state="down"'))))
-    check(total(cluster, ops.NODES, "lethe_replica_lag_entries") < 64, "replicas still lag")
+    retry(lambda: [total(others, pending, f'replica="{n}"') for n in (1, 2, 3)] == [0, 0, 40], 20,
+          "all 40 deletes are pending on node 3, on no other node")
+    retry(lambda: max(max(figures(scrape(node), pending + "_oldest_seconds", 'replica="3"')) for node in others) > 2, 20,
+          "their age increases")
+    retry(lambda: total(others, "lethe_replica_lag_count") > 10, 20,
+          "node 3 lags by more than cluster.replica_lag_threshold")
+    retry(lambda: total(others, "lethe_slots_at_risk") == 64, 20, "each slot is at risk")
+    retry(lambda: total(others, "lethe_replicas", 'state="down"') == 64, 20, "each replica of node 3 is down")
+    check(figures(scrape(first), "lethe_peer_up", 'peer="3"') == [0], "node 3 counts as up")
+    third.start().wait_ready(30)
+    gauges = [(pending,), ("lethe_slots_at_risk",), ("lethe_replica_lag_count",), ("lethe_replicas", 'state="down"')]
+    retry(lambda: all(total(cluster.nodes, *gauge) == 0 for gauge in gauges), 60,
+          "nothing is pending, behind or at risk any more")
+    check(total(cluster.nodes, "lethe_replica_lag_entries") < 64, "replicas still lag")
 
 
 def scaled(text):
@@ -332,7 +293,7 @@ class Prometheus:
     """A Prometheus server with the sample configuration and the alerts, in which time runs faster."""
 
     def __init__(self, cluster):
-        self.folder = tempfile.TemporaryDirectory(prefix="lethe-alerts-")
+        folder, self.port = cluster.directory, free_port()
         with open(SAMPLE, encoding="utf-8") as file:
             config = yaml.safe_load(file)
         with open(RULES, encoding="utf-8") as file:
@@ -342,32 +303,23 @@ class Prometheus:
             if "for" in rule:
                 rule["for"] = scaled(rule["for"])
         config["global"] = {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"}
-        config["scrape_configs"][0]["static_configs"][0]["targets"] = [cluster.server(n) for n in ops.NODES]
+        config["scrape_configs"][0]["static_configs"][0]["targets"] = [node.address for node in cluster.nodes]
         for name, content in (("prometheus.yml", config), ("lethe.rules.yml", rules)):
-            with open(os.path.join(self.folder.name, name), "w", encoding="utf-8") as file:
+            with open(os.path.join(folder, name), "w", encoding="utf-8") as file:
                 yaml.safe_dump(content, file)
-        self.url = f"http://127.0.0.1:{ops.free_run(1)}"
-        with open(os.path.join(self.folder.name, "log"), "w", encoding="utf-8") as log:
-            self.process = subprocess.Popen(
-                ["prometheus", f"--config.file={self.folder.name}/prometheus.yml",
-                 f"--storage.tsdb.path={self.folder.name}/data", f"--web.listen-address={self.url[7:]}"],
-                stdout=log, stderr=log)
+        self.command = ["prometheus", f"--config.file={folder}/prometheus.yml",
+                        f"--storage.tsdb.path={folder}/prometheus", f"--web.listen-address=127.0.0.1:{self.port}"]
+
+    def get(self, path):
+        return ask(self.port, "GET", "/api/v1/" + path, expect=200).json["data"]
 
     def firing(self):
         """{(name of the alert, severity)}"""
-        with urllib.request.urlopen(f"{self.url}/api/v1/alerts", timeout=5) as reply:
-            found = json.load(reply)["data"]["alerts"]
-        return {(one["labels"]["alertname"], one["labels"]["severity"]) for one in found
+        return {(one["labels"]["alertname"], one["labels"]["severity"]) for one in self.get("alerts")["alerts"]
                 if one["state"] == "firing"}
 
     def healthy_targets(self):
-        with urllib.request.urlopen(f"{self.url}/api/v1/targets", timeout=5) as reply:
-            return sum(one["health"] == "up" for one in json.load(reply)["data"]["activeTargets"])
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(30)
-        self.folder.cleanup()
+        return sum(one["health"] == "up" for one in self.get("targets")["activeTargets"])
 
 
 def test_an_outage_is_reported_while_it_lasts(cluster):
@@ -377,63 +329,30 @@ def test_an_outage_is_reported_while_it_lasts(cluster):
 
     def send():
         while not over.wait(0.05):
-            try:
-                cluster.call(1, "POST", "/v1/channels/2/load/messages", {"payload": "aGk="})
-            except (OSError, http.client.HTTPException):
-                continue  # the metrics count what the node answers
+            with contextlib.suppress(*NO_REPLY):  # the metrics count what the node answers
+                cluster.node(1).ask("POST", "/v1/channels/2/load/messages", {"payload": "hi"})
 
     clients = [threading.Thread(target=send) for _ in range(4)]
     prometheus = Prometheus(cluster)
-    try:
+    with background(prometheus.command), contextlib.ExitStack() as stack:
         for client in clients:
             client.start()
-        wait_until("Prometheus scrapes three nodes", 60, lambda: prometheus.healthy_targets() == 3)
+            stack.callback(client.join)
+            stack.callback(over.set)
+        retry(lambda: prometheus.healthy_targets() == 3, 60, "Prometheus scrapes three nodes")
         time.sleep(10)  # longer than 2 minutes of the rules
         check(prometheus.firing() == set(), f"alerts without a reason: {prometheus.firing()}")
-        for node in (2, 3):
-            cluster.sh("kill", str(node))
-        wait_until(f"{expected} fire, and nothing else", 60, lambda: prometheus.firing() == expected)
-        for node in (2, 3):
-            cluster.sh("start", str(node))
-        wait_until("the alerts end", 90, lambda: prometheus.firing() == set())
-    finally:
-        over.set()
-        for client in clients:
-            client.join()
-        prometheus.stop()
+        for node in cluster.nodes[1:]:
+            node.kill()
+        retry(lambda: prometheus.firing() == expected, 60, f"{expected} fire, and nothing else")
+        for node in cluster.nodes[1:]:
+            node.start().wait_ready(30)
+        retry(lambda: prometheus.firing() == set(), 90, "the alerts end")
 
 
-def main():
-    words = sys.argv[1:]
-    passed = failed = 0
-    chosen = [(name, test) for name, test in globals().items()
-              if name.startswith("test_") and (not words or any(word in name for word in words))]
-    cluster = None
-    try:
-        for name, test in chosen:
-            started = time.monotonic()
-            try:
-                if test.__code__.co_argcount:
-                    if cluster is None:
-                        cluster = ops.Cluster()
-                        cluster.environment["FLAGS"] = (
-                            f"--cluster-replica-lag-threshold {LAG_THRESHOLD}")
-                        cluster.sh("up")
-                    test(cluster)
-                else:
-                    test()
-            except (Failed, OSError, KeyError, ValueError, subprocess.SubprocessError) as fault:
-                failed += 1
-                print(f"FAIL {name}: {type(fault).__name__}: {fault}", flush=True)
-                continue
-            passed += 1
-            print(f"ok   {name} ({time.monotonic() - started:.2f} s)", flush=True)
-    finally:
-        if cluster is not None:
-            cluster.stop()
-    print(f"{passed} passed, {failed} failed")
-    return 1 if failed else 0
+def three_nodes():
+    return TemporaryCluster("--cluster-replica-lag-threshold", str(LAG_THRESHOLD))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(Runner(sys.argv[1:]).run_all(tests_in(globals()), three_nodes).finish())

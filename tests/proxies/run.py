@@ -1,28 +1,25 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests the configurations in docs/proxies.md. run.py [nginx|haproxy]
+"""Tests the configurations in docs/proxies.md. The arguments name proxies (default: nginx and haproxy).
 
 Starts three nodes, and each proxy with the configuration from the page; only addresses, ports and temporary folders
-are replaced. Clients send, read, tail and poll through the proxy while each node is killed in turn. LETHED is the
-daemon. A proxy that is not installed is skipped. Prints a line per test, then `N passed, N failed[, N skipped]`.
+are replaced. Clients send, read, tail and poll through the proxy while each node is killed in turn. A proxy that is not
+installed is skipped.
 """
+import contextlib
 import http.client
 import json
 import os
+import pathlib
 import re
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "ops"))
-from run import NODES, Cluster, Failed, check, free_run, wait_until  # noqa: E402  pylint: disable=wrong-import-position
+from ..cluster.lib import NO_REPLY, ROOT, Failure, Runner, TemporaryCluster, ask, background, check, free_port, retry
 
-JSON = {"Content-Type": "application/json"}
 HOST = "lethe.example.org"
 SENDERS, TRIES = 4, 100
 COMMANDS = {"nginx": ["nginx", "-e", "stderr", "-g", "daemon off;", "-c"], "haproxy": ["haproxy", "-db", "-f"]}
@@ -34,70 +31,47 @@ def configuration(name, cluster, port, folder):
         found = re.search(rf"^```{name}\n(.*?)^```", page.read(), re.M | re.S)
     check(found, f"docs/proxies.md has no configuration for {name}")
     text = found[1]
-    for node in NODES:
-        check(f"10.0.0.{node}:5001" in text, f"node {node} is missing")
-        text = text.replace(f"10.0.0.{node}:5001", cluster.server(node))
+    for node in cluster.nodes:
+        check(f"10.0.0.{node.id}:5001" in text, f"node {node.id} is missing")
+        text = text.replace(f"10.0.0.{node.id}:5001", node.address)
     text, count = re.subn(r"(listen |bind :)80\b", rf"\g<1>{port}", text)
     check(count == 1, "no port to replace")
-    temporary = "".join(f"    {kind}_temp_path {folder};\n" for kind in ("client_body", "proxy"))
-    return text.replace("http {\n", "http {\n" + temporary)
+    temporary = "".join(f"    {kind}_temp_path {folder};\n" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    return text.replace("http {\n", f"pid {folder}/pid;\nhttp {{\n" + temporary)
 
 
 class Proxy:
-    def __init__(self, name, cluster):
-        self.name, self.requests, self.repeated = name, 0, 0
-        self.port, self.dir = free_run(1), tempfile.mkdtemp(prefix="lethe-proxy-")
-        os.chmod(self.dir, 0o777)  # the workers of nginx have another user
-        self.path = f"/v1/channels/2/{name}"  # of the channel that check_failures uses
-        path = os.path.join(self.dir, "conf")
-        with open(path, "w", encoding="utf-8") as file:
-            file.write(configuration(name, cluster, self.port, self.dir))
-        self.log = open(os.path.join(self.dir, "log"), "w+", encoding="utf-8")
-        self.process = subprocess.Popen([*COMMANDS[name], path], stdout=self.log, stderr=subprocess.STDOUT)
-        wait_until(f"{name} forwards requests", 30, self.is_ready)
+    """Runs until the stack ends."""
 
-    def is_ready(self):
-        if self.process.poll() is not None:
-            self.log.seek(0)
-            raise Failed(f"the proxy exited with {self.process.returncode}: {self.log.read()[-2000:]}")
-        try:
-            return self.ask("GET", "/livez")[0] == 200
-        except OSError:
-            return False
+    def __init__(self, name, cluster, stack):
+        self.name, self.port, self.requests, self.repeated = name, free_port(), 0, 0
+        self.path = f"/v1/channels/2/{name}"  # of the channel of the load
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="lethe-proxy-"))
+        os.chmod(folder, 0o777)  # the workers of nginx have another user
+        conf, log = pathlib.Path(folder, "conf"), pathlib.Path(folder, "log")
+        conf.write_text(configuration(name, cluster, self.port, folder))
+        process = stack.enter_context(background([*COMMANDS[name], conf], log))
+
+        def is_ready():
+            check(process.poll() is None, f"{name} exited with {process.returncode}: {log.read_text()[-2000:]}")
+            return self.ask("GET", "/livez").status == 200
+        retry(is_ready, 30, f"{name} forwards requests")
 
     def ask(self, method, path, body=None, headers=None, port=None):
-        """Returns status and body of one request on its own connection."""
-        connection = http.client.HTTPConnection("127.0.0.1", port or self.port, timeout=90)
-        try:
-            connection.request(method, path, body, headers or (JSON if body else {}))
-            reply = connection.getresponse()
-            return reply.status, reply.read()
-        except http.client.HTTPException as fault:
-            raise OSError(f"incomplete reply: {fault!r}") from fault
-        finally:
-            connection.close()
+        return ask(port or self.port, method, path, body, headers, timeout=90)
 
-    def repeat(self, method, path, body=None, headers=None, port=None):
+    def repeat(self, *request, **options):
         """Repeats a request until it succeeds, as the API guide says. Returns the reply."""
-        body = json.dumps(body) if isinstance(body, dict) else body
         for _ in range(TRIES):
             self.requests += 1
-            try:
-                status, reply = self.ask(method, path, body, headers, port)
-                if status in (200, 201):
-                    return json.loads(reply)
-                check(status in (502, 503, 504), f"{method} {path}: {status} {reply[:300]}")
-            except OSError:
-                pass
+            with contextlib.suppress(*NO_REPLY):
+                reply = self.ask(*request, **options)
+                if reply.status in (200, 201):
+                    return reply.json
+                check(reply.status in (502, 503, 504), reply)
             self.repeated += 1
             time.sleep(0.1)
-        raise Failed(f"{method} {path} failed {TRIES} times")
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(30)
-        self.log.close()
-        shutil.rmtree(self.dir)
+        raise Failure(f"{request[:2]} failed {TRIES} times")
 
 
 class Tail:
@@ -121,7 +95,7 @@ class Tail:
                     if not line.endswith(b"\n"):
                         break
                     self.take(json.loads(line))
-            except (OSError, http.client.HTTPException):
+            except NO_REPLY:
                 pass
             finally:
                 connection.close()
@@ -160,7 +134,7 @@ class Load:
         number = 0
         while not self.is_ended:
             name, number = f"{sender}-{number}", number + 1
-            body = {"payload": name, "payload_encoding": "utf8", "client_msg_no": name}
+            body = {"payload": name, "client_msg_no": name}
             self.acked[name] = self.proxy.repeat("POST", f"{self.proxy.path}/messages", body)["message_seq"]
 
     def poll(self):
@@ -184,12 +158,12 @@ class Load:
 def check_requests(proxy):
     """Ids with slashes, the host name and the largest body pass."""
     path = "/v1/channels/2/a%2Fb%20c"
-    proxy.repeat("POST", f"{path}/messages", {"payload": "aGk="})
+    proxy.repeat("POST", f"{path}/messages", {"payload": "hi"})
     check(proxy.repeat("GET", path)["channel_id"] == "a/b c", "the id has changed on its way")
-    statuses = [proxy.ask("GET", path, headers={"Host": name})[0] for name in (HOST, "other." + HOST)]
+    statuses = [proxy.ask("GET", path, headers={"Host": name}).status for name in (HOST, "other." + HOST)]
     check(statuses == [200, 403], f"statuses with a known and an unknown host name: {statuses}")
     payload, size = "x" * 1000000, 8 * 1024 * 1024
-    text = "".join(json.dumps({"payload": payload, "payload_encoding": "utf8"}) + "\n" for _ in range(8))
+    text = "".join(json.dumps({"payload": payload}) + "\n" for _ in range(8))
     batch = text + " " * (size - len(text) - 1) + "\n"
     reply = proxy.repeat("POST", f"{path}/messages:batch", batch, {"Content-Type": "application/x-ndjson",
                                                                    "Accept": "application/json"})
@@ -214,15 +188,15 @@ def check_stream(proxy):
 def check_tail(proxy, cluster):
     """Each event of a tail arrives alone, about as early as from the node itself."""
     path = f"{proxy.path}-tail"
-    proxy.repeat("POST", f"{path}/messages", {"payload": "aGk=", "client_msg_no": "0"})
-    tails = [Tail(port, path, 1) for port in (cluster.http_port, proxy.port)]
-    wait_until("both tails are open", 30, lambda: all(tail.connects for tail in tails))
+    proxy.repeat("POST", f"{path}/messages", {"payload": "hi", "client_msg_no": "0"})
+    tails = [Tail(port, path, 1) for port in (cluster.node(1).port, proxy.port)]
+    retry(lambda: all(tail.connects for tail in tails), 30, "both tails are open")
     sent = []
     for count in range(1, 10):
         sent.append(time.monotonic())
-        proxy.repeat("POST", f"{path}/messages", {"payload": "aGk=", "client_msg_no": str(count)},
-                     port=cluster.http_port)
-        wait_until("the event arrives", 14, lambda: all(len(tail.seen) == count for tail in tails))  # pylint: disable=W0640
+        proxy.repeat("POST", f"{path}/messages", {"payload": "hi", "client_msg_no": str(count)},
+                     port=cluster.node(1).port)
+        retry(lambda: all(len(tail.seen) == count for tail in tails), 14, "the event arrives")
     direct, proxied = (statistics.median(at - begun for (_, at), begun in zip(tail.seen, sent)) for tail in tails)
     for tail in tails:
         tail.is_ended = True
@@ -239,7 +213,7 @@ def check_stored(load, tail):
         cursor += 1000
     check(sorted(load.acked.items()) == sorted(stored), f"{len(load.acked)} acknowledged, {len(stored)} stored")
     check(load.polled == [seq for _, seq in stored], "long polls missed messages")
-    wait_until("the tail has all messages", 60, lambda: len(tail.seen) >= len(stored))
+    retry(lambda: len(tail.seen) >= len(stored), 60, "the tail has all messages")
     tail.is_ended = True
     check([seq for seq, _ in tail.seen] == load.polled, "the tail missed messages")
     check(tail.connects > 1, "the tail was never interrupted")
@@ -248,72 +222,52 @@ def check_stored(load, tail):
 
 def kill_each(cluster, loads):
     """Kills each node in turn while clients work, and starts it again."""
-    for node in NODES:
-        cluster.sh("kill", str(node))
+    for node in cluster.nodes:
+        node.kill()
         counts = [len(load.acked) + 30 for load in loads]
-        wait_until("clients continue", 60, lambda: all(  # pylint: disable=cell-var-from-loop
-            load.faults or len(load.acked) > count for load, count in zip(loads, counts)))
-        cluster.sh("start", str(node))
+        retry(lambda: all(
+            load.faults or len(load.acked) > count for load, count in zip(loads, counts)), 60, "clients continue")
+        node.start().wait_ready(30)
 
 
 def check_all_answered(proxy):
     """When all nodes are back, no request fails."""
     replies = [proxy.ask("GET", "/livez") for _ in range(30)]
-    failed = [reply for reply in replies if reply[0] != 200]
+    failed = [reply for reply in replies if reply.status != 200]
     check(not failed, f"{len(failed)} of 30 requests fail: {failed[:1]}")
 
 
-class Results:
-    def __init__(self):
-        self.passed = self.failed = 0
+def test(runner, names):
+    def run(proxy, step, *arguments):
+        runner.run(f"{proxy.name}: {step.__doc__}", step, *arguments)
 
-    def run(self, name, what, *args):
-        try:
-            told = what(*args)
-        except (Failed, OSError) as fault:
-            self.failed += 1
-            print(f"FAIL {name}: {what.__doc__} {fault}", flush=True)
-            return
-        self.passed += 1
-        print(f"ok   {name}: {what.__doc__} {told or ''}", flush=True)
-
-
-def test(names, cluster, proxies):
-    results = Results()
-    cluster.environment["FLAGS"] = f"--http-cors-origins http://{HOST}"
-    cluster.sh("up")
-    proxies += [Proxy(name, cluster) for name in names]
-    for proxy in proxies:
-        results.run(proxy.name, check_requests, proxy)
-        results.run(proxy.name, check_stream, proxy)
-        results.run(proxy.name, check_tail, proxy, cluster)
-    loads = [Load(proxy) for proxy in proxies]
-    tails = [Tail(proxy.port, proxy.path) for proxy in proxies]
-    kill_each(cluster, loads)
-    for load, tail in zip(loads, tails):
-        results.run(load.proxy.name, check_all_answered, load.proxy)
-        results.run(load.proxy.name, load.finish)
-        results.run(load.proxy.name, check_stored, load, tail)
-    return results
+    with TemporaryCluster("--http-cors-origins", f"http://{HOST}") as cluster, contextlib.ExitStack() as stack:
+        proxies = [Proxy(name, cluster, stack) for name in names]
+        for proxy in proxies:
+            run(proxy, check_requests, proxy)
+            run(proxy, check_stream, proxy)
+            run(proxy, check_tail, proxy, cluster)
+        loads = [Load(proxy) for proxy in proxies]
+        tails = [Tail(proxy.port, proxy.path) for proxy in proxies]
+        kill_each(cluster, loads)
+        for load, tail in zip(loads, tails):
+            run(load.proxy, check_all_answered, load.proxy)
+            run(load.proxy, load.finish)
+            run(load.proxy, check_stored, load, tail)
 
 
 def main():
-    names = sys.argv[1:] or list(COMMANDS)
-    missing = [name for name in names if not shutil.which(name)]
-    for name in missing:
-        print(f"SKIP {name} is not installed: see scripts/install-deps")
-    cluster, proxies, results = Cluster(), [], Results()
-    try:
-        if len(missing) < len(names):
-            results = test([name for name in names if name not in missing], cluster, proxies)
-    finally:
-        for proxy in proxies:
-            proxy.stop()
-        cluster.stop()
-    print(f"{results.passed} passed, {results.failed} failed" + (f", {len(missing)} skipped" if missing else ""))
-    return 1 if results.failed else 0
+    os.environ["PATH"] += ":/usr/sbin:/sbin"  # not in the path of ordinary users
+    runner, installed = Runner(), []
+    for name in sys.argv[1:] or COMMANDS:
+        if shutil.which(name):
+            installed.append(name)
+        else:
+            runner.skip(name, "not installed: see scripts/install-deps")
+    if installed:
+        test(runner, installed)
+    return runner.finish()
 
 
 if __name__ == "__main__":
-    os.environ["PATH"] += ":/usr/sbin:/sbin"  # not in the path of ordinary users
     sys.exit(main())

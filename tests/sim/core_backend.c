@@ -13,20 +13,19 @@ static struct model_node *node_at(struct model *model, const struct words *words
     if (place >= words->words_count)
         return NULL;
     uint64_t id;
-    if (!number_parse(words->word[place], &id) || id == 0 || id > MODEL_NODES_MAX ||
-        !model->nodes[id].exists)
+    if (!number_parse(words->word[place], &id) || id == 0 || id > MODEL_NODES_MAX || !model->nodes[id].exists)
         return NULL;
     return &model->nodes[id];
 }
 
-#define NODE(name)                                                                                 \
-    struct model_node *name = node_at(model, words, 1);                                            \
-    if (name == NULL)                                                                              \
+#define NODE(name)                                                                                                     \
+    struct model_node *name = node_at(model, words, 1);                                                                \
+    if (name == NULL)                                                                                                  \
         return STEP_UNKNOWN;
 
-#define LIVE(name)                                                                                 \
-    NODE(name)                                                                                     \
-    if (!name->up || name->paused)                                                                 \
+#define LIVE(name)                                                                                                     \
+    NODE(name)                                                                                                         \
+    if (!name->up || name->paused)                                                                                     \
         return STEP_NOTHING;
 
 static enum step did(bool something)
@@ -72,10 +71,9 @@ static enum step do_tick(struct model *model, const struct words *words)
         return STEP_OK;
     }
     for (unsigned i = 0; i < n; i++) {
-        for (node_id id = 1; id <= MODEL_NODES_MAX; id++) {
+        for (node_id id = 1; id <= MODEL_NODES_MAX; id++)
             if (model->nodes[id].exists)
                 model_tick(model, &model->nodes[id], 1);
-        }
     }
     return STEP_OK;
 }
@@ -120,8 +118,7 @@ static enum step do_settle(struct model *model, const struct words *words)
         for (size_t i = 0; i < count; i++)
             in[ids[i]] = true;
     }
-    return model_settle(model, in, (unsigned)words_number(words, "max", 200)) ? STEP_OK
-                                                                              : STEP_FAILED;
+    return model_settle(model, in, (unsigned)words_number(words, "max", 200)) ? STEP_OK : STEP_FAILED;
 }
 
 static enum step do_campaign(struct model *model, const struct words *words)
@@ -143,8 +140,7 @@ static enum step do_elect(struct model *model, const struct words *words)
         return STEP_FAILED;
     if (node->up && raft_role(node->raft) == RAFT_LEADER)
         return STEP_OK;
-    return model_fail(model, "node %llu does not lead after its campaign",
-                      (unsigned long long)node->id);
+    return model_fail(model, "node %llu does not lead after its campaign", (unsigned long long)node->id);
 }
 
 static enum step do_forget_leader(struct model *model, const struct words *words)
@@ -173,20 +169,18 @@ static enum step do_transfer(struct model *model, const struct words *words)
 
 static bool in_list(const node_id *ids, uint8_t count, node_id id)
 {
-    for (uint8_t i = 0; i < count; i++) {
+    for (uint8_t i = 0; i < count; i++)
         if (ids[i] == id)
             return true;
-    }
     return false;
 }
 
 static void list_remove_id(node_id *ids, uint8_t *count, node_id id)
 {
     uint8_t kept = 0;
-    for (uint8_t i = 0; i < *count; i++) {
+    for (uint8_t i = 0; i < *count; i++)
         if (ids[i] != id)
             ids[kept++] = ids[i];
-    }
     for (uint8_t i = kept; i < *count; i++)
         ids[i] = 0;
     *count = kept;
@@ -220,8 +214,8 @@ static enum step do_config(struct model *model, const struct words *words)
         if (!number_parse(words->value[i], &id))
             return STEP_UNKNOWN;
         const char *key = words->key[i];
-        if (strcmp(key, "+voter") == 0 || strcmp(key, "+learner") == 0 ||
-            strcmp(key, "-voter") == 0 || strcmp(key, "-learner") == 0) {
+        if (strcmp(key, "+voter") == 0 || strcmp(key, "+learner") == 0 || strcmp(key, "-voter") == 0 ||
+            strcmp(key, "-learner") == 0) {
             list_remove_id(target.voters, &target.voters_count, id);
             list_remove_id(target.learners, &target.learners_count, id);
         } else {
@@ -279,9 +273,8 @@ static enum step do_propose(struct model *model, const struct words *words)
     for (uint64_t i = 0; i < count; i++) {
         struct buf buf = BUF_INIT;
         buf_printf(&buf, "%s/%llu", text, (unsigned long long)++model->payloads);
-        struct raft_entry entry = {.kind = RAFT_ENTRY_DATA,
-                                   .size_bytes = (uint32_t)size,
-                                   .payload = blob_copy(buf_bytes(&buf))};
+        struct raft_entry entry = {
+            .kind = RAFT_ENTRY_DATA, .size_bytes = (uint32_t)size, .payload = blob_copy(buf_bytes(&buf))};
         buf_done(&buf);
         struct raft_pos first;
         note_error(node, raft_propose(node->raft, &entry, 1, &first));
@@ -300,9 +293,8 @@ static enum step do_read(struct model *model, const struct words *words)
         node->reads_count = MODEL_READS_MAX / 2;
     }
     struct model_read *read = &node->reads[node->reads_count++];
-    *read = (struct model_read){.tag = words_number(words, "tag", 1),
-                                .floor = checker_committed(model->checker),
-                                .open = true};
+    *read = (struct model_read){
+        .tag = words_number(words, "tag", 1), .floor = checker_committed(model->checker), .open = true};
     enum err err = raft_read(node->raft, read->tag);
     if (err != OK)
         *read = (struct model_read){.tag = read->tag, .served = true, .err = err};
@@ -353,8 +345,7 @@ static enum step do_cold(struct model *model, const struct words *words)
 static enum step do_fill(struct model *model, const struct words *words)
 {
     LIVE(node)
-    return did(model_fill(model, node, words_number(words, "peer", 0),
-                          (unsigned)words_number(words, "n", 1000)));
+    return did(model_fill(model, node, words_number(words, "peer", 0), (unsigned)words_number(words, "n", 1000)));
 }
 
 static enum step do_apply(struct model *model, const struct words *words)
@@ -372,8 +363,7 @@ static enum step do_stall(struct model *model, const struct words *words)
 
 enum link_verb { LINK_DELIVER, LINK_DROP, LINK_DUP, LINK_HOLD, LINK_RELEASE, LINK_REORDER };
 
-static bool link_do(struct model *model, node_id from, node_id to, int kind, unsigned n,
-                    enum link_verb verb)
+static bool link_do(struct model *model, node_id from, node_id to, int kind, unsigned n, enum link_verb verb)
 {
     bool any = false;
     if (verb == LINK_DELIVER)
@@ -477,10 +467,9 @@ static enum step do_cut(struct model *model, const struct words *words)
         if (!link_parse(words->word[1], &from, &to))
             return STEP_UNKNOWN;
         for (node_id a = 1; a <= MODEL_NODES_MAX; a++) {
-            for (node_id b = 1; b <= MODEL_NODES_MAX; b++) {
+            for (node_id b = 1; b <= MODEL_NODES_MAX; b++)
                 if ((from == 0 || a == from) && (to == 0 || b == to))
                     cut_one(model, a, b);
-            }
         }
         return STEP_OK;
     }
@@ -492,8 +481,7 @@ static enum step do_cut(struct model *model, const struct words *words)
     left[bar - words->word[1]] = '\0';
     uint64_t a[MODEL_NODES_MAX], b[MODEL_NODES_MAX];
     size_t a_count, b_count;
-    if (!ids_parse(left, a, MODEL_NODES_MAX, &a_count) ||
-        !ids_parse(bar + 1, b, MODEL_NODES_MAX, &b_count))
+    if (!ids_parse(left, a, MODEL_NODES_MAX, &a_count) || !ids_parse(bar + 1, b, MODEL_NODES_MAX, &b_count))
         return STEP_UNKNOWN;
     for (size_t i = 0; i < a_count; i++) {
         for (size_t j = 0; j < b_count; j++) {
@@ -623,10 +611,9 @@ static void heal_all(struct model *model, node_id but)
             continue;
         node->paused = node->stalled = node->manual = node->cold = false;
         node->skew_percent = 100;
-        for (node_id to = 1; to <= MODEL_NODES_MAX; to++) {
+        for (node_id to = 1; to <= MODEL_NODES_MAX; to++)
             for (struct model_packet *p = model->links[id][to]; p != NULL; p = p->next)
                 p->held = false;
-        }
         if (!node->up)
             model_restart(model, node);
         node->pinned_timeout = 0;
@@ -647,10 +634,9 @@ static enum step converge(struct model *model, uint64_t within)
             return STEP_OK;
         if (tick % 50 == 49)
             end_amnesia(model);
-        for (node_id id = 1; id <= MODEL_NODES_MAX; id++) {
+        for (node_id id = 1; id <= MODEL_NODES_MAX; id++)
             if (model->nodes[id].exists)
                 model_tick(model, &model->nodes[id], 1);
-        }
         if (checker_run(model) != STEP_OK)
             return STEP_FAILED;
     }
@@ -668,17 +654,16 @@ static enum step do_survive(struct model *model, const struct words *words)
     if (model->nodes[id].up)
         model_crash(model, &model->nodes[id], 0, false);
     heal_all(model, id);
-    return model_is_lost(model) ? STEP_NOTHING
-                                : converge(model, words_number(words, "within", 600));
+    return model_is_lost(model) ? STEP_NOTHING : converge(model, words_number(words, "within", 600));
 }
 
 /* ---- the table --------------------------------------------------------------------------------- */
 typedef enum step verb_function(struct model *model, const struct words *words);
 
-#define LINK_VERB(name, verb)                                                                      \
-    static enum step name(struct model *model, const struct words *words)                          \
-    {                                                                                              \
-        return do_link(model, words, verb);                                                        \
+#define LINK_VERB(name, verb)                                                                                          \
+    static enum step name(struct model *model, const struct words *words)                                              \
+    {                                                                                                                  \
+        return do_link(model, words, verb);                                                                            \
     }
 LINK_VERB(do_deliver, LINK_DELIVER)
 LINK_VERB(do_drop, LINK_DROP)

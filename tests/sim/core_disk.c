@@ -117,8 +117,7 @@ static void log_compact(struct model_disk *disk, raft_index to)
 static void disk_install(struct model_disk *disk, const struct model_write *write)
 {
     struct raft_pos target = write->install.target;
-    bool keep = model_log_term(&disk->log, target.index) == target.term &&
-                target.index >= disk->log.base.index;
+    bool keep = model_log_term(&disk->log, target.index) == target.term && target.index >= disk->log.base.index;
     if (keep)
         log_compact(disk, target.index);
     else

@@ -35,10 +35,9 @@ const char *packet_kind_name(int kind)
 
 int packet_kind_of(const char *name)
 {
-    for (int kind = 1; kind < RAFT_PACKET_KINDS; kind++) {
+    for (int kind = 1; kind < RAFT_PACKET_KINDS; kind++)
         if (strcmp(kind_names[kind], name) == 0)
             return kind;
-    }
     return -1;
 }
 
@@ -107,12 +106,10 @@ struct model_packet *model_packet_copy(const struct model_packet *item)
 static void send_now(struct model *model, struct model_node *node, struct raft_packet *packet)
 {
     checker_on_send(model, node, packet);
-    model_note(model, "  %llu->%llu %s term=%llu pos=%llu:%llu n=%u commit=%llu%s%s",
-               (unsigned long long)packet->from, (unsigned long long)packet->to,
-               packet_kind_name(packet->kind), (unsigned long long)packet->term,
-               (unsigned long long)packet->pos.index, (unsigned long long)packet->pos.term,
-               packet->entries_count, (unsigned long long)packet->commit,
-               packet->flags & RAFT_REFUSED ? " refused" : "",
+    model_note(model, "  %llu->%llu %s term=%llu pos=%llu:%llu n=%u commit=%llu%s%s", (unsigned long long)packet->from,
+               (unsigned long long)packet->to, packet_kind_name(packet->kind), (unsigned long long)packet->term,
+               (unsigned long long)packet->pos.index, (unsigned long long)packet->pos.term, packet->entries_count,
+               (unsigned long long)packet->commit, packet->flags & RAFT_REFUSED ? " refused" : "",
                packet->flags & RAFT_TRANSFER ? " transfer" : "");
     bool known = packet->to <= MODEL_NODES_MAX && model->nodes[packet->to].exists;
     if (!known || model->cut[node->id][packet->to]) {
@@ -134,8 +131,7 @@ static bool fill(struct model_node *node, struct raft_packet *packet)
     struct model_log *log = &node->written.log;
     if (packet->kind != RAFT_APPEND || packet->first > packet->last || packet->first == 0)
         return true;
-    if (packet->pos.index + 1 != packet->first ||
-        model_log_term(log, packet->pos.index) != packet->pos.term ||
+    if (packet->pos.index + 1 != packet->first || model_log_term(log, packet->pos.index) != packet->pos.term ||
         packet->first <= log->base.index)
         return false;
     struct raft_entry *entries = alloc_array(MODEL_PACKET_ENTRIES_MAX, sizeof(*entries));
@@ -146,10 +142,8 @@ static bool fill(struct model_node *node, struct raft_packet *packet)
             break;
         if (count > 0 && bytes + entry->size_bytes > packet->bytes_max)
             break;
-        entries[count] = (struct raft_entry){.pos = {entry->term, at},
-                                             .kind = entry->kind,
-                                             .size_bytes = entry->size_bytes,
-                                             .payload = entry->payload};
+        entries[count] = (struct raft_entry){
+            .pos = {entry->term, at}, .kind = entry->kind, .size_bytes = entry->size_bytes, .payload = entry->payload};
         if (entry->payload != NULL)
             blob_ref(entry->payload);
         if (entry->kind == RAFT_ENTRY_CONFIG)
@@ -159,19 +153,17 @@ static bool fill(struct model_node *node, struct raft_packet *packet)
     }
     packet->entries = entries;
     packet->entries_count = count;
-    raft_filled(node->raft, packet->to, count == 0 ? packet->first - 1 : packet->first + count - 1,
-                count, bytes);
+    raft_filled(node->raft, packet->to, count == 0 ? packet->first - 1 : packet->first + count - 1, count, bytes);
     return true;
 }
 
 static bool is_cold(const struct model_node *node, const struct raft_packet *packet)
 {
-    return node->cold && packet->kind == RAFT_APPEND && packet->first != 0 &&
-           packet->first <= packet->last && packet->first <= node->written.state.applied;
+    return node->cold && packet->kind == RAFT_APPEND && packet->first != 0 && packet->first <= packet->last &&
+           packet->first <= node->written.state.applied;
 }
 
-static void send_or_hold(struct model *model, struct model_node *node,
-                         const struct raft_packet *from_core)
+static void send_or_hold(struct model *model, struct model_node *node, const struct raft_packet *from_core)
 {
     struct raft_packet packet = packet_copy(from_core);
     if (is_cold(node, &packet)) {
@@ -206,8 +198,7 @@ static bool fill_one(struct model *model, struct model_node *node, struct model_
     free(held);
     bool leads = raft_role(node->raft) == RAFT_LEADER;
     if (!leads || packet.term != raft_current_term(node->raft) || !fill(node, &packet)) {
-        model_note(model, "%llu drops a range for %llu", (unsigned long long)node->id,
-                   (unsigned long long)packet.to);
+        model_note(model, "%llu drops a range for %llu", (unsigned long long)node->id, (unsigned long long)packet.to);
         packet_done(&packet);
         return false;
     }
@@ -256,10 +247,9 @@ static void note_update(struct model *model, struct model_node *node, const stru
     model_note(model,
                "%llu update seq=%llu term=%llu vote=%llu commit=%llu role=%s leader=%llu"
                " truncate=%llu entries=%u apply=%llu-%llu",
-               (unsigned long long)node->id, (unsigned long long)u->seq,
-               (unsigned long long)u->term, (unsigned long long)u->vote,
-               (unsigned long long)u->commit, roles[u->role], (unsigned long long)u->leader,
-               (unsigned long long)u->truncate_from, u->entries_count,
+               (unsigned long long)node->id, (unsigned long long)u->seq, (unsigned long long)u->term,
+               (unsigned long long)u->vote, (unsigned long long)u->commit, roles[u->role],
+               (unsigned long long)u->leader, (unsigned long long)u->truncate_from, u->entries_count,
                (unsigned long long)u->apply_from, (unsigned long long)u->apply_to);
 }
 
@@ -277,10 +267,8 @@ static void write_update(struct model_node *node, const struct raft_update *upda
     write->entries = alloc_array(update->entries_count, sizeof(*write->entries));
     for (uint32_t i = 0; i < update->entries_count; i++) {
         const struct raft_entry *from = &update->entries[i];
-        write->entries[i] = (struct model_entry){.term = from->pos.term,
-                                                 .kind = from->kind,
-                                                 .size_bytes = from->size_bytes,
-                                                 .payload = from->payload};
+        write->entries[i] = (struct model_entry){
+            .term = from->pos.term, .kind = from->kind, .size_bytes = from->size_bytes, .payload = from->payload};
         if (from->payload != NULL)
             blob_ref(from->payload);
         if (from->config != NULL)
@@ -337,13 +325,11 @@ static void close_ended(struct model_node *node)
 
 static bool is_delta(const struct model_node *node, const struct raft_need *need)
 {
-    return node->floor <= need->applied && need->applied <= node->written.state.applied &&
-           !need->ordered;
+    return node->floor <= need->applied && need->applied <= node->written.state.applied && !need->ordered;
 }
 
 /* Offers an install to peers that need removed entries: a delta, or the full applied state. */
-static void offer_installs(struct model *model, struct model_node *node,
-                           const struct raft_update *update)
+static void offer_installs(struct model *model, struct model_node *node, const struct raft_update *update)
 {
     if (update->installs_count > 0)
         close_ended(node);
@@ -358,13 +344,12 @@ static void offer_installs(struct model *model, struct model_node *node,
         sending->idle_ticks = 0;
         sending->state = node->written.state;
         sending->chain = disk_chain_at(&node->written.log, at);
-        sending->install = (struct raft_install){
-            .session = (node->boot << 32) | ++model->payloads,
-            .kind = is_delta(node, &update->installs[i]) ? RAFT_DELTA : RAFT_FULL,
-            .base = update->installs[i].applied,
-            .target = {model_log_term(&node->written.log, at), at},
-            .config_pos = config.pos,
-            .config = config.config};
+        sending->install = (struct raft_install){.session = (node->boot << 32) | ++model->payloads,
+                                                 .kind = is_delta(node, &update->installs[i]) ? RAFT_DELTA : RAFT_FULL,
+                                                 .base = update->installs[i].applied,
+                                                 .target = {model_log_term(&node->written.log, at), at},
+                                                 .config_pos = config.pos,
+                                                 .config = config.config};
         raft_install_offer(node->raft, peer, &sending->install);
         *(sending->install.kind == RAFT_DELTA ? &model->deltas : &model->fulls) += 1;
     }
@@ -450,8 +435,7 @@ bool model_persist(struct model *model, struct model_node *node, unsigned ticket
         promise(&node->durable, promised);
         node->durable_seq = seq;
         node->durable_applied = node->durable.state.applied;
-        model_note(model, "%llu persisted %llu", (unsigned long long)node->id,
-                   (unsigned long long)seq);
+        model_note(model, "%llu persisted %llu", (unsigned long long)node->id, (unsigned long long)seq);
         raft_persisted(node->raft, seq);
         if (node->durable.state.applied > 0)
             raft_applied(node->raft, node->durable.state.applied, true);
@@ -466,8 +450,7 @@ bool model_persist(struct model *model, struct model_node *node, unsigned ticket
 bool model_apply(struct model *model, struct model_node *node, unsigned entries)
 {
     bool any = false;
-    while (node->up && !node->paused && entries > 0 && node->apply_from != 0 &&
-           node->apply_from <= node->apply_to) {
+    while (node->up && !node->paused && entries > 0 && node->apply_from != 0 && node->apply_from <= node->apply_to) {
         raft_index index = node->apply_from;
         struct model_entry *entry = model_log_at(&node->written.log, index);
         assert(entry != NULL);
@@ -479,8 +462,7 @@ bool model_apply(struct model *model, struct model_node *node, unsigned entries)
         node->apply_from++;
         if (node->apply_from > node->apply_to)
             node->apply_from = node->apply_to = 0;
-        model_note(model, "%llu applied %llu", (unsigned long long)node->id,
-                   (unsigned long long)index);
+        model_note(model, "%llu applied %llu", (unsigned long long)node->id, (unsigned long long)index);
         raft_applied(node->raft, index, false);
         after_event(model, node);
         entries--;
@@ -531,9 +513,8 @@ bool model_deliver(struct model *model, node_id from, node_id to, int kind, unsi
             return any;
         any = true;
         if (node->up) {
-            model_note(model, "%llu<-%llu %s term=%llu", (unsigned long long)to,
-                       (unsigned long long)from, packet_kind_name(item->packet.kind),
-                       (unsigned long long)item->packet.term);
+            model_note(model, "%llu<-%llu %s term=%llu", (unsigned long long)to, (unsigned long long)from,
+                       packet_kind_name(item->packet.kind), (unsigned long long)item->packet.term);
             (void)raft_receive(node->raft, &item->packet); /* ERR_IGNORED is a normal result */
             /* Entries may be borrowed until the update that lists them was taken. */
             after_event(model, node);
@@ -663,8 +644,7 @@ static void boot_raft(struct model *model, struct model_node *node)
     struct raft_options options = model->options;
     options.self = node->id;
     options.boot = ++node->boot;
-    options.seed =
-        hash64_of(bytes_of(&options.boot, sizeof(options.boot)), model->seed * 31 + node->id);
+    options.seed = hash64_of(bytes_of(&options.boot, sizeof(options.boot)), model->seed * 31 + node->id);
     size_t count = disk->log.count;
     struct raft_trail_run *trail = alloc_array(count + 1, sizeof(*trail));
     struct raft_config_at *configs = alloc_array(count + 1, sizeof(*configs));
@@ -760,8 +740,7 @@ bool model_compact(struct model *model, struct model_node *node, raft_index to)
     struct model_write *write = alloc_zero(sizeof(*write));
     write->compact_to = (struct raft_pos){model_log_term(&node->written.log, to), to};
     push_write(node, write);
-    model_note(model, "%llu compacted to %llu", (unsigned long long)node->id,
-               (unsigned long long)to);
+    model_note(model, "%llu compacted to %llu", (unsigned long long)node->id, (unsigned long long)to);
     raft_compacted(node->raft, to);
     after_event(model, node);
     return true;
@@ -777,17 +756,15 @@ static bool settle_round(struct model *model, const bool in[MODEL_NODES_MAX + 1]
             continue;
         moved |= raft_has_update(node->raft);
         model_take(model, node);
-        for (node_id from = 1; from <= MODEL_NODES_MAX; from++) {
+        for (node_id from = 1; from <= MODEL_NODES_MAX; from++)
             if (in[from])
                 moved |= model_deliver(model, from, id, -1, 1000);
-        }
         moved |= model_persist(model, node, 1000);
         moved |= model_apply(model, node, 1000);
         moved |= model_fill(model, node, 0, 1000);
-        for (node_id to = 1; to <= MODEL_NODES_MAX; to++) {
+        for (node_id to = 1; to <= MODEL_NODES_MAX; to++)
             if (in[to] && node->sending[to].open)
                 moved |= model_stream(model, id, to, true);
-        }
     }
     return moved;
 }
@@ -817,9 +794,8 @@ void model_disk_forget(struct model_node *node, raft_index to)
     keep_lost(node);
     disk_log_truncate(&node->durable.log, to + 1);
     if (node->durable.state.applied > to)
-        node->durable.state =
-            (struct model_state){node->durable.log.base.index, node->durable.log.base.term,
-                                 node->durable.log.base_chain};
+        node->durable.state = (struct model_state){node->durable.log.base.index, node->durable.log.base.term,
+                                                   node->durable.log.base_chain};
     if (node->durable.commit > to)
         node->durable.commit = node->durable.state.applied;
     disk_copy(&node->written, &node->durable);
@@ -909,15 +885,13 @@ void model_options(struct model *model, const struct words *words)
     o->append_max_entries = (uint32_t)words_number(words, "append_entries", o->append_max_entries);
     if (o->append_max_entries > MODEL_PACKET_ENTRIES_MAX)
         o->append_max_entries = MODEL_PACKET_ENTRIES_MAX;
-    o->inflight_max_packets =
-        (uint32_t)words_number(words, "inflight_packets", o->inflight_max_packets);
+    o->inflight_max_packets = (uint32_t)words_number(words, "inflight_packets", o->inflight_max_packets);
     o->inflight_max_bytes = words_number(words, "inflight_bytes", o->inflight_max_bytes);
     o->uncommitted_max_bytes = words_number(words, "uncommitted_bytes", o->uncommitted_max_bytes);
     o->entry_max_bytes = (uint32_t)words_number(words, "entry_bytes", o->entry_max_bytes);
     o->apply_max_bytes = words_number(words, "apply_bytes", o->apply_max_bytes);
     o->unapplied_max_bytes = words_number(words, "unapplied_bytes", o->unapplied_max_bytes);
-    o->unapplied_max_entries =
-        (uint32_t)words_number(words, "unapplied_entries", o->unapplied_max_entries);
+    o->unapplied_max_entries = (uint32_t)words_number(words, "unapplied_entries", o->unapplied_max_entries);
     o->lazy_commit = words_number(words, "lazy_commit", o->lazy_commit) != 0;
     for (node_id id = 1; id <= MODEL_NODES_MAX && !model->begun; id++) {
         struct model_node *node = &model->nodes[id];

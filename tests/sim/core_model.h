@@ -138,7 +138,7 @@ struct model {
     struct raft_config initial;
     struct raft_pos base;
     uint64_t seed, payloads;
-    bool begun; /* after the first event, `option` applies to each node from its next start */
+    bool begun;                        /* after the first event, `option` applies to each node from its next start */
     uint64_t elections, deltas, fulls; /* deltas, fulls: installs offered */
     struct buf *transcript;            /* borrowed; NULL: not wanted */
     char error[512];
@@ -156,8 +156,7 @@ bool model_persist(struct model *model, struct model_node *node, unsigned ticket
 bool model_apply(struct model *model, struct model_node *node, unsigned entries);
 bool model_deliver(struct model *model, node_id from, node_id to, int kind, unsigned n);
 bool model_stream(struct model *model, node_id from, node_id to, bool ok); /* ends an install */
-void model_crash(struct model *model, struct model_node *node, unsigned keep_tickets,
-                 bool keep_all);
+void model_crash(struct model *model, struct model_node *node, unsigned keep_tickets, bool keep_all);
 void model_restart(struct model *model, struct model_node *node);
 void model_drop_link(struct model *model, node_id from, node_id to);
 bool model_settle(struct model *model, const bool in[MODEL_NODES_MAX + 1], unsigned max_rounds);
@@ -190,13 +189,10 @@ raft_term model_log_term(const struct model_log *log, raft_index index); /* base
 struct checker *checker_new(void);
 void checker_free(struct checker *checker);
 enum step checker_run(struct model *model);
-void checker_on_send(struct model *model, struct model_node *node,
-                     const struct raft_packet *packet);
+void checker_on_send(struct model *model, struct model_node *node, const struct raft_packet *packet);
 /* Called when the core creates a packet, before it may be sent. */
-void checker_on_packet(struct model *model, struct model_node *node,
-                       const struct raft_packet *packet);
-void checker_on_apply(struct model *model, struct model_node *node, raft_index index,
-                      const struct model_entry *entry);
+void checker_on_packet(struct model *model, struct model_node *node, const struct raft_packet *packet);
+void checker_on_apply(struct model *model, struct model_node *node, raft_index index, const struct model_entry *entry);
 /* Checks a leader's commit index with what it knew at that time. */
 void checker_on_commit(struct model *model, struct model_node *node);
 void checker_on_install(struct model *model, struct model_node *node);

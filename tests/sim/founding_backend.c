@@ -6,11 +6,14 @@
  *   I45  what was acknowledged in a cluster is readable in it, wherever a linearizable read is answered
  *   I46  a node never changes to another cluster, and no cluster begins beside one that has data
  *   I47  at the end one cluster accepts writes: nodes that can be in it are, and no stranger stops it
+ *        and a node that starts beside its cluster with an old or empty data directory accepts no message
  *
  *     cluster nodes=3 on=founding [slots=2] [seed=7]
  *     start N [alone=1]   crash N [lose=unsynced]   wipe N   restore N   cut 1,2|3   heal   run MS [delay=ms] [loss=%]
  *     send N [count=]     read N                    expect empty|member|refuses N
- *     aside N             (its folder is kept, and it gets an empty one)   return N   (and gets the old one back) */
+ *     aside N             (its folder is kept, and it gets an empty one)   return N   (and gets the old one back)
+ *     copy N              (a node that is alone restarts, and its folder is copied)
+ *     relapse N [alone=1] [empty=1]   (it runs for a while on that copy, or on an empty folder, beside its cluster) */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,15 +37,18 @@ struct founding {
     struct world *world;
     struct sent sents[SENT_MAX];
     unsigned sents_count, number;
-    struct cluster_identity
-        last[WORLD_NODES_MAX + 1]; /* of each node's data directory; none: it was empty */
+    struct cluster_identity last[WORLD_NODES_MAX + 1]; /* of each node's data directory; none: it was empty */
     bool was_wiped;
     struct aside {
         struct memdisk *disk; /* owned; NULL: none */
         struct cluster_identity cluster;
-        uint64_t known[WORLD_NODES_MAX + 1], known_boots[WORLD_NODES_MAX + 1],
-            known_starts[WORLD_NODES_MAX + 1];
+        uint64_t known[WORLD_NODES_MAX + 1], known_boots[WORLD_NODES_MAX + 1], known_starts[WORLD_NODES_MAX + 1];
     } asides[WORLD_NODES_MAX + 1];
+    struct copy {
+        struct memdisk *disk; /* owned; NULL: none */
+        struct cluster_identity cluster;
+        uint64_t boot;
+    } copies[WORLD_NODES_MAX + 1];
     struct cluster_identity singles[SINGLES_MAX]; /* clusters that had one node */
     unsigned singles_count;
     bool has_begun, has_grown, has_disputed; /* for the tally */
@@ -63,14 +69,10 @@ static void no_packet(struct machine *machine, const struct raft_packet *packet)
 }
 static void failed(struct machine *machine, enum err err, const char *text)
 {
-    world_fail(machine->world, "I10: node %llu fails: %s: %s", LLU(machine->id), err_slug(err),
-               text);
+    world_fail(machine->world, "I10: node %llu fails: %s: %s", LLU(machine->id), err_slug(err), text);
 }
-static const struct world_observer observer = {.started = nothing,
-                                               .turned = nothing,
-                                               .disk_ran = no_disk,
-                                               .sent = no_packet,
-                                               .failed = failed};
+static const struct world_observer observer = {
+    .started = nothing, .turned = nothing, .disk_ran = no_disk, .sent = no_packet, .failed = failed};
 
 static struct node *live(struct founding *founding, node_id id)
 {
@@ -87,10 +89,9 @@ static uint32_t count_members(const struct node *node)
 
 static bool was_single(const struct founding *founding, const struct cluster_identity *cluster)
 {
-    for (unsigned i = 0; i < founding->singles_count; i++) {
+    for (unsigned i = 0; i < founding->singles_count; i++)
         if (cluster_identity_is_same(&founding->singles[i], cluster))
             return true;
-    }
     return false;
 }
 
@@ -147,8 +148,7 @@ static enum step restore(struct founding *founding, node_id id)
     if (machine_open_store(machine, true, NULL) != OK)
         return STEP_NOTHING;
     store_value_init(&value);
-    bool is_grown = store_get_slot_value(machine->store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, &value,
-                                         &bytes) == OK;
+    bool is_grown = store_get_slot_value(machine->store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, &value, &bytes) == OK;
     store_value_done(&value);
     uint64_t random = rng_next(&world->rng);
     memcpy(next.id, &random, sizeof(random));
@@ -163,8 +163,7 @@ static enum step restore(struct founding *founding, node_id id)
     machine->store = NULL;
     if (err != OK)
         return STEP_NOTHING;
-    for (unsigned i = 0, count = founding->sents_count;
-         i < count && founding->sents_count < SENT_MAX; i++) {
+    for (unsigned i = 0, count = founding->sents_count; i < count && founding->sents_count < SENT_MAX; i++) {
         if (cluster_identity_is_same(&founding->sents[i].cluster, &old)) {
             founding->sents[founding->sents_count] = founding->sents[i];
             founding->sents[founding->sents_count++].cluster = next;
@@ -179,6 +178,7 @@ static enum step wipe(struct founding *founding, node_id id)
     if (live(founding, id) != NULL || founding->world->machines[id].boots == 0)
         return STEP_NOTHING;
     world_wipe(founding->world, id);
+    buf_clear(&founding->world->machines[id].alarms);
     founding->last[id] = (struct cluster_identity){0};
     founding->was_wiped = true;
     return STEP_OK;
@@ -261,12 +261,9 @@ static enum err send(struct founding *founding, node_id id)
     char text[16];
     unsigned number = ++founding->number, at = number % CHANNELS;
     (void)snprintf(text, sizeof(text), "%u", number);
-    struct command_message message = {.payload = bytes_of_string(text),
-                                      .payload_encoding = PAYLOAD_UTF8};
-    struct command_part part = {
-        .channel = channel_of(at), .messages = &message, .messages_count = 1};
-    const struct command command = {.kind = COMMAND_APPEND,
-                                    .append = {.parts = &part, .parts_count = 1}};
+    struct message_body message = {.payload = bytes_of_string(text), .payload_encoding = PAYLOAD_UTF8};
+    struct command_part part = {.channel = channel_of(at), .messages = &message, .messages_count = 1};
+    const struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     struct op op = {.call = {.kind = NODE_CALL_COMMAND,
                              .slot = channel_slot(part.channel, world->slots),
                              .command = command_encode(&command)}};
@@ -274,8 +271,7 @@ static enum err send(struct founding *founding, node_id id)
     enum err err = run_call(founding, id, &op);
     if (err == OK && founding->sents_count < SENT_MAX)
         founding->sents[founding->sents_count++] = (struct sent){cluster, number, at};
-    msg_result_free(op.call.result);
-    blob_unref(op.call.answer);
+    node_call_free_result(&op.call);
     return err;
 }
 
@@ -283,10 +279,9 @@ static bool has_message(const struct msg_page *page, unsigned number)
 {
     char text[16];
     (void)snprintf(text, sizeof(text), "%u", number);
-    for (uint32_t i = 0; i < page->messages_count; i++) {
-        if (bytes_is_equal(page->messages[i].payload, bytes_of_string(text)))
+    for (uint32_t i = 0; i < page->messages_count; i++)
+        if (bytes_is_equal(page->messages[i].body.payload, bytes_of_string(text)))
             return true;
-    }
     return false;
 }
 
@@ -299,13 +294,12 @@ static enum err read_all(struct founding *founding, node_id id)
     for (unsigned at = 0; at < CHANNELS && world->error[0] == '\0'; at++) {
         struct op op = {.call = {.kind = NODE_CALL_READ,
                                  .slot = channel_slot(channel_of(at), world->slots),
-                                 .consistency = NODE_LINEARIZABLE}};
+                                 .read.consistency = NODE_LINEARIZABLE}};
         if (run_call(founding, id, &op) != OK)
             continue;
         struct arena arena;
         struct msg_answer answer;
-        const struct msg_query query = {.kind = MSG_QUERY_PAGE,
-                                        .page = {.channel = channel_of(at), .limit = 1000}};
+        const struct msg_query query = {.kind = MSG_QUERY_PAGE, .page = {.channel = channel_of(at), .limit = 1000}};
         arena_init(&arena);
         if (node_ask(world_node(world, id), &query, &arena, &answer, NULL) == OK) {
             ret = OK;
@@ -313,8 +307,8 @@ static enum err read_all(struct founding *founding, node_id id)
                 const struct sent *sent = &founding->sents[i];
                 if (sent->channel == at && cluster_identity_is_same(&sent->cluster, &cluster) &&
                     !has_message(&answer.page, sent->number))
-                    world_fail(world, "I45: node %llu does not have message %u of the cluster %s",
-                               LLU(id), sent->number, cluster_identity_text(&cluster).text);
+                    world_fail(world, "I45: node %llu does not have message %u of the cluster %s", LLU(id),
+                               sent->number, cluster_identity_text(&cluster).text);
             }
         }
         arena_done(&arena);
@@ -346,6 +340,81 @@ static enum step expect(struct founding *founding, const char *what, node_id id)
     return STEP_UNKNOWN;
 }
 
+static enum step copy(struct founding *founding, node_id id)
+{
+    struct world *world = founding->world;
+    struct machine *machine = &world->machines[id];
+    if (machine->node == NULL || founding->copies[id].disk != NULL || cluster_identity_is_none(&founding->last[id]) ||
+        node_members(machine->node)->revision > 0 || count_members(machine->node) != 1)
+        return STEP_NOTHING;
+    world_crash(world, id, MEMDISK_KEEP_ALL);
+    founding->copies[id] = (struct copy){memdisk_clone(machine->disk), founding->last[id], machine->disk_boot};
+    return start(founding, id, machine->is_alone);
+}
+
+/* All other nodes are up in the cluster of this one, and have met it since start `boot`. */
+static bool is_surrounded(struct founding *founding, node_id id, uint64_t boot)
+{
+    struct world *world = founding->world;
+    for (node_id other = 1; other <= world->nodes; other++) {
+        const struct node *node = live(founding, other);
+        if (other != id &&
+            (node == NULL || !cluster_identity_is_same(node_identity(node), &founding->last[id]) ||
+             members_find(node_members(node), id) == NULL || world->machines[other].known_boots[id] <= boot))
+            return false;
+    }
+    return world->nodes > 1;
+}
+
+static void expect_silence(struct founding *founding, node_id id, bool may_read)
+{
+    for (int i = 0; i < 20 && founding->world->error[0] == '\0'; i++) {
+        if (send(founding, id) == OK || (!may_read && read_all(founding, id) == OK))
+            world_fail(founding->world, "I47: node %llu serves beside its cluster", LLU(id));
+        (void)world_run(founding->world, 300);
+    }
+}
+
+/* The node must not serve: not at first, when nothing has arrived yet, and not after a restart without its peers. */
+static enum step relapse(struct founding *founding, node_id id, bool is_alone, bool is_empty)
+{
+    struct world *world = founding->world;
+    struct machine *machine = &world->machines[id];
+    const struct copy *old = &founding->copies[id];
+    bool has_copy = old->disk != NULL && cluster_identity_is_same(&old->cluster, &founding->last[id]);
+    if (!(is_empty ? is_alone : has_copy) || !is_surrounded(founding, id, is_empty ? 0 : old->boot))
+        return STEP_NOTHING;
+    world_crash(world, id, MEMDISK_KEEP_ALL);
+    const struct machine before = *machine;
+    machine->disk = memdisk_new();
+    machine->alarms = BUF_INIT;
+    world_wipe(world, id);
+    if (!is_empty) {
+        memdisk_free(machine->disk);
+        machine->disk = memdisk_clone(old->disk);
+    }
+    for (int round = 0; round < 2; round++) {
+        world_cut(world, 0, id, true);
+        (void)start(founding, id, is_alone);
+        if (world->error[0] == '\0' && send(founding, id) == OK)
+            world_fail(world, "I47: node %llu serves before it has asked", LLU(id));
+        if (round == 0)
+            world_cut(world, 0, 0, false);
+        expect_silence(founding, id, is_empty);
+        world_crash(world, id, MEMDISK_KEEP_ALL);
+    }
+    world_cut(world, 0, 0, false);
+    world_wipe(world, id);
+    memdisk_free(machine->disk);
+    buf_done(&machine->alarms);
+    machine->disk = before.disk;
+    machine->alarms = before.alarms;
+    memcpy(machine->known, before.known, sizeof(before.known));
+    memcpy(machine->known_boots, before.known_boots, sizeof(before.known_boots));
+    memcpy(machine->known_starts, before.known_starts, sizeof(before.known_starts));
+    return start(founding, id, false);
+}
+
 static enum step cut(struct founding *founding, const char *sides)
 {
     char left[32];
@@ -355,8 +424,7 @@ static enum step cut(struct founding *founding, const char *sides)
     if (bar == NULL || (size_t)(bar - sides) >= sizeof(left))
         return STEP_UNKNOWN;
     (void)snprintf(left, sizeof(left), "%.*s", (int)(bar - sides), sides);
-    if (!ids_parse(left, a, WORLD_NODES_MAX, &a_count) ||
-        !ids_parse(bar + 1, b, WORLD_NODES_MAX, &b_count))
+    if (!ids_parse(left, a, WORLD_NODES_MAX, &a_count) || !ids_parse(bar + 1, b, WORLD_NODES_MAX, &b_count))
         return STEP_UNKNOWN;
     for (size_t i = 0; i < a_count; i++) {
         for (size_t k = 0; k < b_count; k++) {
@@ -373,9 +441,7 @@ static enum step run_command(struct founding *founding, const struct words *word
     const char *verb = words->word[0], *first = words->words_count > 1 ? words->word[1] : "";
     uint64_t id = 0;
     if (strcmp(verb, "expect") == 0)
-        return words->words_count > 2 && number_parse(words->word[2], &id)
-                   ? expect(founding, first, id)
-                   : STEP_UNKNOWN;
+        return words->words_count > 2 && number_parse(words->word[2], &id) ? expect(founding, first, id) : STEP_UNKNOWN;
     if (strcmp(verb, "cut") == 0)
         return cut(founding, first);
     if (strcmp(verb, "heal") == 0) {
@@ -397,6 +463,10 @@ static enum step run_command(struct founding *founding, const struct words *word
         return start(founding, id, words_number(words, "alone", 0) != 0);
     if (strcmp(verb, "restore") == 0)
         return restore(founding, id);
+    if (strcmp(verb, "copy") == 0)
+        return copy(founding, id);
+    if (strcmp(verb, "relapse") == 0)
+        return relapse(founding, id, words_number(words, "alone", 0) != 0, words_number(words, "empty", 0) != 0);
     if (strcmp(verb, "wipe") == 0)
         return wipe(founding, id);
     if (strcmp(verb, "aside") == 0)
@@ -430,15 +500,13 @@ static enum step command(void *self, const struct words *words)
 /* ---- the end ------------------------------------------------------------------------------------ */
 /* What the nodes are when all of them have started for the last time. */
 struct outcome {
-    struct cluster_identity
-        cluster;       /* that should accept writes in the end; none: one that begins now */
-    unsigned clusters; /* how many there are */
-    bool has_quorum;   /* of `cluster` */
+    struct cluster_identity cluster; /* that should accept writes in the end; none: one that begins now */
+    unsigned clusters;               /* how many there are */
+    bool has_quorum;                 /* of `cluster` */
     bool all_can_join;
 };
 
-static bool has_quorum(struct founding *founding, const struct cluster_identity *cluster,
-                       const struct members *table)
+static bool has_quorum(struct founding *founding, const struct cluster_identity *cluster, const struct members *table)
 {
     uint32_t intact = 0, rows = 0;
     for (uint32_t i = 0; i < table->rows_count; i++) {
@@ -494,8 +562,7 @@ static bool is_reached(void *arg)
     struct founding *founding = goal->founding;
     for (node_id id = 1; id <= founding->world->nodes; id++) {
         const struct node *node = world_node(founding->world, id);
-        if (cluster_identity_is_none(node_identity(node)) ||
-            count_members(node) != founding->world->nodes)
+        if (cluster_identity_is_none(node_identity(node)) || count_members(node) != founding->world->nodes)
             return false;
     }
     return true;
@@ -511,8 +578,7 @@ static void check_end(struct founding *founding, const struct outcome *outcome)
         (void)read_all(founding, id);
         const struct cluster_identity *own = node_identity(world_node(world, id));
         bool is_expected =
-            outcome->has_quorum &&
-            (outcome->all_can_join || cluster_identity_is_same(own, &outcome->cluster));
+            outcome->has_quorum && (outcome->all_can_join || cluster_identity_is_same(own, &outcome->cluster));
         enum err err = send(founding, id);
         if (err != OK && is_expected)
             world_fail(world, "I47: node %llu takes no message: %s", LLU(id), err_slug(err));
@@ -576,6 +642,8 @@ static void unmake(void *self)
     for (node_id id = 1; id <= founding->world->nodes; id++) {
         if (founding->asides[id].disk != NULL)
             memdisk_free(founding->asides[id].disk);
+        if (founding->copies[id].disk != NULL)
+            memdisk_free(founding->copies[id].disk);
     }
     world_free(founding->world);
     free(founding);

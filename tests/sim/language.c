@@ -59,10 +59,9 @@ bool words_parse(struct words *words, const char *line)
 
 const char *words_option(const struct words *words, const char *key)
 {
-    for (int i = 0; i < words->options_count; i++) {
+    for (int i = 0; i < words->options_count; i++)
         if (strcmp(words->key[i], key) == 0)
             return words->value[i];
-    }
     return NULL;
 }
 

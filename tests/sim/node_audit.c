@@ -10,7 +10,7 @@
 #include "node_expect.h"
 #include "node_witness.h"
 
-enum { CONVERGE_TICKS = 900, JOB_SECONDS = 120, HEAL_SECONDS = 120, TRIES = 5, SETTLE_MS = 5000 };
+enum { JOB_SECONDS = 120, HEAL_SECONDS = 120, TRIES = 5, SETTLE_MS = 5000 };
 
 struct audit {
     struct world *world;
@@ -53,14 +53,12 @@ static bool is_sound(const struct audit *audit, node_id id)
 
 static bool are_sound(const struct audit *audit, const struct raft_config *config)
 {
-    for (uint8_t i = 0; i < config->voters_count; i++) {
+    for (uint8_t i = 0; i < config->voters_count; i++)
         if (!is_sound(audit, config->voters[i]))
             return false;
-    }
-    for (uint8_t i = 0; i < config->learners_count; i++) {
+    for (uint8_t i = 0; i < config->learners_count; i++)
         if (!is_sound(audit, config->learners[i]))
             return false;
-    }
     return true;
 }
 
@@ -68,13 +66,11 @@ static bool are_sound(const struct audit *audit, const struct raft_config *confi
  * channel may have deleted the message everywhere. */
 static bool is_missing(const struct audit *audit)
 {
-    const struct witness_channel *channel =
-        witness_channel(audit->world->sim->witness, audit->slot, audit->channel);
+    const struct witness_channel *channel = witness_channel(audit->world->sim->witness, audit->slot, audit->channel);
     struct store_value value;
     struct row_message row;
     store_value_init(&value);
-    enum err err = store_get_message(audit->victim->store, NULL, audit->slot, audit->channel,
-                                     audit->seq, &value, &row);
+    enum err err = store_get_message(audit->victim->store, NULL, audit->slot, audit->channel, audit->seq, &value, &row);
     store_value_done(&value);
     return err == ERR_NOT_FOUND && channel->messages[audit->seq - 1].delete_index == 0;
 }
@@ -83,17 +79,15 @@ static void lose_row(struct audit *audit, struct machine *machine, struct rng *r
 {
     struct channel channel;
     uint64_t seq = find_message(&audit->world->sim->witness->slots[audit->slot], rng, &channel);
-    if (seq == 0 ||
-        store_flush(machine->store, NULL) != OK) /* nothing is applied again without it */
+    if (seq == 0 || store_flush(machine->store, NULL) != OK) /* nothing is applied again without it */
         return;
     world_crash(audit->world, machine->id, MEMDISK_KEEP_ALL);
     if (sim_lose_row(machine, audit->slot, channel, seq)) {
         audit->victim = machine;
         audit->channel = channel;
         audit->seq = seq;
-        world_note(audit->world, "node %llu loses message %llu of %.*s in slot %u",
-                   LLU(machine->id), LLU(seq), (int)channel.id.len, (const char *)channel.id.data,
-                   audit->slot);
+        world_note(audit->world, "node %llu loses message %llu of %.*s in slot %u", LLU(machine->id), LLU(seq),
+                   (int)channel.id.len, (const char *)channel.id.data, audit->slot);
         tally_add(&audit->world->sim->events, "LOST_ROW", 1);
     }
     sim_start(machine);
@@ -110,24 +104,24 @@ static enum step judge(const struct audit *audit, const struct node_job *job)
         bool is_victim = audit->victim != NULL && audit->victim->id == item->node;
         bool is_absent = audit->absent != NULL && audit->absent->id == item->node;
         bool is_unchecked = strcmp(item->result, "unchecked") == 0;
-        world_note(audit->world, "slot %u of node %llu: %s %s", item->slot, LLU(item->node),
-                   item->result, item->reason);
+        world_note(audit->world, "slot %u of node %llu: %s %s", item->slot, LLU(item->node), item->result,
+                   item->reason);
         members += item->node != 0;
         if (is_absent && !is_unchecked)
-            return step_fail(audit->world, "I33: node %llu is down, and %s in slot %u",
-                             LLU(item->node), item->result, item->slot);
+            return step_fail(audit->world, "I33: node %llu is down, and %s in slot %u", LLU(item->node), item->result,
+                             item->slot);
         if (is_unchecked)
             is_whole &= is_absent || (item->node == 0 && audit->absent != NULL);
         else if (item->node != 0 && is_diverged && !is_victim)
-            return step_fail(audit->world, "I32: a check says that node %llu differs in slot %u",
-                             LLU(item->node), item->slot);
+            return step_fail(audit->world, "I32: a check says that node %llu differs in slot %u", LLU(item->node),
+                             item->slot);
         else if (is_victim && !is_diverged && is_missing(audit))
-            return step_fail(audit->world, "I31: a check finds node %llu equal in slot %u",
-                             LLU(item->node), item->slot);
+            return step_fail(audit->world, "I31: a check finds node %llu equal in slot %u", LLU(item->node),
+                             item->slot);
     }
     if (is_whole && members != audit->members)
-        return step_fail(audit->world, "I33: a check of slot %u reports %u members, not %u",
-                         audit->slot, members, audit->members);
+        return step_fail(audit->world, "I33: a check of slot %u reports %u members, not %u", audit->slot, members,
+                         audit->members);
     return is_whole ? STEP_OK : STEP_NOTHING;
 }
 
@@ -171,11 +165,9 @@ static enum step wait_healed(const struct audit *audit)
             return audit->world->error[0] == '\0' ? STEP_OK : STEP_FAILED;
         }
         if (!world_run(audit->world, 1000) || !machine_is_live(machine))
-            return step_fail(audit->world, "I39: node %llu ends while it is healed",
-                             LLU(machine->id));
+            return step_fail(audit->world, "I39: node %llu ends while it is healed", LLU(machine->id));
     }
-    return step_fail(audit->world, "I31: node %llu is not healed in slot %u", LLU(machine->id),
-                     audit->slot);
+    return step_fail(audit->world, "I31: node %llu is not healed in slot %u", LLU(machine->id), audit->slot);
 }
 
 static enum step check_until(const struct audit *audit)
@@ -219,8 +211,7 @@ enum step verb_audit(struct world *world, const struct words *words)
      * for hours. */
     for (node_id id = 1; id <= world->nodes; id++)
         world_tell_gone(world, id);
-    struct machine *machine =
-        &world->machines[config->voters[rng_below(&rng, config->voters_count)]];
+    struct machine *machine = &world->machines[config->voters[rng_below(&rng, config->voters_count)]];
     uint64_t what = config->voters_count > 2 ? rng_below(&rng, 4) : 0; /* 0: no fault */
     if (what == 1) {
         audit.absent = machine;

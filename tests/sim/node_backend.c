@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/alloc.h"
 #include "base/check.h"
 #include "node_clients.h"
 #include "node_expect.h"
@@ -12,14 +13,14 @@
 
 enum { STALL_MAX_MS = 100000 };
 
-#define SEAT(name)                                                                                 \
-    struct machine *name = machine_at(world, words, 1);                                            \
-    if (name == NULL)                                                                              \
+#define SEAT(name)                                                                                                     \
+    struct machine *name = machine_at(world, words, 1);                                                                \
+    if (name == NULL)                                                                                                  \
         return STEP_UNKNOWN;
 
-#define LIVE(name)                                                                                 \
-    SEAT(name)                                                                                     \
-    if (!machine_is_live(name))                                                                    \
+#define LIVE(name)                                                                                                     \
+    SEAT(name)                                                                                                         \
+    if (!machine_is_live(name))                                                                                        \
         return STEP_NOTHING;
 
 static struct machine *machine_at(struct world *world, const struct words *words, int place)
@@ -83,11 +84,10 @@ static enum step do_run(struct world *world, const struct words *words)
     uint64_t ms;
     if (words->words_count < 2 || !number_parse(words->word[1], &ms))
         return STEP_UNKNOWN;
-    world->weather =
-        (struct weather){.loss_percent = (unsigned)words_number(words, "loss", 0),
-                         .dup_percent = (unsigned)words_number(words, "dup", 0),
-                         .reorder_percent = (unsigned)words_number(words, "reorder", 0),
-                         .delay_ms = (unsigned)words_number(words, "delay", 0)};
+    world->weather = (struct weather){.loss_percent = (unsigned)words_number(words, "loss", 0),
+                                      .dup_percent = (unsigned)words_number(words, "dup", 0),
+                                      .reorder_percent = (unsigned)words_number(words, "reorder", 0),
+                                      .delay_ms = (unsigned)words_number(words, "delay", 0)};
     (void)world_run(world, ms);
     world->weather = (struct weather){0};
     return STEP_OK;
@@ -109,8 +109,7 @@ static enum step do_wall(struct world *world, const struct words *words)
     if (words->words_count < 3)
         return STEP_UNKNOWN;
     bool is_right = strcmp(words->word[2], "right") == 0;
-    machine->wall_shift_ms =
-        is_right ? 0 : machine->wall_shift_ms + strtoll(words->word[2], NULL, 10);
+    machine->wall_shift_ms = is_right ? 0 : machine->wall_shift_ms + strtoll(words->word[2], NULL, 10);
     return STEP_OK;
 }
 
@@ -146,6 +145,31 @@ static enum step do_campaign(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
+static void free_call(struct node_call *call, void *arg)
+{
+    (void)arg;
+    node_call_free_result(call);
+    free(call);
+}
+
+/* full-sync N to=M [slot=]: an operator asks node N for a full copy of M's replica. */
+static enum step do_full_sync(struct world *world, const struct words *words)
+{
+    LIVE(machine)
+    struct node_call *call = alloc_zero(sizeof(*call));
+    call->kind = NODE_CALL_FULL_SYNC;
+    call->slot = (slot_id)words_number(words, "slot", 0);
+    call->deadline_ms = machine_now_ms(machine) + 1000;
+    call->on_done = free_call;
+    call->full_sync.node = words_number(words, "to", 0);
+    if (node_call_start(machine->node, call, NULL) != OK) {
+        free(call);
+        return STEP_NOTHING;
+    }
+    machine_turn(machine);
+    return STEP_OK;
+}
+
 static enum step do_elect(struct world *world, const struct words *words)
 {
     slot_id slot;
@@ -159,8 +183,7 @@ static enum step do_elect(struct world *world, const struct words *words)
         node_group_touch(machine->node, s);
         machine_turn(machine);
         if (world_settle(world, NULL) && world_leader(world, s) != machine->id)
-            world_fail(world, "node %llu does not lead slot %u after its campaign",
-                       LLU(machine->id), s);
+            world_fail(world, "node %llu does not lead slot %u after its campaign", LLU(machine->id), s);
     }
     return STEP_OK;
 }
@@ -185,20 +208,23 @@ static enum step do_drain(struct world *world, const struct words *words)
 }
 
 /* ---- clients ------------------------------------------------------------------------------------------ */
-#define CLIENT_VERB(name, function)                                                                \
-    static enum step name(struct world *world, const struct words *words)                          \
-    {                                                                                              \
-        LIVE(machine)                                                                              \
-        enum step step = function(world->sim->clients, machine, words);                            \
-        if (step == STEP_OK)                                                                       \
-            machine_turn(machine);                                                                 \
-        return step;                                                                               \
+#define CLIENT_VERB(name, function)                                                                                    \
+    static enum step name(struct world *world, const struct words *words)                                              \
+    {                                                                                                                  \
+        LIVE(machine)                                                                                                  \
+        enum step step = function(world->sim->clients, machine, words);                                                \
+        if (step == STEP_OK)                                                                                           \
+            machine_turn(machine);                                                                                     \
+        return step;                                                                                                   \
     }
 CLIENT_VERB(do_send, clients_send)
 CLIENT_VERB(do_retry, clients_retry)
 CLIENT_VERB(do_delete, clients_delete)
 CLIENT_VERB(do_retain, clients_retain)
+CLIENT_VERB(do_forget, clients_forget)
+CLIENT_VERB(do_consume, clients_consume)
 CLIENT_VERB(do_read, clients_read)
+CLIENT_VERB(do_sync, clients_sync)
 
 /* ---- network -------------------------------------------------------------------------------------------- */
 enum link_verb { LINK_DELIVER, LINK_DROP, LINK_DUP, LINK_HOLD, LINK_RELEASE, LINK_REORDER };
@@ -239,8 +265,7 @@ static bool parcel_do(struct world *world, struct parcel *parcel, enum link_verb
     return false;
 }
 
-static bool link_do(struct world *world, node_id from, node_id to, int kind, unsigned n,
-                    enum link_verb verb)
+static bool link_do(struct world *world, node_id from, node_id to, int kind, unsigned n, enum link_verb verb)
 {
     struct list *queue = &world->links[from][to], *item = queue->next;
     uint32_t left = world->link_counts[from][to];
@@ -273,18 +298,17 @@ static enum step do_link(struct world *world, const struct words *words, enum li
         return did(world_deliver(world, from, to, kind, n) > 0);
     bool any = false;
     for (node_id a = 1; a <= world->nodes; a++) {
-        for (node_id b = 1; b <= world->nodes; b++) {
+        for (node_id b = 1; b <= world->nodes; b++)
             if ((from == 0 || a == from) && (to == 0 || b == to))
                 any |= link_do(world, a, b, kind, n, verb);
-        }
     }
     return did(any);
 }
 
-#define LINK_VERB(name, verb)                                                                      \
-    static enum step name(struct world *world, const struct words *words)                          \
-    {                                                                                              \
-        return do_link(world, words, verb);                                                        \
+#define LINK_VERB(name, verb)                                                                                          \
+    static enum step name(struct world *world, const struct words *words)                                              \
+    {                                                                                                                  \
+        return do_link(world, words, verb);                                                                            \
     }
 LINK_VERB(do_deliver, LINK_DELIVER)
 LINK_VERB(do_drop, LINK_DROP)
@@ -293,10 +317,18 @@ LINK_VERB(do_hold, LINK_HOLD)
 LINK_VERB(do_release, LINK_RELEASE)
 LINK_VERB(do_reorder, LINK_REORDER)
 
-/* cut 1|2,3: in both directions between the sides. cut 1->2: in one direction. */
+/* cut 1|2,3: in both directions between the sides. cut 1->2: in one direction. cut slot=S: all Raft packets
+ * of one slot are lost. */
 static enum step do_cut(struct world *world, const struct words *words)
 {
     node_id from, to;
+    slot_id slot;
+    if (words_option(words, "slot") != NULL) {
+        if (!slot_at(world, words, 1, &slot))
+            return STEP_UNKNOWN;
+        world->sim->is_slot_cut[slot] = true;
+        return STEP_OK;
+    }
     if (words->words_count < 2)
         return STEP_UNKNOWN;
     if (strstr(words->word[1], "->") != NULL) {
@@ -313,8 +345,7 @@ static enum step do_cut(struct world *world, const struct words *words)
     left[bar - words->word[1]] = '\0';
     uint64_t a[WORLD_NODES_MAX], b[WORLD_NODES_MAX];
     size_t a_count, b_count;
-    if (!ids_parse(left, a, WORLD_NODES_MAX, &a_count) ||
-        !ids_parse(bar + 1, b, WORLD_NODES_MAX, &b_count))
+    if (!ids_parse(left, a, WORLD_NODES_MAX, &a_count) || !ids_parse(bar + 1, b, WORLD_NODES_MAX, &b_count))
         return STEP_UNKNOWN;
     for (size_t i = 0; i < a_count; i++) {
         for (size_t j = 0; j < b_count; j++) {
@@ -332,6 +363,7 @@ static enum step do_heal(struct world *world, const struct words *words)
     (void)words;
     memset(world->is_cut, 0, sizeof(world->is_cut));
     memset(world->is_clogged, 0, sizeof(world->is_clogged));
+    memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
     return STEP_OK;
 }
 
@@ -388,7 +420,7 @@ static enum step do_crash(struct world *world, const struct words *words)
     if (words_number(words, "job", 0) != 0 && machine->fatal == OK)
         (void)machine_disk(machine, true);
     if (words_number(words, "tear", 0) != 0 && keep != MEMDISK_KEEP_ALL && machine->dir == NULL)
-        memdisk_tear_promise(machine->disk);
+        machine_tear_promise(machine);
     world_crash(world, machine->id, keep);
     return STEP_OK;
 }
@@ -430,8 +462,9 @@ static enum step do_disk(struct world *world, const struct words *words)
 static enum step do_stall(struct world *world, const struct words *words)
 {
     SEAT(machine)
-    machine->is_disk_stalled = machine->is_background_stalled =
-        strcmp(words->word[0], "stall") == 0;
+    machine->are_reads_stalled = strcmp(words->word[0], "stall") == 0;
+    if (words_number(words, "reads", 0) == 0)
+        machine->is_disk_stalled = machine->is_background_stalled = machine->are_reads_stalled;
     return STEP_OK;
 }
 
@@ -442,6 +475,17 @@ static enum step do_slow(struct world *world, const struct words *words)
     if (words->words_count < 3 || !number_parse(words->word[2], &machine->slow_ms))
         return STEP_UNKNOWN;
     return machine->slow_ms > STALL_MAX_MS ? STEP_UNKNOWN : STEP_OK;
+}
+
+/* slow-reads N MS [evict=n]: see machine_slow_reads. */
+static enum step do_slow_reads(struct world *world, const struct words *words)
+{
+    uint64_t ms, n = words_number(words, "evict", UINT32_MAX);
+    SEAT(machine)
+    if (words->words_count < 3 || !number_parse(words->word[2], &ms) || ms > STALL_MAX_MS || n > UINT32_MAX)
+        return STEP_UNKNOWN;
+    machine_slow_reads(machine, ms, (uint32_t)n);
+    return STEP_OK;
 }
 
 /* fail-write|fail-sync N present|absent [n=1], fail-promise|fail-read N [n=1]: the n-th
@@ -465,15 +509,6 @@ static enum step do_fail(struct world *world, const struct words *words)
     return STEP_OK;
 }
 
-/* disk-space N free=BYTES: sets the free space. Without a number there is enough. */
-static enum step do_disk_space(struct world *world, const struct words *words)
-{
-    SEAT(machine)
-    uint64_t all = (uint64_t)1 << 40;
-    memdisk_set_space(machine->disk, words_number(words, "free", all), all);
-    return STEP_OK;
-}
-
 /* forget-log N [slot] to=K: the end of the log is lost, but not the promise file. */
 static enum step do_forget_log(struct world *world, const struct words *words)
 {
@@ -481,9 +516,8 @@ static enum step do_forget_log(struct world *world, const struct words *words)
     SEAT(machine)
     if (!slot_at(world, words, 2, &slot))
         return STEP_UNKNOWN;
-    if (machine->node != NULL || machine->history->is_damaged ||
-        !world_may_forget(world, machine->id) || !world_others_remember(world, machine->id) ||
-        (machine->dir == NULL && !machine->disk->has_database))
+    if (machine->node != NULL || machine->history->is_damaged || !world_may_forget(world, machine->id) ||
+        !world_others_remember(world, machine->id) || (machine->dir == NULL && !machine->disk->has_database))
         return STEP_NOTHING;
     return did(sim_forget_log(machine, slot, words_number(words, "to", 0)));
 }
@@ -502,11 +536,13 @@ static const struct {
     {"elect", do_elect},
     {"transfer", do_transfer},
     {"drain", do_drain},
+    {"full-sync", do_full_sync},
     {"send", do_send},
     {"retry", do_retry},
     {"delete", do_delete},
     {"retain", do_retain},
     {"read", do_read},
+    {"sync", do_sync},
     {"deliver", do_deliver},
     {"drop", do_drop},
     {"dup", do_dup},
@@ -527,16 +563,21 @@ static const struct {
     {"stall", do_stall},
     {"unstall", do_stall},
     {"slow", do_slow},
+    {"slow-reads", do_slow_reads},
     {"fail-write", do_fail},
     {"fail-sync", do_fail},
     {"fail-promise", do_fail},
     {"fail-read", do_fail},
-    {"disk-space", do_disk_space},
+    {"disk-space", verb_disk_space},
     {"forget-log", do_forget_log},
     {"expect", verb_expect},
     {"serve", verb_serve},
+    {"serve-full", verb_serve_full},
+    {"quiet", verb_quiet},
     {"member", verb_member},
     {"wipe", verb_wipe},
+    {"forget", do_forget},
+    {"consume", do_consume},
     {"erase-user", verb_erase_user},
     {"unblock", verb_unblock},
     {"build", verb_build},

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "msg/msg.h"
+#include "node/engine/engine.h"
 #include "node_witness.h"
 #include "node_sim.h"
 #include "base/map.h"
@@ -49,8 +50,8 @@ static void note_vote(struct machine *machine, const struct raft_packet *packet,
 {
     struct told *told = &machine->history->slots[packet->slot].told;
     if (told->vote_term == packet->term && told->vote != vote)
-        world_fail(machine->world, "I1: node %llu votes twice in term %llu of slot %u",
-                   LLU(machine->id), LLU(packet->term), packet->slot);
+        world_fail(machine->world, "I1: node %llu votes twice in term %llu of slot %u", LLU(machine->id),
+                   LLU(packet->term), packet->slot);
     if (packet->term >= told->vote_term) {
         told->vote_term = packet->term;
         told->vote = vote;
@@ -61,8 +62,8 @@ static void note_ack(struct machine *machine, const struct raft_packet *packet)
 {
     struct slot_history *at = &machine->history->slots[packet->slot];
     if (packet->pos.index > at->durable_last)
-        world_fail(machine->world, "I7: node %llu acks index %llu of slot %u, durable is %llu",
-                   LLU(machine->id), LLU(packet->pos.index), packet->slot, LLU(at->durable_last));
+        world_fail(machine->world, "I7: node %llu acks index %llu of slot %u, durable is %llu", LLU(machine->id),
+                   LLU(packet->pos.index), packet->slot, LLU(at->durable_last));
     /* A reply names the index; its term is in the log. */
     const struct raft *raft = node_group_raft(machine->node, packet->slot);
     struct raft_pos pos = {raft_term_at(raft, packet->pos.index), packet->pos.index};
@@ -85,8 +86,7 @@ void check_sent(struct machine *machine, const struct raft_packet *packet)
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
         struct bytes payload = entry->payload == NULL ? BYTES_NONE : blob_bytes(entry->payload);
-        witness_saw(world->sim->witness, packet->slot, entry->pos,
-                    witness_hash(entry->kind, payload));
+        witness_saw(world->sim->witness, packet->slot, entry->pos, witness_hash(entry->kind, payload));
     }
     if (is_free)
         return;
@@ -113,8 +113,8 @@ static void note_proposed(struct machine *machine, slot_id slot, const struct ra
 {
     const struct raft *raft = node_group_raft(machine->node, slot);
     raft_index i = status->last.index;
-    while (i > status->base.index && witness_proposed(machine->world->sim->witness, slot,
-                                                      (struct raft_pos){raft_term_at(raft, i), i}))
+    while (i > status->base.index &&
+           witness_proposed(machine->world->sim->witness, slot, (struct raft_pos){raft_term_at(raft, i), i}))
         i--;
 }
 
@@ -127,8 +127,7 @@ static void check_leader(struct machine *machine, slot_id slot, const struct raf
         world_fail(world, "I8: node %llu leads slot %u in amnesia", LLU(machine->id), slot);
     /* A leader counts entries that are durable on its own disk, which is a promise like an
      * acknowledgement. */
-    struct raft_pos own = {raft_term_at(node_group_raft(machine->node, slot), status->durable),
-                           status->durable};
+    struct raft_pos own = {raft_term_at(node_group_raft(machine->node, slot), status->durable), status->durable};
     if (pos_is_behind(at->told.acked, own))
         at->told.acked = own;
     at->told.acked_in = status->term;
@@ -136,21 +135,20 @@ static void check_leader(struct machine *machine, slot_id slot, const struct raf
         return;
     at->led_term = status->term;
     world->sim->elections++;
-    world_note(world, "node %llu leads slot %u in term %llu", LLU(machine->id), slot,
-               LLU(status->term));
+    world_note(world, "node %llu leads slot %u in term %llu", LLU(machine->id), slot, LLU(status->term));
     uint64_t key = ((uint64_t)slot << 56) | status->term;
     void *other = map_put_u64(witness->leaders, key, (void *)(uintptr_t)machine->id);
     if (other != NULL && (node_id)(uintptr_t)other != machine->id)
-        world_fail(world, "I1: nodes %llu and %llu lead slot %u in term %llu",
-                   LLU((uintptr_t)other), LLU(machine->id), slot, LLU(status->term));
+        world_fail(world, "I1: nodes %llu and %llu lead slot %u in term %llu", LLU((uintptr_t)other), LLU(machine->id),
+                   slot, LLU(status->term));
     const struct raft *raft = node_group_raft(machine->node, slot);
     for (uint64_t i = status->base.index + 1; i <= witness->slots[slot].committed; i++) {
         const struct witness_entry *entry = witness_at(witness, slot, i);
         if (entry->committed_by == 0 || entry->committed_by >= status->term)
             continue;
         if (i > status->last.index || raft_term_at(raft, i) != entry->committed_term)
-            world_fail(world, "I4: leader %llu of term %llu lacks committed index %llu of slot %u",
-                       LLU(machine->id), LLU(status->term), LLU(i), slot);
+            world_fail(world, "I4: leader %llu of term %llu lacks committed index %llu of slot %u", LLU(machine->id),
+                       LLU(status->term), LLU(i), slot);
     }
 }
 
@@ -166,6 +164,76 @@ static void check_commit(struct machine *machine, slot_id slot, const struct raf
         entry->committed_by = entry->committed_term == 0 ? 0 : status->term;
         at->committed = i;
     }
+}
+
+static bool has_mark(struct machine *machine, slot_id slot, enum store_slot_key key)
+{
+    struct store_value value;
+    struct bytes mark = BYTES_NONE;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(machine->store, NULL, slot, key, &value, &mark);
+    assert(err == OK || err == ERR_NOT_FOUND);
+    bool ret = err == OK && mark.len > 0;
+    store_value_done(&value);
+    return ret;
+}
+
+/* Whether an install is in progress. The rows are then incomplete, and the node must not serve
+ * them. */
+static bool has_marker(struct machine *machine, slot_id slot)
+{
+    return has_mark(machine, slot, STORE_SLOT_INSTALLING);
+}
+
+/* Returns how the state of the replica contradicts the Raft core, or NULL. */
+static const char *compare_with_core(const struct group *group, const struct raft_status *status)
+{
+    enum replica_state state = group->state;
+    bool is_quarantined = state == REPLICA_QUARANTINED || state == REPLICA_DAMAGED;
+    bool has_install = state == REPLICA_INTERRUPTED || state == REPLICA_INSTALLING || state == REPLICA_REMOVED;
+    if (raft_has_update(group->raft))
+        return NULL; /* the disk is busy, and the node has not seen the latest changes */
+    if (status->role == RAFT_LEADER && !replica_may(group, REPLICA_LEAD) && !(is_quarantined && status->transferring))
+        return "it leads, and is not handing over";
+    if (status->amnesia && replica_may(group, REPLICA_VOTE))
+        return "it may vote in amnesia";
+    if ((status->amnesia || status->installing || status->quarantined) && replica_may(group, REPLICA_READ))
+        return "it may be read, but the core refuses reads";
+    if (replica_is_complete(group) && is_quarantined != status->quarantined)
+        return "the core disagrees about its quarantine";
+    if (state != REPLICA_REMOVING && has_install != status->installing)
+        return "the core disagrees about its install";
+    return NULL;
+}
+
+/* Likewise for the store, which has a change of the state only when the disk has written it. */
+static const char *compare_with_store(struct machine *machine, const struct group *group)
+{
+    enum replica_state state = group->state;
+    bool is_marked = has_marker(machine, group->slot);
+    bool is_quarantined = has_mark(machine, group->slot, STORE_SLOT_QUARANTINE);
+    bool is_written = node_is_idle(machine->node);
+    if (is_marked && replica_is_complete(group))
+        return "the store has the marker of an install";
+    if (!is_marked && (state == REPLICA_INTERRUPTED || state == REPLICA_REMOVED))
+        return "the store has no marker of an install";
+    if (is_quarantined && (state == REPLICA_NORMAL || state == REPLICA_HALTED))
+        return "the store has the mark of a quarantine";
+    if (!is_quarantined && is_written && (state == REPLICA_QUARANTINED || state == REPLICA_DAMAGED))
+        return "a restart would end its quarantine";
+    return NULL;
+}
+
+static void check_replica(struct machine *machine, slot_id slot, const struct raft_status *status)
+{
+    const struct group *group = node_group(machine->node, slot);
+    struct peek peek = peek_begin(machine);
+    const char *wrong = compare_with_core(group, status);
+    wrong = wrong != NULL ? wrong : compare_with_store(machine, group);
+    peek_end(machine, peek);
+    if (wrong != NULL)
+        world_fail(machine->world, "I52: slot %u of node %llu is %s, but %s", slot, LLU(machine->id),
+                   replica_state_slug(group->state), wrong);
 }
 
 void check_turned(struct machine *machine)
@@ -196,41 +264,29 @@ void check_turned(struct machine *machine)
         if (status.role == RAFT_LEADER)
             check_leader(machine, slot, &status);
         check_commit(machine, slot, &status);
+        check_replica(machine, slot, &status);
     }
 }
 
 /* ---- writes and applies of the disk (I5, I6, I12, I13) ------------------------------------------------- */
-/* Whether an install is in progress. The rows are then incomplete, and the node must not serve
- * them. */
-static bool has_marker(struct machine *machine, slot_id slot)
-{
-    struct store_value value;
-    struct bytes marker = BYTES_NONE;
-    store_value_init(&value);
-    enum err err =
-        store_get_slot_value(machine->store, NULL, slot, STORE_SLOT_INSTALLING, &value, &marker);
-    assert(err == OK || err == ERR_NOT_FOUND);
-    bool ret = err == OK && marker.len > 0;
-    store_value_done(&value);
-    return ret;
-}
-
 /* A log is never compacted above the applied index, so a base above it is the target of an
  * install. The rows must now equal those of other replicas at that index (I26). */
-static void check_installed(struct machine *machine, slot_id slot)
+static void check_installed(struct machine *machine, slot_id slot, uint64_t applied)
 {
     struct world *world = machine->world;
     struct slot_history *at = &machine->history->slots[slot];
     uint64_t base, base_term, last;
     enum err err = store_log_bounds(machine->store, slot, &base, &base_term, &last);
     assert(err == OK);
+    if (applied > last)
+        base = applied; /* the rows of an install are written, but the disk was too full to reset the log */
     if (base <= at->applied)
         return;
     world_note(world, "node %llu has slot %u installed at %llu", LLU(machine->id), slot, LLU(base));
     tally_add(&world->sim->events, "INSTALLED", 1);
     if (base > world->sim->witness->slots[slot].applied)
-        world_fail(world, "I26: node %llu has an install at %llu of slot %u, which no node applied",
-                   LLU(machine->id), LLU(base), slot);
+        world_fail(world, "I26: node %llu has an install at %llu of slot %u, which no node applied", LLU(machine->id),
+                   LLU(base), slot);
     at->applied = at->durable_applied = base;
     check_state(machine, slot);
 }
@@ -248,7 +304,7 @@ static void check_applied_slot(struct machine *machine, slot_id slot)
         return;
     }
     if (applied.index > at->applied)
-        check_installed(machine, slot);
+        check_installed(machine, slot, applied.index);
     if (applied.index < at->applied)
         world_fail(world, "I6: the applied index of node %llu falls", LLU(machine->id));
     store_value_init(&value);
@@ -256,15 +312,13 @@ static void check_applied_slot(struct machine *machine, slot_id slot)
         struct raftlog_entry row;
         err = store_get_entry(machine->store, slot, i, &value, &row);
         if (err != OK)
-            world_fail(world,
-                       "I13: node %llu applied index %llu of slot %u, which is not in its log",
-                       LLU(machine->id), LLU(i), slot);
+            world_fail(world, "I13: node %llu applied index %llu of slot %u, which is not in its log", LLU(machine->id),
+                       LLU(i), slot);
         else
             witness_apply(world->sim->witness, machine->id, slot, &row);
     }
     store_value_done(&value);
-    if (applied.index > at->applied &&
-        !machine->history->is_damaged) /* a lost row changes the digest of its delete */
+    if (applied.index > at->applied && !machine->history->is_damaged) /* a lost row changes the digest of its delete */
         witness_digest(world->sim->witness, machine->id, slot, applied.index, applied.digest);
     at->applied = applied.index;
 }
@@ -290,8 +344,8 @@ static void read_durable(struct machine *machine, slot_id slot)
     assert(err == OK);
     at->durable_term = hard.term;
     if (base > at->durable_applied && !has_marker(machine, slot)) /* a full install begins at 0 */
-        world_fail(machine->world, "I13: node %llu compacted slot %u to %llu, durably applied %llu",
-                   LLU(machine->id), slot, LLU(base), LLU(at->durable_applied));
+        world_fail(machine->world, "I13: node %llu compacted slot %u to %llu, durably applied %llu", LLU(machine->id),
+                   slot, LLU(base), LLU(at->durable_applied));
 }
 
 /* A leader of a later term replaces entries that this node had acknowledged. After this batch,
@@ -307,8 +361,7 @@ static void note_overwritten(struct machine *machine, slot_id slot)
     struct store_value value;
     struct raftlog_entry row;
     store_value_init(&value);
-    if (store_get_entry(machine->store, slot, acked->index, &value, &row) != OK ||
-        row.term != acked->term) {
+    if (store_get_entry(machine->store, slot, acked->index, &value, &row) != OK || row.term != acked->term) {
         uint64_t base, base_term, last;
         enum err err = store_log_bounds(machine->store, slot, &base, &base_term, &last);
         assert(err == OK);
@@ -368,15 +421,13 @@ static void check_restarted_slot(struct machine *machine, slot_id slot)
     assert(err == OK);
     bool is_installing = has_marker(machine, slot);
     if (is_installing && !status.installing)
-        world_fail(world, "I8: node %llu does not know that slot %u is half installed",
-                   LLU(machine->id), slot);
+        world_fail(world, "I8: node %llu does not know that slot %u is half installed", LLU(machine->id), slot);
     if (applied.index < at->durable_applied && !is_installing)
-        world_fail(world, "I6: node %llu lost durably applied entries of slot %u: %llu of %llu",
-                   LLU(machine->id), slot, LLU(applied.index), LLU(at->durable_applied));
+        world_fail(world, "I6: node %llu lost durably applied entries of slot %u: %llu of %llu", LLU(machine->id), slot,
+                   LLU(applied.index), LLU(at->durable_applied));
     /* The failed write may be on disk nevertheless, and entries of a later leader after it. */
     if (at->told.acked.index <= status.last.index && status.term > at->told.acked_in &&
-        raft_term_at(node_group_raft(machine->node, slot), at->told.acked.index) !=
-            at->told.acked.term)
+        raft_term_at(node_group_raft(machine->node, slot), at->told.acked.index) != at->told.acked.term)
         at->told.acked = status.last;
     bool is_behind = status.term < at->told.term ||
                      (status.term == at->told.vote_term && status.vote != at->told.vote) ||
@@ -385,9 +436,8 @@ static void check_restarted_slot(struct machine *machine, slot_id slot)
         world_fail(world,
                    "I7: node %llu forgot what it told others of slot %u (term %llu of %llu, last "
                    "%llu:%llu, acked %llu:%llu)",
-                   LLU(machine->id), slot, LLU(status.term), LLU(at->told.term),
-                   LLU(status.last.index), LLU(status.last.term), LLU(at->told.acked.index),
-                   LLU(at->told.acked.term));
+                   LLU(machine->id), slot, LLU(status.term), LLU(at->told.term), LLU(status.last.index),
+                   LLU(status.last.term), LLU(at->told.acked.index), LLU(at->told.acked.term));
     if (status.amnesia)
         tally_add(&world->sim->events, "AMNESIA", 1);
     /* A failed write may be on disk nevertheless. Then these applies were not seen. */
@@ -409,6 +459,8 @@ static void check_restarted_slot(struct machine *machine, slot_id slot)
 void check_restarted(struct machine *machine)
 {
     struct peek peek = peek_begin(machine);
+    if (store_has_damaged_log(machine->store) && !machine->history->was_damaged)
+        world_fail(machine->world, "I32: node %llu takes its sound Raft log for damaged", LLU(machine->id));
     for (slot_id slot = 0; slot < machine->world->slots; slot++) {
         check_restarted_slot(machine, slot);
         check_state(machine, slot);
@@ -434,15 +486,14 @@ static void check_delete_log(struct machine *machine, slot_id slot, uint64_t app
             continue;
         if (at >= got.count || got.records[at].log_index != record->log_index ||
             got.records[at].deleted_count != record->deleted_count) {
-            world_fail(world, "I21: node %llu lacks delete %llu of slot %u", LLU(machine->id),
-                       LLU(record->log_index), slot);
+            world_fail(world, "I21: node %llu lacks delete %llu of slot %u", LLU(machine->id), LLU(record->log_index),
+                       slot);
             break;
         }
         at++;
     }
     if (world->error[0] == '\0' && at != got.count)
-        world_fail(world, "I21: node %llu has deletes of slot %u that were never made",
-                   LLU(machine->id), slot);
+        world_fail(world, "I21: node %llu has deletes of slot %u that were never made", LLU(machine->id), slot);
     arena_done(&arena);
 }
 
@@ -458,10 +509,9 @@ static void check_rows(struct machine *machine, slot_id slot)
         return;
     }
     if (!hash128_is_equal(check.stored, check.recomputed))
-        world_fail(world, "I11: the digest of slot %u on node %llu is not that of its rows", slot,
-                   LLU(machine->id));
-    if (!check.counts_fit)
-        world_fail(world, "I15: slot %u on node %llu: %s", slot, LLU(machine->id), check.misfit);
+        world_fail(world, "I11: the digest of slot %u on node %llu is not that of its rows", slot, LLU(machine->id));
+    if (!check.is_consistent)
+        world_fail(world, "I15: slot %u on node %llu: %s", slot, LLU(machine->id), check.inconsistency);
     const struct witness_slot *want = &world->sim->witness->slots[slot];
     for (uint32_t c = 0; c < want->channels_count; c++) {
         struct arena arena;
@@ -476,6 +526,8 @@ static void check_rows(struct machine *machine, slot_id slot)
         arena_done(&arena);
     }
     check_delete_log(machine, slot, check.applied_index);
+    witness_check_forgotten(world->sim->witness, machine->store, slot, check.applied_index);
+    witness_check_consumers(world->sim->witness, machine->msg, slot);
 }
 
 void check_state(struct machine *machine, slot_id slot)
@@ -492,8 +544,7 @@ void check_state(struct machine *machine, slot_id slot)
 static bool has_right_speed(const struct machine *machine)
 {
     uint64_t ahead_ms = (machine->mono_us - machine->world->now_us) / 1000;
-    return machine->rate_percent == 100 &&
-           (ahead_ms < CLOCK_ERROR_MS / 4 || machine->mono_us < machine->world->now_us);
+    return machine->rate_percent == 100 && (ahead_ms < CLOCK_ERROR_MS / 4 || machine->mono_us < machine->world->now_us);
 }
 
 /* A majority of right clocks tells the time, if their nodes are up. */
@@ -511,9 +562,9 @@ static void watch_clocks(struct world *world)
     }
     bool is_lost = (wrong > 0 || is_skewed) && right * 2 <= members;
     world->sim->has_wrong_stamps |= is_lost || is_skewed;
+    world->sim->has_skewed_stamps |= is_skewed;
     /* A machine does not know how long it was off, and a single node has no other clock. */
-    world->sim->has_wrong_ages |=
-        is_lost && (members > 1 || is_skewed || world_restarts_machines(world));
+    world->sim->has_wrong_ages |= is_lost && (members > 1 || is_skewed || world_restarts_machines(world));
 }
 
 void check_world(struct world *world)

@@ -15,8 +15,10 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "raftlog/internal.h"
 #include "msg/msg.h"
 #include "memdisk_internal.h"
+#include "node_readers.h"
 
 enum { CHANNEL_TYPE = 2, TIMEOUT_MS = 5000, PAGE_LIMIT = 10000 };
 
@@ -30,8 +32,7 @@ struct clients *clients_new(struct world *world)
 void clients_free(struct clients *clients)
 {
     for (uint32_t i = 0; i < clients->count; i++) {
-        msg_result_free(clients->ops[i]->call.result);
-        blob_unref(clients->ops[i]->call.answer);
+        node_call_free_result(&clients->ops[i]->call);
         ranges_done(&clients->ops[i]->visible);
         free(clients->ops[i]);
     }
@@ -46,15 +47,13 @@ static struct channel op_channel(const struct op *op)
 
 struct op *clients_find(struct clients *clients, const char *as)
 {
-    for (uint32_t i = clients->count; i > 0; i--) {
+    for (uint32_t i = clients->count; i > 0; i--)
         if (strcmp(clients->ops[i - 1]->as, as) == 0)
             return clients->ops[i - 1];
-    }
     return NULL;
 }
 
-static struct op *op_new(struct clients *clients, struct machine *machine,
-                         const struct words *words, enum op_kind kind)
+static struct op *op_new(struct clients *clients, struct machine *machine, const struct words *words, enum op_kind kind)
 {
     if (clients->count == clients->capacity) {
         clients->capacity = clients->capacity * 2 + 64;
@@ -70,8 +69,7 @@ static struct op *op_new(struct clients *clients, struct machine *machine,
     const char *as = words_option(words, "as");
     snprintf(op->as, sizeof(op->as), "%s", as == NULL ? "" : as);
     if (kind != OP_TRANSFER && kind != OP_MEMBER) {
-        snprintf(op->channel, sizeof(op->channel), "%s",
-                 words->words_count > 2 ? words->word[2] : "a");
+        snprintf(op->channel, sizeof(op->channel), "%s", words->words_count > 2 ? words->word[2] : "a");
         op->slot = channel_slot(op_channel(op), clients->world->slots);
     }
     return op;
@@ -108,17 +106,16 @@ enum { STALENESS_ERROR_MS = 1000 };
 static void op_check_staleness(struct op *op, uint64_t applied_index)
 {
     struct clients *clients = op->clients;
-    uint64_t age_us = (op->call.staleness_ms + STALENESS_ERROR_MS) * 1000;
+    uint64_t age_us = (op->call.read.staleness_ms + STALENESS_ERROR_MS) * 1000;
     const struct machine *machine = &clients->world->machines[op->node];
-    bool has_right_speed =
-        machine->rate_percent == 100 && machine->mono_us >= clients->world->now_us;
-    if (op->call.consistency == NODE_LINEARIZABLE || op->call.staleness_ms == NODE_UNKNOWN ||
+    bool has_right_speed = machine->rate_percent == 100 && machine->mono_us >= clients->world->now_us;
+    if (op->call.read.consistency == NODE_LINEARIZABLE || op->call.read.staleness_ms == NODE_UNKNOWN ||
         age_us > op->began_us || !has_right_speed)
         return;
     for (uint32_t i = 0; i < clients->count; i++) {
         const struct op *write = clients->ops[i];
-        if (write->is_done && write->err == OK && write->slot == op->slot &&
-            write->at_index > applied_index && write->ended_us < op->began_us - age_us)
+        if (write->is_done && write->err == OK && write->slot == op->slot && write->at_index > applied_index &&
+            write->ended_us < op->began_us - age_us)
             op_fail(op, "I48: a read shows an older state than it says");
     }
 }
@@ -135,14 +132,13 @@ static void op_check_deletes(struct op *op, uint64_t applied_index)
         const struct op *earlier = clients->ops[i];
         uint64_t index = earlier->kind == OP_READ ? earlier->page_index : earlier->at_index;
         if (earlier->is_done && earlier->err == OK && earlier->slot == op->slot &&
-            earlier->call.served_by == op->served_by && earlier->ended_us < op->began_us &&
-            index > shown)
+            earlier->call.served_by == op->served_by && earlier->ended_us < op->began_us && index > shown)
             shown = index;
     }
     for (uint32_t i = 0; i < clients->count; i++) {
         const struct op *delete_ = clients->ops[i];
-        if (delete_->kind == OP_DELETE && delete_->slot == op->slot &&
-            delete_->at_index > applied_index && delete_->at_index <= shown)
+        if (delete_->kind == OP_DELETE && delete_->slot == op->slot && delete_->at_index > applied_index &&
+            delete_->at_index <= shown)
             op_fail(op, "I51: a read lacks a delete that this node had shown before");
     }
 }
@@ -161,19 +157,20 @@ static void op_show_page(struct op *op)
         op->err = err; /* the client gets this error, and the node must stop */
         machine->history->must_end = true;
     } else if ((err == ERR_CORRUPT || err == ERR_UNREADY) &&
-               (machine->history->is_damaged ||
-                world->machines[op->served_by].history->is_damaged)) {
+               (machine->history->is_damaged || world->machines[op->served_by].history->is_damaged)) {
         op->err = err;
     } else if (err == ERR_NEW_DIRECTORY || err == ERR_OLD_DIRECTORY || err == ERR_REMOVED) {
         op->err = err; /* the node learned this after it had answered the call */
     } else if (err != OK) {
         world_fail(world, "I14: node %llu cannot read: %s", LLU(op->node), why.text);
+    } else if (op->kind == OP_SYNC) {
+        readers_answered(world->sim->readers, op, &answer.changes);
     } else {
         const struct msg_page *page = &answer.page;
         witness_page(world->sim->witness, op->served_by, op->slot, op_channel(op), page);
         if (page->applied_index < op->floor)
             op_fail(op, "I34: a linearizable read shows an old state");
-        if (page->applied_index < op->call.min_index)
+        if (page->applied_index < op->call.read.min_index)
             op_fail(op, "I37: a read shows less than min_index");
         op_check_staleness(op, page->applied_index);
         op_check_deletes(op, page->applied_index);
@@ -214,14 +211,18 @@ static void op_answered(struct op *op, enum err err)
     clients->answered += err == OK;
     clients->unknown += err == ERR_OUTCOME_UNKNOWN;
     clients->refused += op_is_refused(op);
+    if (err == ERR_DISK_FULL || err == ERR_OLD_DIRECTORY || err == ERR_NEW_DIRECTORY)
+        tally_add(&clients->world->sim->events, err_slug(err), 1);
     world_note(clients->world, "op %llu answered: %s", LLU(op->number), err_slug(err));
     op_check(op);
-    if (err == OK && op->kind == OP_READ)
+    if (err == OK && (op->kind == OP_READ || op->kind == OP_SYNC))
         op_show_page(op);
     else if (err == OK && (op->kind == OP_SEND || op->kind == OP_DELETE))
         op_show_result(op);
-    blob_unref(op->call.answer);
-    op->call.answer = NULL;
+    if (op->kind == OP_SYNC && op->err != OK)
+        readers_answered(clients->world->sim->readers, op, NULL);
+    if (op->kind == OP_READ || op->kind == OP_SYNC)
+        node_call_free_result(&op->call);
 }
 
 static void on_done(struct node_call *call, void *arg)
@@ -259,8 +260,7 @@ static enum step op_start(struct op *op, struct machine *machine, const struct w
 static void op_applied(struct clients *clients, uint64_t number, uint64_t index)
 {
     if (number == 0 || number > clients->count) {
-        world_fail(clients->world, "I5: index %llu holds a command that no client sent",
-                   LLU(index));
+        world_fail(clients->world, "I5: index %llu holds a command that no client sent", LLU(index));
         return;
     }
     struct op *op = clients->ops[number - 1];
@@ -270,8 +270,7 @@ static void op_applied(struct clients *clients, uint64_t number, uint64_t index)
     op_check(op);
 }
 
-void clients_applied(struct clients *clients, slot_id slot, uint64_t index,
-                     const struct command_message *message)
+void clients_applied(struct clients *clients, slot_id slot, uint64_t index, const struct message_body *message)
 {
     uint64_t number = 0;
     (void)slot;
@@ -279,8 +278,7 @@ void clients_applied(struct clients *clients, slot_id slot, uint64_t index,
     op_applied(clients, number, index);
 }
 
-void clients_applied_delete(struct clients *clients, slot_id slot, uint64_t index,
-                            struct bytes request_id)
+void clients_applied_delete(struct clients *clients, slot_id slot, uint64_t index, struct bytes request_id)
 {
     char text[24];
     (void)slot;
@@ -291,17 +289,46 @@ void clients_applied_delete(struct clients *clients, slot_id slot, uint64_t inde
 enum { SEND_MAX = 1000 }; /* messages in one command */
 
 /* ---- commands ------------------------------------------------------------------------------------------- */
+/* Replaces the payload by records of the Raft log, from a client that knows everything but the secret: the place that
+ * the payload will have on this node, and the next uses of the file. They remove the log of a slot. */
+static void forge(struct machine *machine, const struct command *command, struct buf *payload)
+{
+    enum { START_BYTES = 32, ENTRY_BYTES = RECORD_HEAD_BYTES + 16 };
+    struct raftlog_batch batch = {0};
+    uint32_t oldest, generation;
+    struct blob *entry = command_encode(command);
+    struct bytes bytes = blob_bytes(entry);
+    const uint8_t *found = memmem(bytes.data, bytes.len, payload->data, payload->len);
+    uint64_t offset = memdisk_log_end(machine->disk) + START_BYTES + ENTRY_BYTES + (uint64_t)(found - bytes.data);
+    store_get_log_files(machine->store, &oldest, &generation);
+    for (size_t at = -offset % 8, i = 0;; i++) { /* the second write says that the first is synced */
+        uint64_t place = place_of(generation + (uint32_t)i / 2, offset + at);
+        raftlog_batch_clear(&batch);
+        raftlog_put_reset(&batch, 0, 1 << 30, 1000);
+        record_put_end(&batch);
+        (void)record_finish(&batch, place, 0, place, 0);
+        if (at + batch.records.len > payload->len)
+            break;
+        memcpy(payload->data + at, batch.records.data, batch.records.len);
+        at += batch.records.len;
+    }
+    raftlog_batch_done(&batch);
+    blob_unref(entry);
+}
+
 static enum step op_send(struct op *op, struct machine *machine, const struct words *words)
 {
-    struct command_message messages[SEND_MAX];
+    struct message_body messages[SEND_MAX];
     char payloads[SEND_MAX][80], numbers[SEND_MAX][32];
     const char *expected = words_option(words, "expect_last");
     uint64_t size = words_number(words, "size", 0);
+    bool is_forged =
+        size > 0 && words_number(words, "forge", 0) != 0 && machine_is_live(machine) && machine->dir == NULL;
     struct buf filler = BUF_INIT;
     for (uint64_t i = 0; i < size; i++)
         buf_put_u8(&filler, (uint8_t)('a' + i % 26));
     for (uint32_t i = 0; i < op->count; i++) {
-        messages[i] = (struct command_message){.payload_encoding = PAYLOAD_UTF8};
+        messages[i] = (struct message_body){.payload_encoding = is_forged ? PAYLOAD_BASE64 : PAYLOAD_UTF8};
         int len = snprintf(payloads[i], sizeof(payloads[i]), "%s/%u", op->payload, i);
         messages[i].payload = size > 0 ? buf_bytes(&filler) : bytes_of(payloads[i], (size_t)len);
         if (op->no[0] != '\0') {
@@ -320,6 +347,8 @@ static enum step op_send(struct op *op, struct machine *machine, const struct wo
                                 .messages = messages,
                                 .messages_count = op->count};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
+    if (is_forged)
+        forge(machine, &command, &filler);
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(&command);
     buf_done(&filler);
@@ -339,11 +368,10 @@ enum step clients_send(struct clients *clients, struct machine *machine, const s
     snprintf(op->from, sizeof(op->from), "%s", from == NULL ? "" : from);
     /* Payloads are different, except for messages with the same client_msg_no. */
     if (no != NULL)
-        snprintf(op->payload, sizeof(op->payload), "%.20s:%.20s",
-                 words->words_count > 3 ? words->word[3] : "x", no);
+        snprintf(op->payload, sizeof(op->payload), "%.20s:%.20s", words->words_count > 3 ? words->word[3] : "x", no);
     else
-        snprintf(op->payload, sizeof(op->payload), "%.20s#%llu",
-                 words->words_count > 3 ? words->word[3] : "x", LLU(op->number));
+        snprintf(op->payload, sizeof(op->payload), "%.20s#%llu", words->words_count > 3 ? words->word[3] : "x",
+                 LLU(op->number));
     return op_send(op, machine, words);
 }
 
@@ -353,10 +381,9 @@ enum step clients_retry(struct clients *clients, struct machine *machine, const 
     const char *of = words_option(words, "of");
     uint64_t back = words_number(words, "back", 1);
     const struct op *first = of == NULL ? NULL : clients_find(clients, of);
-    for (uint32_t i = clients->count; first == NULL && of == NULL && i > 0; i--) {
+    for (uint32_t i = clients->count; first == NULL && of == NULL && i > 0; i--)
         if (clients->ops[i - 1]->no[0] != '\0' && --back == 0)
             first = clients->ops[i - 1];
-    }
     if (first == NULL)
         return of == NULL ? STEP_NOTHING : STEP_UNKNOWN;
     struct op *op = op_new(clients, machine, words, OP_SEND);
@@ -391,8 +418,7 @@ bool ranges_parse(const char *text, struct ranges *ret)
 }
 
 /* "all" and "tail:N" are resolved with the data of the node that receives the request. */
-static bool delete_ranges(struct op *op, struct machine *machine, const char *text,
-                          struct ranges *ret)
+static bool delete_ranges(struct op *op, struct machine *machine, const char *text, struct ranges *ret)
 {
     if (strcmp(text, "all") != 0 && strncmp(text, "tail:", 5) != 0)
         return ranges_parse(text, ret);
@@ -409,8 +435,7 @@ static bool delete_ranges(struct op *op, struct machine *machine, const char *te
     return true;
 }
 
-enum step clients_delete(struct clients *clients, struct machine *machine,
-                         const struct words *words)
+enum step clients_delete(struct clients *clients, struct machine *machine, const struct words *words)
 {
     if (words->words_count < 4)
         return STEP_UNKNOWN;
@@ -432,8 +457,8 @@ enum step clients_delete(struct clients *clients, struct machine *machine,
                                   .delete_ = {.channel = op_channel(op),
                                               .ranges = ranges.items,
                                               .ranges_count = (uint32_t)ranges.count,
-                                              .operator_name = bytes_of_string("sim"),
-                                              .request_id = bytes_of_string(request)}};
+                                              .origin.operator_name = bytes_of_string("sim"),
+                                              .origin.request_id = bytes_of_string(request)}};
         op->call.kind = NODE_CALL_COMMAND;
         op->call.command = command_encode(&command);
         step = op_start(op, machine, words);
@@ -442,30 +467,53 @@ enum step clients_delete(struct clients *clients, struct machine *machine,
     return step;
 }
 
-enum step clients_retain(struct clients *clients, struct machine *machine,
-                         const struct words *words)
+enum step clients_retain(struct clients *clients, struct machine *machine, const struct words *words)
 {
     if (words->words_count < 3)
         return STEP_UNKNOWN;
     struct op *op = op_new(clients, machine, words, OP_RETAIN);
-    struct command command = {
-        .kind = COMMAND_SET_RETENTION,
-        .set_retention = {.channel = op_channel(op),
-                          .max_age_ms = words_number(words, "age", 0),
-                          .max_messages = words_number(words, "messages", 0)}};
+    struct command command = {.kind = COMMAND_SET_RETENTION,
+                              .set_retention = {.channel = op_channel(op),
+                                                .max_age_ms = words_number(words, "age", 0),
+                                                .max_messages = words_number(words, "messages", 0)}};
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(&command);
     return op_start(op, machine, words);
 }
 
-enum step clients_user(struct clients *clients, struct machine *machine, const struct words *words,
-                       slot_id slot, const struct command_user_deletion *step)
+enum step clients_forget(struct clients *clients, struct machine *machine, const struct words *words)
 {
-    struct op *op = op_new(clients, machine, words, OP_USER);
-    struct command command = {.kind = COMMAND_USER_DELETION, .user_deletion = *step};
-    op->slot = slot;
+    if (words->words_count < 3)
+        return STEP_UNKNOWN;
+    struct witness *witness = clients->world->sim->witness;
+    struct op *op = op_new(clients, machine, words, OP_RETAIN);
+    struct bytes users[FORGET_USERS_MAX];
+    struct command command = {
+        .kind = COMMAND_FORGET,
+        .flags = words_number(words, "erase", 0) ? COMMAND_ERASE : 0,
+        .forget = {.channel = op_channel(op),
+                   .planned_at = witness->slots[op->slot].applied,
+                   .users = users,
+                   .users_count = witness_users_of(witness_channel(witness, op->slot, op_channel(op)), users)}};
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(&command);
+    return op_start(op, machine, words);
+}
+
+enum step clients_user(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
+                       const struct command_user_deletion *step)
+{
+    return clients_command(clients, machine, words, slot,
+                           &(struct command){.kind = COMMAND_USER_DELETION, .user_deletion = *step});
+}
+
+enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
+                          const struct command *command)
+{
+    struct op *op = op_new(clients, machine, words, OP_USER);
+    op->slot = slot;
+    op->call.kind = NODE_CALL_COMMAND;
+    op->call.command = command_encode(command);
     return op_start(op, machine, words);
 }
 
@@ -488,30 +536,39 @@ enum step clients_read(struct clients *clients, struct machine *machine, const s
     }
     struct op *op = op_new(clients, machine, words, OP_READ);
     op->call.kind = NODE_CALL_READ;
-    op->call.consistency = (enum node_consistency)at;
-    op->query =
-        (struct msg_query){.kind = MSG_QUERY_PAGE,
-                           .page = {.channel = op_channel(op),
-                                    .limit = PAGE_LIMIT,
-                                    .lists_damaged = words_number(words, "damaged", 0) != 0}};
-    op->call.queries = &op->query;
-    op->call.queries_count = 1;
-    op->call.min_index = min_index;
-    op->call.max_staleness_ms = words_number(words, "max_staleness", 0);
+    op->call.read.consistency = (enum node_consistency)at;
+    op->query = (struct msg_query){.kind = MSG_QUERY_PAGE,
+                                   .page = {.channel = op_channel(op),
+                                            .limit = PAGE_LIMIT,
+                                            .lists_damaged = words_number(words, "damaged", 0) != 0}};
+    op->call.read.queries = &op->query;
+    op->call.read.queries_count = 1;
+    op->call.read.min_index = min_index;
+    op->call.read.max_staleness_ms = words_number(words, "max_staleness", 0);
     if (words_number(words, "own", 0) > 0) /* own=1: at least the newest acknowledged write */
         for (uint32_t i = 0; i < clients->count; i++) {
             const struct op *write = clients->ops[i];
             if (write->is_done && write->err == OK && write->slot == op->slot &&
-                write->at_index > op->call.min_index)
-                op->call.min_index = write->at_index;
+                write->at_index > op->call.read.min_index)
+                op->call.read.min_index = write->at_index;
         }
-    if (op->call.consistency == NODE_LINEARIZABLE)
+    if (op->call.read.consistency == NODE_LINEARIZABLE)
         op->floor = clients->world->sim->witness->slots[op->slot].applied;
     return op_start(op, machine, words);
 }
 
-enum step clients_transfer(struct clients *clients, struct machine *machine,
-                           const struct words *words)
+enum step clients_sync(struct clients *clients, struct machine *machine, const struct words *words)
+{
+    struct op *op = op_new(clients, machine, words, OP_SYNC);
+    enum step step = readers_ask(clients->world->sim->readers, op, words);
+    op->call.kind = NODE_CALL_READ;
+    op->call.read.consistency = words_number(words, "local", 0) != 0 ? NODE_LOCAL : NODE_LINEARIZABLE;
+    op->call.read.queries = &op->query;
+    op->call.read.queries_count = 1;
+    return step == STEP_OK ? op_start(op, machine, words) : step;
+}
+
+enum step clients_transfer(struct clients *clients, struct machine *machine, const struct words *words)
 {
     struct op *op = op_new(clients, machine, words, OP_TRANSFER);
     uint64_t slot = words_number(words, "slot", 0);
@@ -519,12 +576,12 @@ enum step clients_transfer(struct clients *clients, struct machine *machine,
         return STEP_UNKNOWN;
     op->slot = (slot_id)slot;
     op->call.kind = NODE_CALL_TRANSFER;
-    op->call.to = words_number(words, "to", 0);
+    op->call.transfer.to = words_number(words, "to", 0);
     return op_start(op, machine, words);
 }
 
-enum step clients_member(struct clients *clients, struct machine *machine,
-                         const struct node_member_change *change, const struct words *words)
+enum step clients_member(struct clients *clients, struct machine *machine, const struct node_member_change *change,
+                         const struct words *words)
 {
     struct op *op = op_new(clients, machine, words, OP_MEMBER);
     op->finalizes = change->what == NODE_MEMBER_FINALIZE;

@@ -8,7 +8,7 @@
 #include "node_witness.h"
 #include "node_sim.h"
 
-enum op_kind { OP_SEND, OP_DELETE, OP_READ, OP_TRANSFER, OP_RETAIN, OP_MEMBER, OP_USER };
+enum op_kind { OP_SEND, OP_DELETE, OP_READ, OP_TRANSFER, OP_RETAIN, OP_MEMBER, OP_USER, OP_SYNC };
 
 struct op {
     struct clients *clients;
@@ -32,6 +32,7 @@ struct op {
     struct ranges visible;  /* owned */
     node_id served_by;      /* node whose store a read shows */
     struct msg_query query; /* of a read */
+    int reader;             /* of a sync; see node_readers.c */
     struct node_call call;
 };
 
@@ -48,26 +49,26 @@ void clients_free(struct clients *clients);
 struct op *clients_find(struct clients *clients, const char *as);
 /* Commands of the language. */
 enum step clients_send(struct clients *clients, struct machine *machine, const struct words *words);
-enum step clients_retry(struct clients *clients, struct machine *machine,
-                        const struct words *words);
+enum step clients_retry(struct clients *clients, struct machine *machine, const struct words *words);
 /* retain N channel [age=ms] [messages=n]: sets the retention. Without limits, it removes them. */
-enum step clients_retain(struct clients *clients, struct machine *machine,
-                         const struct words *words);
-enum step clients_delete(struct clients *clients, struct machine *machine,
-                         const struct words *words);
+enum step clients_forget(struct clients *clients, struct machine *machine, const struct words *words);
+enum step clients_retain(struct clients *clients, struct machine *machine, const struct words *words);
+enum step clients_delete(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_read(struct clients *clients, struct machine *machine, const struct words *words);
-enum step clients_transfer(struct clients *clients, struct machine *machine,
-                           const struct words *words);
-enum step clients_member(struct clients *clients, struct machine *machine,
-                         const struct node_member_change *change, const struct words *words);
+enum step clients_sync(struct clients *clients, struct machine *machine, const struct words *words);
+enum step clients_transfer(struct clients *clients, struct machine *machine, const struct words *words);
+enum step clients_member(struct clients *clients, struct machine *machine, const struct node_member_change *change,
+                         const struct words *words);
 /* Sends a step of a job that deletes the messages of a user to one slot. */
-enum step clients_user(struct clients *clients, struct machine *machine, const struct words *words,
-                       slot_id slot, const struct command_user_deletion *step);
+enum step clients_user(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
+                       const struct command_user_deletion *step);
+/* Sends a command whose result the model does not compare. */
+enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
+                          const struct command *command);
+enum step clients_consume(struct clients *clients, struct machine *machine, const struct words *words);
 bool ranges_parse(const char *text, struct ranges *ret);
 /* Called by the witness for an op in an applied command. */
-void clients_applied(struct clients *clients, slot_id slot, uint64_t index,
-                     const struct command_message *message);
-void clients_applied_delete(struct clients *clients, slot_id slot, uint64_t index,
-                            struct bytes request_id);
+void clients_applied(struct clients *clients, slot_id slot, uint64_t index, const struct message_body *message);
+void clients_applied_delete(struct clients *clients, slot_id slot, uint64_t index, struct bytes request_id);
 
 #endif

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `serve` and `converge`: after all faults have ended, nodes must answer within bounded time,
- * and all replicas must become equal (I39, I41). */
+/* `serve`, `quiet` and `converge`: after all faults have ended, nodes must answer within bounded time,
+ * all replicas must become equal (I39, I41), and everything that is due must be done (node_progress.c). */
 #include "node_expect.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#include "node_readers.h"
 #include "node_clients.h"
 #include "node_witness.h"
 
@@ -13,12 +14,16 @@ enum {
     PROBE_ROUNDS = 20, /* one second each, except for rounds that find all places of the node in
                         * use */
     PROBE_MS = 6000,
-    AMNESIA_ROUNDS = 100,
     SERVE_SECONDS = 30,
+    NOTICE_MS = 3000, /* for nodes to do what they do every second */
+    STUCK_MS = 40000,
+    DAY_MS = 24 * 3600 * 1000,
     SEND_EACH_TICKS = 5,
     STAY_TICKS = 40,  /* for this long, a replica that has caught up must need only the log */
     ANSWER_MS = 40000 /* longer than any open deadline */
 };
+
+static const bool all[WORLD_NODES_MAX + 1] = {false, true, true, true, true, true, true, true};
 
 /* ---- convergence ------------------------------------------------------------------------------------- */
 static bool slot_is_converged(struct world *world, slot_id slot)
@@ -29,8 +34,7 @@ static bool slot_is_converged(struct world *world, slot_id slot)
     if (leader == 0)
         return false;
     node_group_status(world->machines[leader].node, slot, &status);
-    if (status.applied != status.last.index || !status.read_ready ||
-        !world_is_settled(world, slot, &status))
+    if (status.applied != status.last.index || !status.read_ready || !world_is_settled(world, slot, &status))
         return false;
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
@@ -52,10 +56,9 @@ static bool slot_is_converged(struct world *world, slot_id slot)
 
 static bool is_converged(struct world *world)
 {
-    for (slot_id slot = 0; slot < world->slots; slot++) {
-        if (!slot_is_converged(world, slot))
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (!world_is_stuck(world, slot) && !slot_is_converged(world, slot))
             return false;
-    }
     return true;
 }
 
@@ -68,40 +71,53 @@ static enum step why_not(struct world *world)
         for (node_id id = 1; id <= world->nodes && len < sizeof(text); id++) {
             struct raft_status status;
             node_group_status(world->machines[id].node, slot, &status);
-            len += (size_t)snprintf(
-                text + len, sizeof(text) - len,
-                " %llu/%u: role %u term=%llu base=%llu last=%llu commit=%llu applied=%llu%s%s;",
-                LLU(id), slot, status.role, LLU(status.term), LLU(status.base.index),
-                LLU(status.last.index), LLU(status.commit), LLU(status.applied),
-                status.amnesia ? " amnesia" : "", status.may_lead ? "" : " slow");
+            len += (size_t)snprintf(text + len, sizeof(text) - len,
+                                    " %llu/%u: role %u term=%llu base=%llu last=%llu commit=%llu applied=%llu%s%s;",
+                                    LLU(id), slot, status.role, LLU(status.term), LLU(status.base.index),
+                                    LLU(status.last.index), LLU(status.commit), LLU(status.applied),
+                                    status.amnesia ? " amnesia" : "", status.may_lead ? "" : " slow");
             for (uint32_t i = 0; i < status.peers_count; i++)
-                world_note(world, "%llu/%u: peer %llu state %u match %llu next %llu in flight %u",
-                           LLU(id), slot, LLU(status.peers[i].peer), status.peers[i].state,
-                           LLU(status.peers[i].match), LLU(status.peers[i].next),
-                           status.peers[i].inflight_packets);
+                world_note(world, "%llu/%u: peer %llu state %u match %llu next %llu in flight %u", LLU(id), slot,
+                           LLU(status.peers[i].peer), status.peers[i].state, LLU(status.peers[i].match),
+                           LLU(status.peers[i].next), status.peers[i].inflight_packets);
         }
     }
     return step_fail(world, "I39: not converged:%s", text);
 }
 
-static void heal(struct world *world, const bool in[WORLD_NODES_MAX + 1])
+/* A cluster that has stored no time accepts no command until a majority of its clocks agrees. */
+static void heal_first_clocks(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
+    uint32_t right = 0, channels = 0;
+    for (node_id id = 1; id <= world->founders; id++)
+        right += in[id] && world->machines[id].wall_shift_ms == 0;
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        channels += world->sim->witness->slots[slot].channels_count;
+    for (node_id id = 1; channels == 0 && right * 2 <= world->founders && id <= world->founders; id++)
+        world->machines[id].wall_shift_ms = 0;
+}
+
+/* Ends the faults of these nodes, except for damaged rows and stuck slots. */
+static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1])
+{
+    heal_first_clocks(world, in);
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
         /* A leader whose disk is nearly full refuses appends, even if the others have enough
          * space. */
-        memdisk_set_space(machine->disk, (uint64_t)1 << 40, (uint64_t)1 << 40);
+        machine_free_space(machine);
         if (!in[id])
             continue;
         machine->is_paused = machine->is_disk_stalled = machine->is_background_stalled = false;
-        machine->slow_ms = 0;
+        machine->slow_ms = machine->read_ms = 0; /* the cache stays too small */
+        machine->are_reads_stalled = false;
+        memset(machine->read_due_us, 0, sizeof(machine->read_due_us));
         machine->job_due_us = world->now_us;
         machine->rate_percent = 100;
         memdisk_fail_write(machine->disk, 0, MEMDISK_ABSENT);
         memdisk_fail_sync(machine->disk, 0, MEMDISK_ABSENT);
         memdisk_fail_promise(machine->disk, 0);
         memdisk_fail_read(machine->disk, 0);
-        machine_mend(machine);
         for (node_id to = 1; to <= world->nodes; to++) {
             if (!in[to])
                 continue;
@@ -113,13 +129,21 @@ static void heal(struct world *world, const bool in[WORLD_NODES_MAX + 1])
     }
 }
 
+static void heal(struct world *world, const bool in[WORLD_NODES_MAX + 1])
+{
+    heal_machines(world, in);
+    memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (in[id])
+            machine_mend(&world->machines[id]);
+}
+
 /* Starts nodes that are down, and restarts those that failed or are draining. */
 static bool restart(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
-        if (machine->history->is_drained ||
-            (in[id] && machine->fatal != OK)) /* a draining node stops soon */
+        if (machine->history->is_drained || (in[id] && machine->fatal != OK)) /* a draining node stops soon */
             world_crash(world, machine->id, MEMDISK_KEEP_ALL);
         if (!in[id])
             continue;
@@ -133,10 +157,13 @@ static bool restart(struct world *world, const bool in[WORLD_NODES_MAX + 1])
     return true;
 }
 
+bool world_restart_all(struct world *world)
+{
+    return restart(world, all);
+}
+
 enum step wait_all_equal(struct world *world, uint64_t within_ticks)
 {
-    bool all[WORLD_NODES_MAX + 1];
-    memset(all, true, sizeof(all));
     for (uint64_t tick = 0; tick <= within_ticks; tick++) {
         if (!world_run(world, world->options.node.tick_ms) || !restart(world, all))
             return STEP_FAILED;
@@ -146,9 +173,8 @@ enum step wait_all_equal(struct world *world, uint64_t within_ticks)
     return why_not(world);
 }
 
-static enum step
-run_line(struct world *world, const char *line,
-         enum step (*verb)(struct clients *, struct machine *, const struct words *), node_id id)
+static enum step run_line(struct world *world, const char *line,
+                          enum step (*verb)(struct clients *, struct machine *, const struct words *), node_id id)
 {
     struct words words;
     words_parse(&words, line);
@@ -203,8 +229,6 @@ static void send_in_between(struct world *world, uint64_t number)
 static enum step wait_arrived(struct world *world, uint64_t within_ticks)
 {
     raft_index marks[WORLD_SLOTS_MAX] = {0};
-    bool all[WORLD_NODES_MAX + 1];
-    memset(all, true, sizeof(all));
     node_id late = 0;
     slot_id slot = 0;
     uint64_t stayed = 0;
@@ -223,8 +247,8 @@ static enum step wait_arrived(struct world *world, uint64_t within_ticks)
         if (stayed > STAY_TICKS)
             return STEP_OK;
     }
-    return step_fail(world, "I41: node %llu does not arrive in slot %u while sends go on",
-                     LLU(late), slot % world->slots);
+    return step_fail(world, "I41: node %llu does not arrive in slot %u while sends go on", LLU(late),
+                     slot % world->slots);
 }
 
 /* Counts the open writes of a node among the ops from..to. Each uses one of the few places
@@ -241,10 +265,9 @@ static uint32_t open_writes(const struct world *world, node_id id, uint32_t from
 
 static bool any_is_refused_full(const struct world *world, uint32_t from)
 {
-    for (uint32_t k = from; k < world->sim->clients->count; k++) {
+    for (uint32_t k = from; k < world->sim->clients->count; k++)
         if (world->sim->clients->ops[k]->err == ERR_QUEUE_FULL)
             return true;
-    }
     return false;
 }
 
@@ -255,7 +278,7 @@ struct probing {
 };
 
 /* Sends, deletes and reads a new message at every node, for every slot. Repeats refused
- * requests. */
+ * requests. Below the soft mark of the disk, the send must be refused (I57). */
 static enum step probe_once(struct world *world, node_id id, slot_id slot, bool *ret_ok)
 {
     /* Tries names until one belongs to the slot. */
@@ -283,14 +306,16 @@ static enum step probe_once(struct world *world, node_id id, slot_id slot, bool 
         for (uint32_t k = from; k < world->sim->clients->count; k++)
             *ret_ok &= world->sim->clients->ops[k]->is_done;
     }
+    bool is_full = memdisk_free_bytes(world->machines[id].disk) < world->options.node.disk_soft_free_bytes;
     for (uint32_t k = from; k < world->sim->clients->count; k++)
-        *ret_ok &= world->sim->clients->ops[k]->err == OK;
+        *ret_ok &= world->sim->clients->ops[k]->err == (is_full && k == from ? ERR_DISK_FULL : OK);
+    if (is_full && world->sim->clients->ops[from]->applied > 0)
+        world_fail(world, "I57: node %llu accepts an append, although all disks are full", LLU(id));
     return world->error[0] == '\0' ? STEP_OK : STEP_FAILED;
 }
 
 /* Runs one round. It counts unless earlier writes were in the way. */
-static enum step probe_round(struct world *world, struct probing *probing, node_id id, slot_id slot,
-                             bool *ret_ok)
+static enum step probe_round(struct world *world, struct probing *probing, node_id id, slot_id slot, bool *ret_ok)
 {
     uint32_t from = world->sim->clients->count;
     bool is_taken = open_writes(world, id, 0, probing->before) > 0;
@@ -316,47 +341,22 @@ static enum step probe_all(struct world *world, const bool in[WORLD_NODES_MAX + 
                     return STEP_FAILED;
             }
             if (!ok)
-                return step_fail(world, "I39: node %llu does not answer for slot %u", LLU(id),
-                                 slot);
+                return step_fail(world, "I39: node %llu does not answer for slot %u", LLU(id), slot);
         }
     }
     return STEP_OK;
 }
 
-/* R19: amnesia ends when the log is as long as promised, so the slot must be able to accept new
- * entries. */
-static enum step end_amnesia(struct world *world)
+static bool are_all_answered(void *arg)
 {
-    for (int round = 0; round < AMNESIA_ROUNDS; round++) {
-        bool is_over = true, ok;
-        for (slot_id slot = 0; slot < world->slots; slot++) {
-            for (node_id id = 1; id <= world->nodes; id++) {
-                struct node_slot view;
-                if (!node_get_slot(world->machines[id].node, slot, &view) || !view.amnesia ||
-                    !world_is_member(world, id))
-                    continue;
-                is_over = false;
-                if (probe_once(world, id, slot, &ok) != STEP_OK)
-                    return STEP_FAILED;
-            }
-        }
-        if (is_over)
-            return STEP_OK;
-    }
-    return why_not(world);
+    const struct clients *clients = arg;
+    for (uint32_t i = 0; i < clients->count; i++)
+        if (clients->ops[i]->is_open)
+            return false;
+    return true;
 }
 
-static enum step all_answered(struct world *world)
-{
-    for (uint32_t i = 0; i < world->sim->clients->count; i++) {
-        const struct op *op = world->sim->clients->ops[i];
-        if (op->is_open)
-            return step_fail(world, "I39: op %llu was never answered", LLU(op->number));
-    }
-    return STEP_OK;
-}
-
-static bool link_is_shut(const struct world *world, node_id from, node_id to)
+static bool link_is_cut(const struct world *world, node_id from, node_id to)
 {
     return world->is_cut[from][to] || world->is_clogged[from][to];
 }
@@ -366,14 +366,14 @@ static bool link_is_shut(const struct world *world, node_id from, node_id to)
 static bool is_clean_cut(const struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
     for (node_id out = 1; out <= world->nodes; out++) {
-        uint32_t shut = 0, all = 0;
+        uint32_t cut = 0, links = 0;
         for (node_id id = 1; !in[out] && id <= world->nodes; id++) {
             if (in[id]) {
-                shut += link_is_shut(world, id, out) + link_is_shut(world, out, id);
-                all += 2;
+                cut += link_is_cut(world, id, out) + link_is_cut(world, out, id);
+                links += 2;
             }
         }
-        if (shut != 0 && shut != all)
+        if (cut != 0 && cut != links)
             return false;
     }
     return true;
@@ -385,8 +385,7 @@ static enum step probe_any(struct world *world, const bool in[WORLD_NODES_MAX + 
     for (slot_id slot = 0; slot < world->slots; slot++) {
         bool ok = false;
         struct probing probing[WORLD_NODES_MAX + 1];
-        int rounds =
-            0; /* uses the node with the fewest requests so far, because places of others may be
+        int rounds = 0; /* uses the node with the fewest requests so far, because places of others may be
                 * in use for longer */
         for (node_id id = 1; id <= world->nodes; id++)
             probing[id] = (struct probing){.before = world->sim->clients->count};
@@ -422,10 +421,9 @@ enum step verb_serve(struct world *world, const struct words *words)
         if (world_machine(world, ids[i]) == NULL)
             return STEP_UNKNOWN;
         in[ids[i]] = true;
-        for (slot_id slot = 0; slot < world->slots; slot++) {
+        for (slot_id slot = 0; slot < world->slots; slot++)
             if (world->machines[ids[i]].history->slots[slot].amnesia)
                 return STEP_NOTHING;
-        }
     }
     for (node_id id = 1; id <= world->nodes; id++) {
         bool is_asked = !in[id] && words_number(words, "force", 0) != 0;
@@ -448,35 +446,98 @@ enum step verb_serve(struct world *world, const struct words *words)
     return is_clean_cut(world, in) ? probe_all(world, in) : probe_any(world, in);
 }
 
+/* serve-full BYTES */
+enum step verb_serve_full(struct world *world, const struct words *words)
+{
+    uint64_t free_bytes;
+    if (words->words_count < 2 || !number_parse(words->word[1], &free_bytes) ||
+        free_bytes >= world->options.node.disk_soft_free_bytes)
+        return STEP_UNKNOWN;
+    if (world->options.is_on_rocks)
+        return STEP_NOTHING;
+    enum step step = world_converge(world, CONVERGE_TICKS);
+    if (step != STEP_OK)
+        return step;
+    for (node_id id = 1; id <= world->nodes; id++)
+        memdisk_set_free(world->machines[id].disk, free_bytes);
+    return world_run(world, NOTICE_MS) ? probe_all(world, all) : STEP_FAILED;
+}
+
+static enum step wait_idle(struct world *world, uint64_t within_ticks)
+{
+    enum step step = wait_all_equal(world, within_ticks);
+    if (step == STEP_OK)
+        step = wait_done(world);
+    if (step == STEP_OK)
+        step = wait_expired(world);
+    if (step == STEP_OK) /* the deletes of expiry can be due, too */
+        step = wait_done(world);
+    return step;
+}
+
+/* All machines are suspended for this time. So deadlines end, and periodic work is due. */
+static enum step wait_days(struct world *world, uint64_t days)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        world->sim->old_to[slot] = world->sim->witness->slots[slot].applied;
+    world_advance(world, days * DAY_MS * 1000);
+    world->sim->is_all_checked = true;
+    enum step step = world_run(world, NOTICE_MS) ? wait_idle(world, CONVERGE_TICKS) : STEP_FAILED;
+    world->sim->is_all_checked = false;
+    return step;
+}
+
+/* quiet [stuck=1] [days=N]. Damaged rows stay, if the node can repair them. stuck=1: slots that are cut stay so, and the
+ * others must not wait for them. days=N: afterwards this time passes at once, and all must be done again. */
+enum step verb_quiet(struct world *world, const struct words *words)
+{
+    bool is_stuck = words_number(words, "stuck", 0) != 0;
+    uint64_t days = words_number(words, "days", 0);
+    heal_machines(world, all);
+    if (!is_stuck)
+        memset(world->sim->is_slot_cut, 0, sizeof(world->sim->is_slot_cut));
+    bool has_damage = false;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (is_stuck || !machine_can_repair(&world->machines[id]))
+            machine_mend(&world->machines[id]);
+        has_damage |= machine_has_damage(&world->machines[id], false);
+    }
+    if (!restart(world, all) || !world_run(world, is_stuck ? STUCK_MS : NOTICE_MS))
+        return STEP_FAILED;
+    enum step step = wait_idle(world, CONVERGE_TICKS);
+    if (step == STEP_OK && days > 0)
+        step = wait_days(world, days);
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (!machine_has_damage(&world->machines[id], false))
+            machine_mend(&world->machines[id]); /* only notes that it is sound */
+    tally_add(&world->sim->events, "QUIET_DAYS", days > 0);
+    tally_add(&world->sim->events, "QUIET_REPAIR", days > 0 && has_damage);
+    tally_add(&world->sim->events, "QUIET_STUCK", is_stuck);
+    return step;
+}
+
 enum step world_converge(struct world *world, uint64_t within_ticks)
 {
-    bool all[WORLD_NODES_MAX + 1];
-    memset(all, true, sizeof(all));
     world->weather = (struct weather){0};
     heal(world, all);
     if (!restart(world, all))
         return STEP_FAILED;
     enum step step = wait_arrived(world, within_ticks);
-    if (step == STEP_OK)
-        step = wait_all_equal(world, within_ticks);
+    if (step == STEP_OK) /* before the probes, whose deletes would remind the nodes */
+        step = wait_idle(world, within_ticks);
     if (step == STEP_OK)
         step = probe_all(world, all);
     if (step == STEP_OK)
-        step = end_amnesia(world);
+        step = wait_idle(world, within_ticks);
     if (step == STEP_OK)
         step = wait_all_equal(world, within_ticks);
-    if (step == STEP_OK)
-        step = wait_jobs(world);
-    if (step == STEP_OK)
-        step = wait_purged(world);
-    if (step == STEP_OK)
-        step = wait_all_equal(world, within_ticks);
-    for (node_id id = 1; step == STEP_OK && id <= world->nodes; id++) {
+    for (node_id id = 1; step == STEP_OK && id <= world->nodes; id++)
         for (slot_id slot = 0; slot < world->slots; slot++)
             check_state(&world->machines[id], slot);
-    }
     check_unharmed(world);
-    if (step == STEP_OK && world_run(world, ANSWER_MS))
-        step = all_answered(world);
+    if (step == STEP_OK && !world_run_until(world, ANSWER_MS, are_all_answered, world->sim->clients))
+        step = step_fail(world, "I39: a call was never answered");
+    if (step == STEP_OK && world->error[0] == '\0')
+        readers_finish(world->sim->readers);
     return world->error[0] != '\0' ? STEP_FAILED : step;
 }

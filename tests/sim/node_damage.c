@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Silent disk faults: bits of a row flip, a row disappears, or an older copy of the disk
- * returns. An intact copy of all committed data always remains: only one node at a time is
- * damaged, while no other node has lost anything. A damaged node may report an error or stop,
+ * returns. An intact copy of all committed data always remains: at most two nodes are
+ * damaged at a time, while no other node has lost anything. A damaged node may report an error or stop,
  * but never returns a wrong row (I14). A check that reads all rows finds the damage (I31). */
 #include <string.h>
 
@@ -11,6 +11,7 @@
 #include "node_sim.h"
 #include "node_witness.h"
 #include "memdisk_internal.h"
+#include "store/internal.h"
 
 /* A damaged row. */
 struct damage {
@@ -22,8 +23,7 @@ struct damage {
 /* An older copy of a disk, with the peers that the node knew. */
 struct disk_copy {
     struct memdisk *disk; /* owned */
-    uint64_t known[WORLD_NODES_MAX + 1], known_boots[WORLD_NODES_MAX + 1],
-        known_starts[WORLD_NODES_MAX + 1];
+    uint64_t known[WORLD_NODES_MAX + 1], known_boots[WORLD_NODES_MAX + 1], known_starts[WORLD_NODES_MAX + 1];
     uint64_t boots; /* start counter at the time of the copy */
 };
 
@@ -49,18 +49,16 @@ void machine_free_damage(struct machine *machine)
 }
 
 /* The n-th readable row, modulo their number, or NULL. */
-static struct memtable_node *row_of(const struct memdisk *disk, enum store_family family,
-                                    uint64_t n)
+static struct memtable_node *row_of(const struct memdisk *disk, enum store_family family, uint64_t n)
 {
     uint64_t count = memdisk_rows((struct memdisk *)disk, family);
     if (count == 0)
         return NULL;
     n %= count;
     struct memtable_node *node = disk->tables[family].head[0];
-    for (; node != NULL; node = node->next[0]) {
+    for (; node != NULL; node = node->next[0])
         if (memtable_visible(node, disk->seq) != NULL && n-- == 0)
             return node;
-    }
     return NULL;
 }
 
@@ -69,23 +67,42 @@ static void flip(struct version *version, uint64_t bit)
     version->data[bit / 8] ^= (uint8_t)(1u << bit % 8);
 }
 
-/* Undoes the flipped bit, as if the disk had been replaced, unless the row was written again or
- * removed since. */
-void machine_mend(struct machine *machine)
+/* The row with the flipped bit, or NULL if it was written again or removed since. */
+static struct version *find_flipped(const struct machine *machine)
 {
     const struct damage *damage = machine->history->damage;
-    if (damage != NULL) {
-        struct bytes key = buf_bytes(&damage->key);
-        struct memtable_node *node = memtable_find(&machine->disk->tables[damage->family], key);
-        struct version *version =
-            node != NULL && bytes_is_equal(memtable_key(node), key) ? node->newest : NULL;
-        if (version != NULL && !version->is_delete &&
-            bytes_is_equal(bytes_of(version->data, version->len), buf_bytes(&damage->value)))
-            flip(version, damage->bit);
-    }
+    if (damage == NULL)
+        return NULL;
+    struct bytes key = buf_bytes(&damage->key);
+    struct memtable_node *node = memtable_find(&machine->disk->tables[damage->family], key);
+    struct version *version = node != NULL && bytes_is_equal(memtable_key(node), key) ? node->newest : NULL;
+    bool is_flipped = version != NULL && !version->is_delete &&
+                      bytes_is_equal(bytes_of(version->data, version->len), buf_bytes(&damage->value));
+    return is_flipped ? version : NULL;
+}
+
+bool machine_has_damage(const struct machine *machine, bool only_known)
+{
+    const struct bad_block *bad = &machine->disk->bad;
+    return only_known ? bad->is_there && bad->is_known : bad->is_there || find_flipped(machine) != NULL;
+}
+
+/* Where members change, a slot may have lost its other replicas since. */
+bool machine_can_repair(const struct machine *machine)
+{
+    return !machine->world->options.has_handshakes &&
+           (machine->history->has_bad_block || machine_is_damaged_in_slot(machine));
+}
+
+/* Undoes the flipped bit, as if the disk had been replaced. */
+void machine_mend(struct machine *machine)
+{
+    struct version *version = find_flipped(machine);
+    if (version != NULL)
+        flip(version, machine->history->damage->bit);
     machine_free_damage(machine);
     memdisk_unspoil(machine->disk);
-    machine->history->is_damaged = machine->history->is_spoilt = false;
+    machine->history->is_damaged = machine->history->has_bad_block = false;
 }
 
 bool machine_is_damaged_in_slot(const struct machine *machine)
@@ -93,33 +110,114 @@ bool machine_is_damaged_in_slot(const struct machine *machine)
     return machine->history->damage != NULL && machine->history->damage->family >= STORE_MESSAGES;
 }
 
-/* Whether all other nodes have everything that they ever had. */
+/* Whether all other nodes have everything that they ever had. Where members do not change, one of them may be damaged. */
 static bool others_are_sound(struct world *world, node_id id)
 {
+    uint32_t damaged = 0;
     for (node_id other = 1; other <= world->nodes; other++) {
         const struct machine *machine = &world->machines[other];
         if (other == id)
             continue;
-        if (machine->history->is_damaged || world_has_lost_disk(world, other))
+        if (world_has_lost_disk(world, other))
             return false;
-        for (slot_id slot = 0; slot < world->slots; slot++) {
+        damaged += machine->history->is_damaged;
+        for (slot_id slot = 0; slot < world->slots && !machine->history->is_damaged; slot++)
             if (machine->history->slots[slot].amnesia || machine->history->slots[slot].installing)
                 return false;
+    }
+    return damaged <= (world->options.has_handshakes ? 0 : 1);
+}
+
+static uint32_t bit_of_key(const struct buf *key)
+{
+    return 1u << (key->data[0] << 8 | key->data[1]);
+}
+
+/* One bit for each slot in which the node has damaged rows now. */
+static uint32_t slots_with_bad_rows(const struct machine *machine)
+{
+    const struct bad_block *bad = &machine->disk->bad;
+    if (bad->is_there)
+        return 2 * bit_of_key(&bad->last) - bit_of_key(&bad->first);
+    const struct damage *damage = machine->history->damage;
+    return find_flipped(machine) != NULL && damage->family >= STORE_SLOTS ? bit_of_key(&damage->key) : 0;
+}
+
+/* One bit for each slot in which its damaged log lacks what it has promised. */
+static uint32_t slots_with_bad_log(const struct machine *machine)
+{
+    uint32_t ret = 0;
+    for (slot_id slot = 0; slot < machine->world->slots && machine->history->is_damaged; slot++)
+        ret |= (uint32_t)machine->history->slots[slot].amnesia << slot;
+    return ret;
+}
+
+/* Whether these slots keep a majority of intact replicas without the node. Otherwise the last intact one may fall behind.
+ * It then cannot lead, and no node has an intact copy of the slot. */
+static bool keep_majority(const struct machine *machine, uint32_t slots)
+{
+    const struct world *world = machine->world;
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        uint32_t intact = 0;
+        for (node_id id = 1; id <= world->nodes; id++) {
+            const struct machine *other = &world->machines[id];
+            const struct slot_history *at = &other->history->slots[slot];
+            intact += other != machine && (slots_with_bad_rows(other) >> slot & 1) == 0 && !at->amnesia &&
+                      !at->installing && !at->quarantined;
         }
+        if ((slots >> slot & 1) != 0 && intact <= world->nodes / 2)
+            return false;
     }
     return true;
+}
+
+/* Without its promise file, a node cannot tell what damage in its log has cost. It then distrusts all slots. */
+void machine_tear_promise(struct machine *machine)
+{
+    bool was_damaged = machine->history->was_damaged;
+    if (was_damaged && !keep_majority(machine, UINT32_MAX))
+        return;
+    memdisk_tear_promise(machine->disk);
+    for (slot_id slot = 0; slot < machine->world->slots; slot++)
+        machine->history->slots[slot].amnesia |= was_damaged;
+}
+
+/* keep_majority for the rows that were just damaged. same=1: one intact replica is enough, because it will not fall behind. */
+static bool may_keep_bad_rows(const struct machine *machine, const struct words *words)
+{
+    return words_number(words, "force", 0) != 0 || words_number(words, "same", 0) != 0 ||
+           keep_majority(machine, slots_with_bad_rows(machine));
+}
+
+/* Also counts how its damage meets that of another node. */
+static void note_damaged(struct machine *machine)
+{
+    struct world *world = machine->world;
+    struct tally *events = &world->sim->events;
+    machine->history->is_damaged = machine->history->was_damaged = true;
+    uint32_t rows = slots_with_bad_rows(machine), log = slots_with_bad_log(machine);
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (id == machine->id)
+            continue;
+        uint32_t other_rows = slots_with_bad_rows(&world->machines[id]);
+        uint32_t other_log = slots_with_bad_log(&world->machines[id]);
+        if (rows != 0 && other_rows != 0)
+            tally_add(events, rows & other_rows ? "ROWS_ONE_SLOT" : "ROWS_TWO_SLOTS", 1);
+        if (log != 0 && other_log != 0)
+            tally_add(events, log & other_log ? "LOGS_ONE_SLOT" : "LOGS_TWO_SLOTS", 1);
+        if ((rows != 0 && other_log != 0) || (log != 0 && other_rows != 0))
+            tally_add(events, "ROW_AND_LOG", 1);
+    }
 }
 
 static bool may_damage_now(struct world *world, const struct machine *machine)
 {
     /* A node that forgot its votes counts as lost until then. A slot that becomes smaller must
      * not have too many of them. */
-    if (world->options.has_handshakes &&
-        (!world_may_lose_disk(world, machine->id) || world_was_just_changed(world)))
+    if (world->options.has_handshakes && (!world_may_lose_disk(world, machine->id) || world_was_just_changed(world)))
         return false;
-    return !world->options.is_on_rocks && machine->disk->has_database &&
-           !machine->history->is_damaged && world->nodes > 2 &&
-           others_are_sound(world, machine->id);
+    return !world->options.is_on_rocks && machine->disk->has_database && !machine->history->is_damaged &&
+           world->nodes > 2 && others_are_sound(world, machine->id);
 }
 
 static bool may_damage(struct world *world, const struct machine *machine)
@@ -151,31 +249,73 @@ static bool may_lose_log(struct machine *machine)
     return ret;
 }
 
-/* damage N messages|channels|.. row=K bit=B [force=1]: damages a row of N, which is down. damage N log row=K bit=B: a bit
+static bool has_lost_promise(struct store *store, slot_id slot)
+{
+    struct promise_row promise;
+    struct raftlog_state state = {0};
+    uint64_t index, term;
+    bool is_suspect;
+    promise_get(store_promise(store), slot, &promise);
+    return store_get_suspect(store, slot, &is_suspect) != OK || is_suspect ||
+           store_log_last(store, slot, &index, &term) != OK || term < promise.last_term ||
+           (term == promise.last_term && index < promise.last_index) ||
+           (store_get_hard_state(store, slot, &state) != OK && promise.term > 0) || state.term < promise.term ||
+           (state.term == promise.term && promise.vote != 0 && state.vote != promise.vote);
+}
+
+/* One bit for each slot in which the next start of the node will be in amnesia. Changes nothing on its disk. */
+static uint32_t find_lost_slots(struct machine *machine)
+{
+    struct store_options options;
+    struct store *store;
+    uint32_t ret = 0;
+    machine_store_options(machine, &options);
+    options.read_only = true;
+    options.create = false;
+    if (memdisk_open_store(machine->disk, &options, &store, NULL) != OK)
+        return UINT32_MAX;
+    for (slot_id slot = 0; slot < machine->world->slots; slot++)
+        ret |= (uint32_t)has_lost_promise(store, slot) << slot;
+    store_close(store);
+    return ret;
+}
+
+static bool damage_log(struct machine *machine, uint64_t back, unsigned bit, bool is_forced)
+{
+    struct world *world = machine->world;
+    if (!may_lose_log(machine) || !memdisk_flip_log(machine->disk, back, bit))
+        return false;
+    uint32_t lost = find_lost_slots(machine);
+    if (!is_forced && !keep_majority(machine, lost)) {
+        (void)memdisk_flip_log(machine->disk, back, bit);
+        return false;
+    }
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        machine->history->slots[slot].amnesia |= lost >> slot & 1;
+    world->sim->wiped_us = world->now_us;
+    note_damaged(machine);
+    return true;
+}
+
+/* damage N messages|channels|.. row=K bit=B [same=1] [force=1]: damages a row of N, which is down. damage N log row=K bit=B: a bit
  * of the Raft log, K bytes before its end. force=1: even if it is the only intact copy. */
 enum step verb_damage(struct world *world, const struct words *words)
 {
     uint64_t id;
     enum store_family family = STORE_DEFAULT;
     bool is_log = words->words_count >= 3 && strcmp(words->word[2], "log") == 0;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL || (!is_log && !family_of_name(words->word[2], &family)))
+    if (words->words_count < 3 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+        (!is_log && !family_of_name(words->word[2], &family)))
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
-    bool is_forced = words_number(words, "force", 0) != 0 && machine->node == NULL &&
-                     !world->options.is_on_rocks && machine->disk->has_database &&
-                     !machine->history->is_damaged;
+    bool is_forced = words_number(words, "force", 0) != 0 && machine->node == NULL && !world->options.is_on_rocks &&
+                     machine->disk->has_database && !machine->history->is_damaged;
     if (!is_forced && !may_damage(world, machine))
         return STEP_NOTHING;
-    if (is_log) {
-        if (!may_lose_log(machine) ||
-            !memdisk_flip_log(machine->disk, words_number(words, "row", 0),
-                              (unsigned)words_number(words, "bit", 0)))
-            return STEP_NOTHING;
-        machine->history->is_damaged = machine->history->was_damaged = true;
-        world->sim->wiped_us = world->now_us;
-        return STEP_OK;
-    }
+    if (is_log)
+        return damage_log(machine, words_number(words, "row", 0), (unsigned)words_number(words, "bit", 0), is_forced)
+                   ? STEP_OK
+                   : STEP_NOTHING;
     struct memtable_node *node = row_of(machine->disk, family, words_number(words, "row", 0));
     if (node == NULL || node->newest->len == 0)
         return STEP_NOTHING;
@@ -186,59 +326,70 @@ enum step verb_damage(struct world *world, const struct words *words)
     buf_append_bytes(&damage->key, memtable_key(node));
     buf_append(&damage->value, node->newest->data, node->newest->len);
     machine->history->damage = damage;
-    machine->history->is_damaged = machine->history->was_damaged = true;
+    if (!may_keep_bad_rows(machine, words)) {
+        machine_mend(machine);
+        return STEP_NOTHING;
+    }
+    note_damaged(machine);
     return STEP_OK;
 }
 
 /* ---- tables ----------------------------------------------------------------------------------------- */
-/* spoil N messages|channels|.. row=K rows=M [force=1]: a block of N's tables with these rows goes bad, at any time. It
+/* spoil N messages|channels|.. row=K rows=M [same=1] [force=1]: a block of N's tables with these rows goes bad, at any time. It
  * stays bad until it is cut out. force=1: also the only good copy. */
 enum step verb_spoil(struct world *world, const struct words *words)
 {
     uint64_t id;
     enum store_family family;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL || !family_of_name(words->word[2], &family) ||
-        family < STORE_MESSAGES)
+    if (words->words_count < 3 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+        !family_of_name(words->word[2], &family) || family < STORE_MESSAGES)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (words_number(words, "force", 0) == 0 && !may_damage_now(world, machine))
         return STEP_NOTHING;
-    if (!memdisk_spoil(machine->disk, family, words_number(words, "row", 0),
-                       words_number(words, "rows", 1)))
+    if (!memdisk_spoil(machine->disk, family, words_number(words, "row", 0), words_number(words, "rows", 1)))
         return STEP_NOTHING;
-    machine->history->is_spoilt = true;
-    machine->history->is_damaged = machine->history->was_damaged = true;
+    if (!may_keep_bad_rows(machine, words)) {
+        memdisk_unspoil(machine->disk);
+        return STEP_NOTHING;
+    }
+    machine->history->has_bad_block = true;
+    note_damaged(machine);
     return STEP_OK;
 }
 
-/* compact N messages|channels|..: RocksDB compacts a family of N by itself. */
+/* compact N messages|channels|.. [job=1]: RocksDB compacts a family of N by itself, or an operator requests it. */
 enum step verb_compact(struct world *world, const struct words *words)
 {
     uint64_t id;
     enum store_family family;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL || !family_of_name(words->word[2], &family))
+    if (words->words_count < 3 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+        !family_of_name(words->word[2], &family))
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (!machine_is_live(machine) || world->options.is_on_rocks)
         return STEP_NOTHING;
-    memdisk_compact(machine->disk, family);
-    return STEP_OK;
+    if (words_number(words, "job", 0) == 0) {
+        memdisk_compact(machine->disk, family);
+        return STEP_OK;
+    }
+    char job[NODE_JOB_ID_BYTES];
+    enum err err = node_start_compaction(machine->node, words->word[2], job, NULL);
+    machine_turn(machine);
+    return err == OK ? STEP_OK : STEP_NOTHING;
 }
 
 void check_spoilt(struct machine *machine)
 {
     struct raft_status status;
-    if (!machine->history->is_spoilt || !machine_is_live(machine) ||
-        memdisk_is_spoilt(machine->disk))
+    if (!machine->history->has_bad_block || !machine_is_live(machine) || memdisk_is_spoilt(machine->disk))
         return;
     for (slot_id slot = 0; slot < machine->world->slots; slot++) {
         node_group_status(machine->node, slot, &status);
         if (status.quarantined || status.installing)
             return;
     }
-    machine->history->is_damaged = machine->history->is_spoilt = false;
+    machine->history->is_damaged = machine->history->has_bad_block = false;
 }
 
 bool sim_lose_row(struct machine *machine, slot_id slot, struct channel channel, uint64_t seq)
@@ -255,8 +406,8 @@ bool sim_lose_row(struct machine *machine, slot_id slot, struct channel channel,
 enum step verb_lose_row(struct world *world, const struct words *words)
 {
     uint64_t id, seq;
-    if (words->words_count < 4 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL || !number_parse(words->word[3], &seq))
+    if (words->words_count < 4 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+        !number_parse(words->word[3], &seq))
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (!may_damage(world, machine))
@@ -272,8 +423,7 @@ enum step verb_check(struct world *world, const struct words *words)
     uint64_t id;
     char job[NODE_JOB_ID_BYTES];
     struct why why = {0};
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (!machine_is_live(machine))
@@ -291,11 +441,9 @@ void check_unharmed(struct world *world)
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
         struct node_slot view;
-        for (slot_id slot = 0; machine_is_live(machine) && slot < world->slots; slot++) {
-            if (!machine->history->was_damaged && node_get_slot(machine->node, slot, &view) &&
-                view.diverged)
+        for (slot_id slot = 0; machine_is_live(machine) && slot < world->slots; slot++)
+            if (!machine->history->was_damaged && node_get_slot(machine->node, slot, &view) && view.diverged)
                 world_fail(world, "I32: node %llu is said to differ in slot %u", LLU(id), slot);
-        }
     }
 }
 
@@ -312,12 +460,11 @@ void machine_free_copy(struct machine *machine)
 enum step verb_keep_disk(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
-    if (world->options.is_on_rocks || !machine->disk->has_database ||
-        machine->history->is_damaged || machine->fatal != OK)
+    if (world->options.is_on_rocks || !machine->disk->has_database || machine->history->is_damaged ||
+        machine->fatal != OK)
         return STEP_NOTHING;
     machine_free_copy(machine);
     machine->history->copy = alloc_zero(sizeof(*machine->history->copy));
@@ -325,8 +472,7 @@ enum step verb_keep_disk(struct world *world, const struct words *words)
     machine->history->copy->boots = machine->boots;
     memcpy(machine->history->copy->known, machine->known, sizeof(machine->known));
     memcpy(machine->history->copy->known_boots, machine->known_boots, sizeof(machine->known_boots));
-    memcpy(machine->history->copy->known_starts, machine->known_starts,
-           sizeof(machine->known_starts));
+    memcpy(machine->history->copy->known_starts, machine->known_starts, sizeof(machine->known_starts));
     return STEP_OK;
 }
 
@@ -337,8 +483,7 @@ static bool all_would_know(struct world *world, const struct machine *machine)
     for (node_id other = 1; other <= world->nodes; other++) {
         const struct machine *peer = &world->machines[other];
         if (other != machine->id && peer->boots > 0 &&
-            (peer->known[machine->id] != machine->incarnation ||
-             peer->known_boots[machine->id] != machine->disk_boot))
+            (peer->known[machine->id] != machine->incarnation || peer->known_boots[machine->id] != machine->disk_boot))
             return false;
     }
     return machine->history->copy->boots < machine->boots;
@@ -351,8 +496,7 @@ static void put_back(struct machine *machine)
     machine->history->copy->disk = NULL;
     memcpy(machine->known, machine->history->copy->known, sizeof(machine->known));
     memcpy(machine->known_boots, machine->history->copy->known_boots, sizeof(machine->known_boots));
-    memcpy(machine->known_starts, machine->history->copy->known_starts,
-           sizeof(machine->known_starts));
+    memcpy(machine->known_starts, machine->history->copy->known_starts, sizeof(machine->known_starts));
     machine_free_copy(machine);
 }
 
@@ -376,8 +520,7 @@ bool world_others_remember(struct world *world, node_id id)
 enum step verb_cut_log(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL)
+    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (machine->node != NULL || machine->history->copy == NULL || !machine->disk->has_database ||
@@ -399,14 +542,13 @@ enum step verb_cut_log(struct world *world, const struct words *words)
 enum step verb_roll_back(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL || !world->options.has_handshakes)
+    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+        !world->options.has_handshakes)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     if (machine->node != NULL || machine->history->copy == NULL || machine->history->is_damaged ||
         !all_would_know(world, machine) ||
-        (words_number(words, "force", 0) == 0 &&
-         (!world_may_lose_disk(world, id) || world_was_just_changed(world))))
+        (words_number(words, "force", 0) == 0 && (!world_may_lose_disk(world, id) || world_was_just_changed(world))))
         return STEP_NOTHING;
     world->sim->wiped_us = world->now_us;
     put_back(machine);

@@ -30,8 +30,7 @@ static void ranges_text(const struct ranges *ranges, char *ret, size_t size)
         const struct range *range = &ranges->items[i];
         int n = range->start == range->end
                     ? snprintf(ret + len, size - len, "%s%llu", i ? "," : "", LLU(range->start))
-                    : snprintf(ret + len, size - len, "%s%llu-%llu", i ? "," : "",
-                               LLU(range->start), LLU(range->end));
+                    : snprintf(ret + len, size - len, "%s%llu-%llu", i ? "," : "", LLU(range->start), LLU(range->end));
         len += (size_t)n;
     }
     if (ranges->count == 0)
@@ -53,8 +52,7 @@ static enum step expect_ranges(struct world *world, const char *want, const stru
 }
 
 /* expect visible N channel 1-99,201-300: checks N's own store, even if N does not serve it. */
-static enum step expect_visible(struct world *world, struct machine *machine,
-                                const struct words *words)
+static enum step expect_visible(struct world *world, struct machine *machine, const struct words *words)
 {
     struct channel channel = {.type = 2, .id = bytes_of_string(words->word[3])};
     struct msg_page_query query = {.channel = channel, .limit = 10000};
@@ -66,15 +64,14 @@ static enum step expect_visible(struct world *world, struct machine *machine,
     enum err err = msg_get_page(machine->msg, &query, &arena, &page, NULL);
     for (uint32_t i = 0; err == OK && i < page.messages_count; i++)
         ranges_add(&got, page.messages[i].seq, page.messages[i].seq);
-    enum step step = err == OK ? expect_ranges(world, words->word[4], &got)
-                               : step_fail(world, "cannot read: %s", err_slug(err));
+    enum step step =
+        err == OK ? expect_ranges(world, words->word[4], &got) : step_fail(world, "cannot read: %s", err_slug(err));
     ranges_done(&got);
     arena_done(&arena);
     return step;
 }
 
-static enum step expect_last(struct world *world, struct machine *machine,
-                             const struct words *words)
+static enum step expect_last(struct world *world, struct machine *machine, const struct words *words)
 {
     struct channel channel = {.type = 2, .id = bytes_of_string(words->word[3])};
     struct msg_channel got = {0};
@@ -88,8 +85,7 @@ static enum step expect_last(struct world *world, struct machine *machine,
     return got.last_seq == want ? STEP_OK : step_fail(world, "last_seq is %llu", LLU(got.last_seq));
 }
 
-static enum step expect_role(struct world *world, struct machine *machine,
-                             const struct words *words)
+static enum step expect_role(struct world *world, struct machine *machine, const struct words *words)
 {
     static const char *const names[] = {"follower", "pre-candidate", "candidate", "leader"};
     uint64_t slot = words_number(words, "slot", 0), term = words_number(words, "term", 0);
@@ -98,13 +94,11 @@ static enum step expect_role(struct world *world, struct machine *machine,
         return STEP_UNKNOWN;
     node_group_status(machine->node, (slot_id)slot, &status);
     if (strcmp(names[status.role], words->word[3]) != 0 || (term != 0 && status.term != term))
-        return step_fail(world, "node %llu is %s of term %llu", LLU(machine->id),
-                         names[status.role], LLU(status.term));
+        return step_fail(world, "node %llu is %s of term %llu", LLU(machine->id), names[status.role], LLU(status.term));
     return STEP_OK;
 }
 
-static enum step expect_number(struct world *world, const struct words *words, const char *key,
-                               uint64_t got)
+static enum step expect_number(struct world *world, const struct words *words, const char *key, uint64_t got)
 {
     const char *text = words_option(words, key);
     uint64_t want;
@@ -140,12 +134,8 @@ static enum step expect_answer(struct world *world, const struct words *words)
     const struct {
         const char *key;
         uint64_t value;
-    } numbers[] = {{"seq", op->first.seq},
-                   {"duplicate", op->first.duplicate},
-                   {"deleted", op->first.deleted},
-                   {"count", op->deleted_count},
-                   {"already", op->already_deleted},
-                   {"last", op->last_seq},
+    } numbers[] = {{"seq", op->first.seq},       {"duplicate", op->first.duplicate}, {"deleted", op->first.deleted},
+                   {"count", op->deleted_count}, {"already", op->already_deleted},   {"last", op->last_seq},
                    {"by", op->served_by}};
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
         enum step step = expect_number(world, words, numbers[i].key, numbers[i].value);
@@ -160,9 +150,8 @@ static bool states_equal(struct world *world, struct machine *a, struct machine 
 {
     for (slot_id slot = 0; slot < world->slots; slot++) {
         struct row_applied x, y;
-        if (store_get_applied(a->store, NULL, slot, &x) != OK ||
-            store_get_applied(b->store, NULL, slot, &y) != OK || x.index != y.index ||
-            !hash128_is_equal(x.digest, y.digest))
+        if (store_get_applied(a->store, NULL, slot, &x) != OK || store_get_applied(b->store, NULL, slot, &y) != OK ||
+            x.index != y.index || !hash128_is_equal(x.digest, y.digest))
             return false;
     }
     return true;
@@ -191,8 +180,7 @@ static enum step expect_flag(struct world *world, const struct words *words, boo
 }
 
 /* expect floor N 0 [no] [slot=]: the floor of the delete log in N's own store. */
-static enum step expect_floor(struct world *world, struct machine *machine,
-                              const struct words *words)
+static enum step expect_floor(struct world *world, struct machine *machine, const struct words *words)
 {
     struct msg_slot_state state;
     uint64_t want;
@@ -201,12 +189,18 @@ static enum step expect_floor(struct world *world, struct machine *machine,
         msg_get_slot_state(machine->msg, slot, &state, NULL) != OK)
         return STEP_UNKNOWN;
     bool is_not = words->words_count > 4 && strcmp(words->word[4], "no") == 0;
-    return (state.floor == want) != is_not ? STEP_OK
-                                           : step_fail(world, "floor is %llu", LLU(state.floor));
+    return (state.floor == want) != is_not ? STEP_OK : step_fail(world, "floor is %llu", LLU(state.floor));
 }
 
-static enum step expect_of_machine(struct world *world, struct machine *machine,
-                                   const struct words *words)
+static uint64_t count_read_jobs(const struct machine *machine)
+{
+    uint64_t count = 0;
+    for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++)
+        count += machine->background[lane] != NULL;
+    return count;
+}
+
+static enum step expect_of_machine(struct world *world, struct machine *machine, const struct words *words)
 {
     const char *what = words->word[1];
     uint64_t slot = words_number(words, "slot", 0), want;
@@ -229,6 +223,8 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
     struct raft_status status;
     if (!node_group_status(machine->node, (slot_id)slot, &status))
         return STEP_UNKNOWN;
+    if (strcmp(what, "purged") == 0)
+        return expect_flag(world, words, has_purged_all(machine, (slot_id)slot));
     if (strcmp(what, "amnesia") == 0)
         return expect_flag(world, words, status.amnesia);
     if (strcmp(what, "installing") == 0)
@@ -241,18 +237,17 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         const char *name;
         uint64_t value;
     } numbers[] = {{"full-syncs", metrics.full_syncs_total},
+                   {"apply-stalls", metrics.apply_stalls_total},
+                   {"read-jobs", count_read_jobs(machine)},
                    {"commit", status.commit},
                    {"applied", status.applied},
                    {"durable-applied", status.durable_applied},
                    {"base", status.base.index},
                    {"log-end", status.last.index},
                    {"term", status.term}};
-    for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         if (strcmp(numbers[i].name, what) == 0)
-            return numbers[i].value == want
-                       ? STEP_OK
-                       : step_fail(world, "%s is %llu", what, LLU(numbers[i].value));
-    }
+            return numbers[i].value == want ? STEP_OK : step_fail(world, "%s is %llu", what, LLU(numbers[i].value));
     return STEP_UNKNOWN;
 }
 
@@ -264,9 +259,7 @@ enum step verb_expect(struct world *world, const struct words *words)
     const char *what = words->word[1];
     if (strcmp(what, "elections") == 0) {
         uint64_t max = words_number(words, "max", 0);
-        return world->sim->elections <= max
-                   ? STEP_OK
-                   : step_fail(world, "%llu elections", LLU(world->sim->elections));
+        return world->sim->elections <= max ? STEP_OK : step_fail(world, "%llu elections", LLU(world->sim->elections));
     }
     if (strcmp(what, "state-equal") == 0)
         return expect_state_equal(world, words);
@@ -276,8 +269,7 @@ enum step verb_expect(struct world *world, const struct words *words)
     enum step step = expect_member(world, words, &is_known);
     if (is_known)
         return step;
-    if (words->words_count < 3 || !number_parse(words->word[2], &id) ||
-        world_machine(world, id) == NULL)
+    if (words->words_count < 3 || !number_parse(words->word[2], &id) || world_machine(world, id) == NULL)
         return STEP_UNKNOWN;
     return expect_of_machine(world, world_machine(world, id), words);
 }

@@ -4,10 +4,18 @@
 
 #include "node_sim.h"
 
+enum { CONVERGE_TICKS = 900 }; /* for commands that end all faults */
+
 /* Records a failed expectation. Returns STEP_FAILED. */
 enum step step_fail(struct world *world, const char *format, ...) PRINTF_LIKE(2, 3);
 enum step verb_expect(struct world *world, const struct words *words);
 enum step verb_serve(struct world *world, const struct words *words);
+/* Ends all faults, then waits without a request until everything that is due is done. */
+enum step verb_quiet(struct world *world, const struct words *words);
+/* Ends all faults, then fills all disks: appends must be refused, deletes and reads answered. */
+enum step verb_serve_full(struct world *world, const struct words *words);
+/* Starts nodes that are down, and restarts those that failed or are draining. False: one does not start. */
+bool world_restart_all(struct world *world);
 /* Ends all faults, then checks that a consistency check finds a new one. */
 enum step verb_audit(struct world *world, const struct words *words);
 /* Waits until all replicas are at the same index with the same digest. */

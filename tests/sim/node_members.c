@@ -34,10 +34,9 @@ bool world_is_member(struct world *world, node_id id)
 
 static bool has_id(const node_id *ids, uint8_t count, node_id id)
 {
-    for (uint8_t i = 0; i < count; i++) {
+    for (uint8_t i = 0; i < count; i++)
         if (ids[i] == id)
             return true;
-    }
     return false;
 }
 
@@ -48,23 +47,33 @@ bool world_is_in_slot(const struct raft_config *config, node_id id)
            has_id(config->learners, config->learners_count, id);
 }
 
+bool world_lacks_member(struct world *world, slot_id slot)
+{
+    struct raft_status status;
+    node_id leader = world_leader(world, slot);
+    if (leader == 0)
+        return false;
+    node_group_status(world->machines[leader].node, slot, &status);
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (world_is_in_slot(&status.config, id) && world_has_lost_disk(world, id))
+            return true;
+    return false;
+}
+
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
     if (table == NULL || table->revision == 0 || slot >= table->places_count)
         return true;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
+    for (uint32_t i = 0; i < table->rows_count; i++)
         if (members_is_live(&table->rows[i]) && world_has_lost_disk(world, table->rows[i].id))
             return true;
-    }
-    for (uint32_t i = 0; i < table->rows_count; i++) {
+    for (uint32_t i = 0; i < table->rows_count; i++)
         if (table->rows[i].state == MEMBERS_LEAVING)
             return false;
-    }
     const struct members_place *place = &table->places[slot];
     const struct raft_config *config = &leader->config;
-    return !leader->config_pending && config->voters_old_count == 0 &&
-           config->voters_count == place->count &&
+    return !leader->config_pending && config->voters_old_count == 0 && config->voters_count == place->count &&
            memcmp(config->voters, place->ids, place->count * sizeof(place->ids[0])) == 0;
 }
 
@@ -91,11 +100,10 @@ static bool knows_nobody_left(struct world *world, node_id id)
  * finalizes an upgrade. */
 enum step verb_member(struct world *world, const struct words *words)
 {
-    static const char *const names[] = {"add",    "promote", "drain",  "undrain",
-                                        "remove", "plan",    "cancel", "finalize"};
+    static const char *const names[] = {"add", "promote", "drain", "undrain", "remove", "plan", "cancel", "finalize"};
     uint64_t at;
-    if (words->words_count < 3 || !number_parse(words->word[1], &at) ||
-        world_machine(world, at) == NULL || !world->options.has_handshakes)
+    if (words->words_count < 3 || !number_parse(words->word[1], &at) || world_machine(world, at) == NULL ||
+        !world->options.has_handshakes)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, at);
     if (!machine_is_live(machine))
@@ -104,16 +112,14 @@ enum step verb_member(struct world *world, const struct words *words)
                                         .id = words_number(words, "id", 1),
                                         .replaces = words_number(words, "replaces", 0),
                                         .learner = words_number(words, "learner", 0) != 0};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(names[i], words->word[2]) == 0)
             change.what = (enum node_member_what)i;
-    }
     if (change.what == NODE_MEMBER_WHATS || world_machine(world, change.id) == NULL)
         return STEP_UNKNOWN;
     /* A lost disk is noticed after a while. Reducing a slot to two replicas meanwhile would be a
      * second fault. */
-    bool takes_away = change.what == NODE_MEMBER_REMOVE || change.what == NODE_MEMBER_CANCEL ||
-                      change.replaces != 0;
+    bool takes_away = change.what == NODE_MEMBER_REMOVE || change.what == NODE_MEMBER_CANCEL || change.replaces != 0;
     const struct members *table = world_table(world);
     if (change.what == NODE_MEMBER_CANCEL && table != NULL)
         change.revision = table->operation.revision;
@@ -147,8 +153,8 @@ static bool all_know_somebody(struct world *world, node_id without)
         bool is_alone = true;
         for (uint32_t j = 0; j < table->rows_count; j++) {
             const struct machine *machine = &world->machines[table->rows[i].id];
-            is_alone &= i == j || !is_sound_member(world, &table->rows[j], without) ||
-                        machine->known[table->rows[j].id] == 0;
+            is_alone &=
+                i == j || !is_sound_member(world, &table->rows[j], without) || machine->known[table->rows[j].id] == 0;
         }
         if (is_alone && table->rows_count > 1 && is_sound_member(world, &table->rows[i], without))
             return false;
@@ -160,26 +166,23 @@ static bool all_know_somebody(struct world *world, node_id without)
  * old one, and refuse them. */
 static bool a_founder_remembers(const struct world *world, node_id without)
 {
-    for (node_id id = 1; id <= world->founders; id++) {
+    for (node_id id = 1; id <= world->founders; id++)
         if (id != without && !world->machines[id].history->was_wiped)
             return true;
-    }
     return false;
 }
 
 /* Whether each slot keeps more than half of its voters, old and new ones, without this disk. */
 bool world_may_lose_disk(struct world *world, node_id id)
 {
-    for (node_id other = 1; other <= world->nodes;
-         other++) { /* a node in amnesia does not count either */
+    for (node_id other = 1; other <= world->nodes; other++) { /* a node in amnesia does not count either */
         bool is_sound = !world->machines[other].history->is_damaged;
         for (slot_id slot = 0; slot < world->slots; slot++)
             is_sound &= !world->machines[other].history->slots[slot].amnesia;
         if (other != id && !is_sound)
             return false;
     }
-    if (world_table(world) == NULL || !all_know_somebody(world, id) ||
-        !a_founder_remembers(world, id))
+    if (world_table(world) == NULL || !all_know_somebody(world, id) || !a_founder_remembers(world, id))
         return false;
     for (slot_id slot = 0; slot < world->slots; slot++) {
         struct raft_status status;
@@ -192,11 +195,9 @@ bool world_may_lose_disk(struct world *world, node_id id)
         for (uint8_t i = 0; i < config->voters_count; i++)
             sound += config->voters[i] != id && !world_has_lost_disk(world, config->voters[i]);
         for (uint8_t i = 0; i < config->voters_old_count; i++)
-            sound_old +=
-                config->voters_old[i] != id && !world_has_lost_disk(world, config->voters_old[i]);
+            sound_old += config->voters_old[i] != id && !world_has_lost_disk(world, config->voters_old[i]);
         const struct members *table = world_table(world); /* including planned replicas */
-        const struct members_place *place =
-            slot < table->places_count ? &table->places[slot] : NULL;
+        const struct members_place *place = slot < table->places_count ? &table->places[slot] : NULL;
         uint32_t sound_next = 0;
         for (uint8_t i = 0; place != NULL && i < place->count; i++)
             sound_next += place->ids[i] != id && !world_has_lost_disk(world, place->ids[i]);
@@ -219,15 +220,14 @@ bool world_was_just_changed(const struct world *world)
 enum step verb_wipe(struct world *world, const struct words *words)
 {
     uint64_t id;
-    if (words->words_count < 2 || !number_parse(words->word[1], &id) ||
-        world_machine(world, id) == NULL || !world->options.has_handshakes)
+    if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
+        !world->options.has_handshakes)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     const struct members *table = world_table(world);
-    if (machine->node != NULL || world->options.is_on_rocks || machine->boots == 0 ||
-        table == NULL || table->revision == 0 ||
-        (words_number(words, "force", 0) == 0 &&
-         (!world_may_lose_disk(world, id) || world_was_just_changed(world))))
+    if (machine->node != NULL || world->options.is_on_rocks || machine->boots == 0 || table == NULL ||
+        table->revision == 0 ||
+        (words_number(words, "force", 0) == 0 && (!world_may_lose_disk(world, id) || world_was_just_changed(world))))
         return STEP_NOTHING;
     world->sim->wiped_us = world->now_us;
     world_wipe(world, id);
@@ -242,8 +242,7 @@ enum step verb_wipe(struct world *world, const struct words *words)
  * the slot has no quorum. */
 bool world_may_forget(struct world *world, node_id id)
 {
-    return !world->options.has_handshakes ||
-           (world_may_lose_disk(world, id) && !world_was_just_changed(world));
+    return !world->options.has_handshakes || (world_may_lose_disk(world, id) && !world_was_just_changed(world));
 }
 
 /* ---- expectations ------------------------------------------------------------------------------------------ */
@@ -271,9 +270,9 @@ static enum step expect_voters(struct world *world, const struct words *words)
     for (size_t i = 0; fits && i < count; i++)
         fits = status.config.voters[i] == ids[i];
     return fits ? STEP_OK
-                : step_fail(world, "slot %llu has %u voters (first %llu), %u old, %u learners",
-                            LLU(slot), status.config.voters_count, LLU(status.config.voters[0]),
-                            status.config.voters_old_count, status.config.learners_count);
+                : step_fail(world, "slot %llu has %u voters (first %llu), %u old, %u learners", LLU(slot),
+                            status.config.voters_count, LLU(status.config.voters[0]), status.config.voters_old_count,
+                            status.config.learners_count);
 }
 
 /* expect member N active|draining|leaving|removed|none|learner, expect voters SLOT 1,2,3
@@ -298,17 +297,13 @@ enum step expect_member(struct world *world, const struct words *words, bool *re
         }
         return STEP_OK;
     }
-    bool has_id = words->words_count > 2 && number_parse(words->word[2], &id) &&
-                  world_machine(world, id) != NULL;
+    bool has_id = words->words_count > 2 && number_parse(words->word[2], &id) && world_machine(world, id) != NULL;
     if (table != NULL && has_id && words->words_count > 3 && strcmp(what, "member") == 0) {
         const char *name = state_name(table, id);
-        return strcmp(name, words->word[3]) == 0
-                   ? STEP_OK
-                   : step_fail(world, "node %llu is %s", LLU(id), name);
+        return strcmp(name, words->word[3]) == 0 ? STEP_OK : step_fail(world, "node %llu is %s", LLU(id), name);
     }
     uint64_t level;
-    if (words->words_count > 2 && strcmp(what, "in-force") == 0 &&
-        number_parse(words->word[2], &level)) {
+    if (words->words_count > 2 && strcmp(what, "in-force") == 0 && number_parse(words->word[2], &level)) {
         uint32_t now = table == NULL ? 0 : table->feature_level;
         return level == now ? STEP_OK : step_fail(world, "feature level %u is in force", now);
     }
@@ -317,20 +312,19 @@ enum step expect_member(struct world *world, const struct words *words, bool *re
         struct node_cluster cluster;
         node_get_cluster(machine->node, &cluster);
         bool want = words->words_count < 4 || strcmp(words->word[3], "no") != 0;
-        bool is = cluster.shut_out == ERR_REMOVED;
+        bool is = cluster.rejection == ERR_REMOVED;
         return is == want ? STEP_OK : step_fail(world, "fenced is %d", is);
     }
     uint64_t slot;
     bool is_left = strcmp(what, "left") == 0;
-    if (machine != NULL && machine->node != NULL && words->words_count > 3 &&
-        (is_left || strcmp(what, "holds") == 0) && number_parse(words->word[3], &slot) &&
-        slot < world->slots) {
+    if (machine != NULL && machine->node != NULL && words->words_count > 3 && (is_left || strcmp(what, "holds") == 0) &&
+        number_parse(words->word[3], &slot) && slot < world->slots) {
         struct node_slot view;
         bool want = words->words_count < 5 || strcmp(words->word[4], "no") != 0;
         bool is_there = node_get_slot(machine->node, (slot_id)slot, &view);
-        return is_there && (is_left ? view.left : view.holds) == want
+        return is_there && (is_left ? view.state == REPLICA_REMOVED : view.holds) == want
                    ? STEP_OK
-                   : step_fail(world, "holds is %d, left %d", view.holds, view.left);
+                   : step_fail(world, "holds is %d, the state %s", view.holds, replica_state_slug(view.state));
     }
     *ret_known = false;
     return STEP_UNKNOWN;

@@ -6,7 +6,7 @@
 #include "memdisk_internal.h"
 #include "store/layout.h"
 
-enum { PURGE_TICKS = 3000, ENTRY_LEAST_BYTES = 16 };
+enum { DEADLINE_MOST_MS = 60000, ENTRY_LEAST_BYTES = 16 };
 
 /* Deletes up to the returned log index are purged, as the node has stored it. */
 static uint64_t read_index(struct machine *machine, slot_id slot, enum store_slot_key key)
@@ -43,39 +43,63 @@ static void on_leftover(struct bytes key, void *arg)
             uint64_t deleted = channel->messages[seq - 1].delete_index;
             key_channel_seq(&made, search->slot, channel->name, seq);
             if (deleted != 0 && deleted <= search->purged && bytes_is_equal(key, key_bytes(&made)))
-                world_fail(
-                    search->machine->world,
-                    "I29: node %llu has purged slot %u up to %llu, but its tables still have "
-                    "message %llu of channel %.*s, deleted at %llu",
-                    LLU(search->machine->id), search->slot, LLU(search->purged), LLU(seq),
-                    (int)channel->name.id.len, (const char *)channel->name.id.data, LLU(deleted));
+                world_fail(search->machine->world,
+                           "I29: node %llu has purged slot %u up to %llu, but its tables still have "
+                           "message %llu of channel %.*s, deleted at %llu",
+                           LLU(search->machine->id), search->slot, LLU(search->purged), LLU(seq),
+                           (int)channel->name.id.len, (const char *)channel->name.id.data, LLU(deleted));
         }
     }
 }
 
+static uint64_t index_of(const uint8_t *head)
+{
+    struct reader reader = reader_of(bytes_of(head + RECORD_HEAD_BYTES, ENTRY_LEAST_BYTES));
+    return reader_le64(&reader);
+}
+
+static bool is_purged_entry(const struct search *search, const uint8_t *head)
+{
+    return head[8] == RECORD_ENTRY && (head[10] | head[11] << 8) == (int)search->slot &&
+           index_of(head) <= search->purged;
+}
+
+/* Whether this is a record that may stay, with one damaged bit in its kind, slot or index. */
+static bool is_disguised(const struct search *search, struct bytes file, size_t at)
+{
+    uint64_t secret = 0;
+    bool is_damaged, ret = false;
+    uint64_t place = place_of(record_get_segment(file.data, &secret, &is_damaged), at);
+    struct record record;
+    struct buf copy = BUF_INIT;
+    buf_append(&copy, file.data + at, file.len - at);
+    for (unsigned bit = 0; bit < 8 * (RECORD_HEAD_BYTES + 8) && !ret; bit++) {
+        copy.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        ret = !is_purged_entry(search, copy.data) && record_parse(buf_bytes(&copy), place, secret, &record);
+        copy.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
+    }
+    buf_done(&copy);
+    return ret;
+}
+
 /* Also finds records of an earlier use of the file. */
-static void search_log(const struct search *search, const struct memlog *log, uint32_t newest)
+static void search_log(const struct search *search, const struct memlog *log)
 {
     struct bytes file = buf_bytes(&log->now);
-    for (size_t at = SEGMENT_HEAD_BYTES; at + RECORD_HEAD_BYTES + ENTRY_LEAST_BYTES <= file.len;
-         at += 8) {
+    for (size_t at = SEGMENT_HEAD_BYTES; at + RECORD_HEAD_BYTES + ENTRY_LEAST_BYTES <= file.len; at += 8) {
         const uint8_t *head = file.data + at;
-        struct record record = {0};
+        struct reader tag = reader_of(bytes_of(head + 12, 4));
         bool is_entry = false;
-        struct reader reader = reader_of(bytes_of(head + RECORD_HEAD_BYTES, ENTRY_LEAST_BYTES));
-        uint64_t index = reader_le64(&reader);
-        if (head[8] != RECORD_ENTRY || (head[10] | head[11] << 8) != (int)search->slot ||
-            index > search->purged)
+        if (!is_purged_entry(search, head))
             continue;
-        for (uint32_t generation = 1; generation <= newest && !is_entry; generation++)
-            is_entry =
-                record_parse(bytes_of(head, file.len - at), place_of(generation, at), &record);
-        if (is_entry)
-            world_fail(
-                search->machine->world,
-                "I29: node %llu has purged slot %u up to %llu, but a file of its Raft log still "
-                "has entry %llu",
-                LLU(search->machine->id), search->slot, LLU(search->purged), LLU(index));
+        uint32_t found = reader_le32(&tag);
+        for (uint32_t n = 1; n <= search->machine->disk->secrets && !is_entry; n++)
+            is_entry = found == (uint32_t)memlog_secret(n);
+        if (is_entry && !is_disguised(search, file, at))
+            world_fail(search->machine->world,
+                       "I29: node %llu has purged slot %u up to %llu, but a file of its Raft log still "
+                       "has entry %llu",
+                       LLU(search->machine->id), search->slot, LLU(search->purged), LLU(index_of(head)));
     }
 }
 
@@ -84,11 +108,9 @@ void check_purged(struct machine *machine, slot_id slot)
     struct slot_history *at = &machine->history->slots[slot];
     struct search search = {machine, slot, read_index(machine, slot, STORE_SLOT_PURGED)};
     if (search.purged > at->purged && machine->dir == NULL) {
-        uint32_t oldest, newest;
-        store_get_log_files(machine->store, &oldest, &newest);
         memdisk_visit_leftovers(machine->disk, on_leftover, &search);
         for (uint32_t i = 0; i < machine->disk->logs_count; i++)
-            search_log(&search, machine->disk->logs[i], newest);
+            search_log(&search, machine->disk->logs[i]);
         tally_add(&machine->world->sim->events, "PURGED", 1);
     }
     at->purged = search.purged;
@@ -101,42 +123,54 @@ static void on_any(struct bytes key, void *arg)
     search->purged += ((uint32_t)key.data[0] << 8 | key.data[1]) == search->slot;
 }
 
-static bool is_slot_purged(struct machine *machine, const struct node_slot *view)
+/* The log index of the last delete that has removed a message, among the entries up to `to` that the node has applied. */
+static uint64_t last_delete(struct machine *machine, slot_id slot, raft_index to)
 {
-    struct search left = {machine, view->slot, 0};
-    if (view->holds)
-        return view->quarantined || read_index(machine, view->slot, STORE_SLOT_PURGED) >=
-                                        read_index(machine, view->slot, STORE_SLOT_ERASE);
-    if (view->left)
-        memdisk_visit_leftovers(machine->disk, on_any, &left);
-    return left.purged == 0;
-}
-
-static bool is_purged(struct world *world, node_id *ret_node, slot_id *ret_slot)
-{
-    for (node_id id = 1; id <= world->nodes; id++) {
-        struct machine *machine = &world->machines[id];
-        for (slot_id slot = 0; slot < world->slots; slot++) {
-            struct node_slot view;
-            *ret_node = id;
-            *ret_slot = slot;
-            if (machine_is_live(machine) && node_get_slot(machine->node, slot, &view) &&
-                !machine->history->is_spoilt && !is_slot_purged(machine, &view))
-                return false;
+    const struct witness_slot *model = &machine->world->sim->witness->slots[slot];
+    struct raft_status status;
+    uint64_t last = 0;
+    node_group_status(machine->node, slot, &status);
+    for (uint32_t c = 0; c < model->channels_count; c++) {
+        for (uint64_t seq = 1; seq <= model->channels[c].last_seq; seq++) {
+            uint64_t index = model->channels[c].messages[seq - 1].delete_index;
+            last = index > last && index <= status.applied && index <= to ? index : last;
         }
     }
-    return true;
+    return last;
 }
 
-enum step wait_purged(struct world *world)
+/* Bytes that belong to no delete, as far as the node has applied the log. */
+static uint64_t last_mark(struct machine *machine, slot_id slot)
 {
-    node_id id;
-    slot_id slot;
-    for (int tick = 0; !is_purged(world, &id, &slot); tick++) {
-        if (!world_run(world, world->options.node.tick_ms))
-            return STEP_FAILED;
-        if (tick == PURGE_TICKS)
-            return step_fail(world, "I30: node %llu does not purge slot %u", LLU(id), slot);
+    struct raft_status status;
+    node_group_status(machine->node, slot, &status);
+    return MIN(read_index(machine, slot, STORE_SLOT_REMAINS), status.applied);
+}
+
+bool has_purged_all(struct machine *machine, slot_id slot)
+{
+    return read_index(machine, slot, STORE_SLOT_PURGED) >=
+           MAX(last_delete(machine, slot, UINT64_MAX), last_mark(machine, slot));
+}
+
+/* Deletes without `erase` are due only if the deadline ends while the simulator waits, or has ended. A stuck slot
+ * cannot end its install, and neither can a node that is no longer a member. */
+bool has_late_purge(struct machine *machine, slot_id slot)
+{
+    struct world *world = machine->world;
+    struct search left = {machine, slot, 0};
+    struct node_slot view;
+    if (!node_get_slot(machine->node, slot, &view) || view.quarantined ||
+        (view.installing && (world_is_stuck(world, slot) || !world_is_member(world, machine->id))))
+        return false;
+    if (view.holds) {
+        bool is_all_due = world->options.node.erase_deadline_ms <= DEADLINE_MOST_MS;
+        uint64_t purged = read_index(machine, slot, STORE_SLOT_PURGED);
+        return purged < read_index(machine, slot, STORE_SLOT_ERASE) ||
+               (is_all_due && purged < last_mark(machine, slot)) ||
+               purged < last_delete(machine, slot, is_all_due ? UINT64_MAX : world->sim->old_to[slot]);
     }
-    return STEP_OK;
+    if (view.state == REPLICA_REMOVED)
+        memdisk_visit_leftovers(machine->disk, on_any, &left);
+    return left.purged != 0;
 }

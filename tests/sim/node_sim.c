@@ -8,7 +8,9 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "memdisk_internal.h"
 #include "node_clients.h"
+#include "node_readers.h"
 #include "node_witness.h"
 #include "sys/log.h"
 
@@ -22,15 +24,35 @@ static void on_turned(struct machine *machine)
 {
     struct history *history = machine->history;
     if (history->must_end > 1 && machine->fatal == OK)
-        world_fail(machine->world, "I10: node %llu continues after a read that the disk failed",
-                   LLU(machine->id));
+        world_fail(machine->world, "I10: node %llu continues after a read that the disk failed", LLU(machine->id));
     history->must_end += history->must_end > 0;
     check_turned(machine);
     check_spoilt(machine);
+    check_space(machine);
+}
+
+/* The node counts the entries for which it gives up. */
+static void check_waits(struct machine *machine)
+{
+    struct node_metrics metrics;
+    struct history *history = machine->history;
+    if (machine->disk->evicts_every == 0)
+        return;
+    node_get_metrics(machine->node, &metrics);
+    if (history->stalls_boot != machine->boots)
+        history->stalls = 0;
+    if (machine->disk_waits > 0 && metrics.apply_stalls_total == history->stalls)
+        world_fail(machine->world, "I65: node %llu waits for a table while it applies entries", LLU(machine->id));
+    tally_add(&machine->world->sim->events, "APPLY_PAUSED", metrics.apply_pauses_total > 0);
+    tally_add(&machine->world->sim->events, "APPLY_STALLED", metrics.apply_stalls_total > 0);
+    history->stalls = metrics.apply_stalls_total;
+    history->stalls_boot = machine->boots;
 }
 
 static void on_disk_ran(struct machine *machine, enum node_disk_part part)
 {
+    if (part == NODE_DISK_APPLY)
+        check_waits(machine);
     if (part == NODE_DISK_APPLY || part == NODE_DISK_INSTALL)
         check_applied(machine);
     else if (part == NODE_DISK_WRITE)
@@ -39,9 +61,15 @@ static void on_disk_ran(struct machine *machine, enum node_disk_part part)
 
 static void on_failed(struct machine *machine, enum err err, const char *text)
 {
+    if (err == ERR_DISK_FULL || memdisk_free_bytes(machine->disk) == 0)
+        tally_add(&machine->world->sim->events, "FULL_ENDS_NODE", 1);
     if (err == ERR_CORRUPT && machine_is_damaged_in_slot(machine))
-        world_fail(machine->world, "I31: a damaged row ended node %llu, not its slot: %s",
-                   LLU(machine->id), text);
+        world_fail(machine->world, "I31: a damaged row ended node %llu, not its slot: %s", LLU(machine->id), text);
+}
+
+static bool is_of_cut_slot(const struct parcel *parcel, void *arg)
+{
+    return parcel->kind < PARCEL_REQUEST && world_is_stuck(arg, parcel->slot);
 }
 
 static const struct world_observer observer = {.started = check_restarted,
@@ -55,18 +83,13 @@ static const struct world_observer observer = {.started = check_restarted,
 static void read_limits(const struct words *words, struct raft_options *limits)
 {
     raft_options_init(limits, 0, 1, 1);
-    limits->append_max_entries =
-        (uint32_t)words_number(words, "append_entries", limits->append_max_entries);
-    limits->append_max_bytes =
-        (uint32_t)words_number(words, "append_bytes", limits->append_max_bytes);
-    limits->inflight_max_packets =
-        (uint32_t)words_number(words, "inflight_packets", limits->inflight_max_packets);
+    limits->append_max_entries = (uint32_t)words_number(words, "append_entries", limits->append_max_entries);
+    limits->append_max_bytes = (uint32_t)words_number(words, "append_bytes", limits->append_max_bytes);
+    limits->inflight_max_packets = (uint32_t)words_number(words, "inflight_packets", limits->inflight_max_packets);
     limits->inflight_max_bytes = words_number(words, "inflight_bytes", limits->inflight_max_bytes);
-    limits->uncommitted_max_bytes =
-        words_number(words, "uncommitted_bytes", limits->uncommitted_max_bytes);
+    limits->uncommitted_max_bytes = words_number(words, "uncommitted_bytes", limits->uncommitted_max_bytes);
     limits->apply_max_bytes = words_number(words, "apply_bytes", limits->apply_max_bytes);
-    limits->unapplied_max_entries =
-        (uint32_t)words_number(words, "unapplied_entries", limits->unapplied_max_entries);
+    limits->unapplied_max_entries = (uint32_t)words_number(words, "unapplied_entries", limits->unapplied_max_entries);
 }
 
 static void read_node_options(const struct words *words, struct node_options *options)
@@ -78,15 +101,14 @@ static void read_node_options(const struct words *words, struct node_options *op
         options->log_min_keep = options->log_keep_applied;
         options->log_keep_hours = 0;
     }
+    options->log_max_bytes = words_number(words, "log_max", options->log_max_bytes);
+    options->disk_ballast_bytes = words_number(words, "ballast", options->disk_ballast_bytes);
     options->submit_max_commands = words_number(words, "submit", options->submit_max_commands);
-    options->delete_log_max_records =
-        words_number(words, "delete_log", options->delete_log_max_records);
-    options->catchup_chunk_rows =
-        (uint32_t)words_number(words, "chunk_rows", options->catchup_chunk_rows);
+    options->delete_log_max_records = words_number(words, "delete_log", options->delete_log_max_records);
+    options->catchup_chunk_rows = (uint32_t)words_number(words, "chunk_rows", options->catchup_chunk_rows);
     options->replica_count = (uint32_t)words_number(words, "replicas", options->replica_count);
     options->leave_delay_ms = words_number(words, "leave_delay", options->leave_delay_ms);
-    options->delete_log_retention_ms =
-        words_number(words, "delete_keep", options->delete_log_retention_ms);
+    options->delete_log_retention_ms = words_number(words, "delete_keep", options->delete_log_retention_ms);
     options->erase_deadline_ms = words_number(words, "erase", options->erase_deadline_ms);
 }
 
@@ -151,8 +173,10 @@ struct world *sim_new(const struct words *words, struct buf *transcript)
     world->transcript = transcript;
     world->observer = &observer;
     world->sim = sim;
+    world_drop_if(world, is_of_cut_slot, world);
     sim->witness = witness_new(world);
     sim->clients = clients_new(world);
+    sim->readers = readers_new(world);
     for (node_id id = 1; id <= world->nodes; id++)
         world->machines[id].history = &sim->histories[id];
     versions_init(world, words);
@@ -176,6 +200,7 @@ void sim_free(struct world *world)
     world_free(world);
     journals_free(sim);
     clients_free(sim->clients);
+    readers_free(sim->readers);
     witness_free(sim->witness);
     free(sim);
 }
@@ -193,7 +218,7 @@ void sim_start(struct machine *machine)
         machine_take_build(machine);
         err = world_start(world, machine->id, &why);
     }
-    if (err == ERR_DISK_FAILED || (err != OK && machine->history->is_damaged))
+    if (err == ERR_DISK_FAILED || err == ERR_DISK_FULL || (err != OK && machine->history->is_damaged))
         world_note(world, "node %llu does not start: %s", LLU(machine->id), why.text);
     else if (err != OK)
         world_fail(world, "I7: node %llu does not start: %s", LLU(machine->id), why.text);
@@ -218,8 +243,7 @@ bool sim_forget_log(struct machine *machine, slot_id slot, raft_index to)
     struct promise_row promise;
     promise_get(store_promise(machine->store), slot, &promise);
     const struct raft_pos *acked = &machine->history->slots[slot].told.acked;
-    if (promise.last_term < acked->term ||
-        (promise.last_term == acked->term && promise.last_index < acked->index))
+    if (promise.last_term < acked->term || (promise.last_term == acked->term && promise.last_index < acked->index))
         to = last;
     uint32_t sound = 0;
     for (node_id id = 1; id <= machine->world->nodes; id++)

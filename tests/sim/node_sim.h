@@ -34,18 +34,26 @@ struct slot_history {
     bool amnesia, installing, quarantined;
 };
 
+/* A disk that is to fill during a step of its node (node_space.c). */
+struct fill {
+    bool is_planned, has_begun; /* has_begun: the step */
+    unsigned step, turns;       /* turns: that are left after the step has begun */
+    uint64_t free_bytes;
+};
+
 /* Data of the simulator about a machine. */
 struct history {
+    uint64_t stalls, stalls_boot; /* apply_stalls_total, and the start of the process that it belongs to */
     struct slot_history slots[WORLD_SLOTS_MAX];
-    uint64_t syncs;    /* memdisk_syncs at the last look for durable rows */
-    unsigned must_end; /* turns since a client's read failed, after which the node must stop; 0:
+    uint64_t syncs;                     /* memdisk_syncs at the last look for durable rows */
+    unsigned must_end;                  /* turns since a client's read failed, after which the node must stop; 0:
                         * no failure */
-    bool is_drained;   /* refuses calls until its next start */
-    uint32_t level_next,
-        level_highest; /* feature levels: of its next build, and the highest so far */
+    bool is_drained;                    /* refuses calls until its next start */
+    uint32_t level_next, level_highest; /* feature levels: of its next build, and the highest so far */
     /* set by node_damage.c: it has a damaged row, or an old copy of its disk */
     bool is_damaged, was_damaged, is_rolled_back, was_wiped;
-    bool is_spoilt;         /* a block of a table went bad, and its slots are not healed yet */
+    bool has_bad_block; /* a block of a table went bad, and its slots are not healed yet */
+    struct fill fill;
     struct damage *damage;  /* owned; NULL: nothing that can be undone */
     struct disk_copy *copy; /* owned; NULL: none */
     struct memdisk *backup; /* owned; NULL: none */
@@ -55,18 +63,30 @@ struct sim {
     struct raft_options limits;
     struct history histories[WORLD_NODES_MAX + 1]; /* by node */
     struct witness *witness;                       /* owned */
+    struct readers *readers;                       /* owned */
     struct clients *clients;                       /* owned */
-    uint64_t revision; /* of the newest table so far, and values from it: */
+    uint64_t revision;                             /* of the newest table so far, and values from it: */
     uint32_t level_in_force;
     uint64_t commands, elections;
     struct tally events; /* for example installs and losses */
     /* Too many wall clocks were wrong to know the time: for stamps, and for deletes by age.
      * Stay set. */
     bool has_wrong_stamps, has_wrong_ages;
-    uint64_t changed_us, wiped_us; /* time of the last change of members, and of the last lost
+    bool has_skewed_stamps;            /* the boot clock of a member has had the wrong speed */
+    uint64_t changed_us, wiped_us;     /* time of the last change of members, and of the last lost
                                     * disk */
-    struct journals *journals;     /* of node_rescue.c; owned; NULL: none */
+    bool is_slot_cut[WORLD_SLOTS_MAX]; /* its Raft packets are lost */
+    /* After `quiet days=`: deletes up to these indexes are past every deadline. Meanwhile: so is the periodic check. */
+    raft_index old_to[WORLD_SLOTS_MAX];
+    bool is_all_checked;
+    struct journals *journals; /* of node_rescue.c; owned; NULL: none */
 };
+
+/* Whether the slot has no majority, because of `cut slot=`. */
+static inline bool world_is_stuck(const struct world *world, slot_id slot)
+{
+    return world->sim->is_slot_cut[slot];
+}
 
 /* ---- node_sim.c ------------------------------------------------------------------------------- */
 /* Creates a world from the words of a `cluster` line and starts its founders. */
@@ -78,15 +98,18 @@ void sim_start(struct machine *machine);
 /* Removes promised entries from the log of a node that is down. Returns false if there are none. */
 bool sim_forget_log(struct machine *machine, slot_id slot, raft_index to);
 /* ---- node_damage.c ---------------------------------------------------------------------------- */
-void machine_mend(
-    struct machine *machine); /* undoes the flipped bit, unless the row was written again */
+void machine_mend(struct machine *machine); /* undoes the flipped bit, unless the row was written again */
 void machine_free_damage(struct machine *machine);
+/* Whether the node can repair its damage from other nodes. Otherwise it needs machine_mend. */
+bool machine_can_repair(const struct machine *machine);
+/* Whether it still has a flipped row or a bad block. only_known: only a block that a read has met counts. */
+bool machine_has_damage(const struct machine *machine, bool only_known);
 /* Removes a row from a node that is down, without a wrong checksum. Returns false if its disk
  * failed. */
 bool sim_lose_row(struct machine *machine, slot_id slot, struct channel channel, uint64_t seq);
-bool machine_is_damaged_in_slot(
-    const struct machine *machine); /* whether a row of its messages, deletes or retries is
+bool machine_is_damaged_in_slot(const struct machine *machine); /* whether a row of its messages, deletes or retries is
                                      * damaged */
+void machine_tear_promise(struct machine *machine);             /* unless a slot could lose its majority */
 void machine_free_copy(struct machine *machine);
 void check_unharmed(struct world *world); /* I32 */
 enum step verb_damage(struct world *world, const struct words *words);
@@ -100,11 +123,21 @@ enum step verb_cut_log(struct world *world, const struct words *words);
 enum step verb_roll_back(struct world *world, const struct words *words);
 /* ---- node_purge.c ----------------------------------------------------------------------------- */
 void check_purged(struct machine *machine, slot_id slot); /* I29 */
-enum step wait_purged(struct world *world);               /* I30 */
+/* Whether the node has purged every delete that it has applied in the slot, and what its marks name. */
+bool has_purged_all(struct machine *machine, slot_id slot);
+bool has_late_purge(struct machine *machine, slot_id slot); /* I30 */
+/* ---- node_space.c ----------------------------------------------------------------------------- */
+enum step verb_disk_space(struct world *world, const struct words *words);
+void machine_free_space(struct machine *machine); /* it has enough, and its disk will not fill */
+void check_space(struct machine *machine);        /* after a turn: I57, and a planned fill */
+/* ---- node_progress.c -------------------------------------------------------------------------- */
+/* Waits until nothing is due. All nodes are up, and no fault is left, except for stuck slots and damaged rows. */
+enum step wait_done(struct world *world);
 /* ---- node_users.c ----------------------------------------------------------------------------- */
 enum step verb_erase_user(struct world *world, const struct words *words);
 enum step verb_unblock(struct world *world, const struct words *words);
-enum step wait_jobs(struct world *world); /* I50 */
+bool has_late_user_job(struct world *world, slot_id slot); /* I50 */
+enum step wait_expired(struct world *world);               /* I40 */
 /* ---- node_rescue.c ---------------------------------------------------------------------------- */
 void machine_free_backup(struct machine *machine);
 void journals_free(struct sim *sim);
@@ -121,6 +154,8 @@ bool world_is_in_slot(const struct raft_config *config, node_id id);
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader);
 /* Whether another node knows another data directory of this node, or a newer state of the folder. */
 bool world_has_lost_disk(struct world *world, node_id id);
+/* Whether a member of the slot lost its disk. An operator must replace it before work that needs all members can end. */
+bool world_lacks_member(struct world *world, slot_id slot);
 /* Whether each slot keeps a quorum without this disk. */
 bool world_may_lose_disk(struct world *world, node_id id);
 bool world_may_forget(struct world *world, node_id id);

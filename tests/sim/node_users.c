@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs that delete all messages of one user (I49, I50).
+/* Jobs that delete the messages of a selection (I49, I50).
  *
- *   erase-user N ann [block=1] [erase=1]   begins a job in every slot, through node N
+ *   erase-user N ann [block=1] [erase=1]   begins a job in every slot, through node N. Users: ann, ann+bob or all.
+ *       [type=T] [id=a | prefix=a] [age=MS]   Further conditions; age: only messages that much older than the newest
+ *       [forget=1]                         forget_channels
  *   unblock N ann                          the user may send again
  */
 #include <stdio.h>
@@ -11,8 +13,6 @@
 #include "node_clients.h"
 #include "node_expect.h"
 #include "node_witness.h"
-
-enum { JOB_TICKS = 3000 };
 
 static enum step in_all_slots(struct world *world, const struct words *words,
                               const struct command_user_deletion *command)
@@ -32,24 +32,53 @@ static enum step in_all_slots(struct world *world, const struct words *words,
     return STEP_OK;
 }
 
+static struct bytes option_bytes(const struct words *words, const char *key)
+{
+    const char *value = words_option(words, key);
+    return value == NULL ? BYTES_NONE : bytes_of_string(value);
+}
+
+/* The time of the newest message. */
+static uint64_t newest_ms(const struct world *world)
+{
+    uint64_t ret = 0;
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        const struct witness_slot *at = &world->sim->witness->slots[slot];
+        for (uint32_t i = 0; i < at->channels_count; i++)
+            ret = MAX(ret, at->channels[i].last_timestamp_ms);
+    }
+    return ret;
+}
+
 enum step verb_erase_user(struct world *world, const struct words *words)
 {
     char id[32];
     (void)snprintf(id, sizeof(id), "user-%u", world->sim->clients->count);
-    const struct command_user_deletion command = {
-        .step = USER_DELETION_BEGIN,
-        .job = bytes_of_string(id),
-        .from_uid = bytes_of_string(words->words_count > 2 ? words->word[2] : "ann"),
-        .blocks = words_number(words, "block", 0) != 0,
-        .erases = words_number(words, "erase", 0) != 0};
-    return in_all_slots(world, words, &command);
+    const char *users = words->words_count > 2 ? words->word[2] : "ann";
+    struct command command = {.kind = COMMAND_USER_DELETION,
+                              .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                .job = bytes_of_string(id),
+                                                .blocks = words_number(words, "block", 0) != 0,
+                                                .erases = words_number(words, "erase", 0) != 0}};
+    command.user_deletion.selection = (struct selection){
+        .from_uid = bytes_of_string(strcmp(users, "all") == 0       ? ""
+                                    : strcmp(users, "ann+bob") == 0 ? "ann\nbob"
+                                                                    : users),
+        .channel_types = (uint32_t)(words_number(words, "type", UINT64_MAX) + 1),
+        .forget_channels = words_number(words, "forget", 0) != 0,
+        .channel_id = option_bytes(words, "id"),
+        .channel_prefix = option_bytes(words, "prefix"),
+        .before_ms = words_option(words, "age") == NULL
+                         ? 0
+                         : MAX(newest_ms(world), words_number(words, "age", 0) + 1) - words_number(words, "age", 0)};
+    return command_check(&command, NULL) == OK ? in_all_slots(world, words, &command.user_deletion) : STEP_UNKNOWN;
 }
 
 enum step verb_unblock(struct world *world, const struct words *words)
 {
-    const struct command_user_deletion command = {
-        .step = USER_DELETION_UNBLOCK,
-        .from_uid = bytes_of_string(words->words_count > 2 ? words->word[2] : "ann")};
+    const struct command_user_deletion command = {.step = USER_DELETION_UNBLOCK,
+                                                  .selection.from_uid =
+                                                      bytes_of_string(words->words_count > 2 ? words->word[2] : "ann")};
     return in_all_slots(world, words, &command);
 }
 
@@ -57,25 +86,22 @@ enum step verb_unblock(struct world *world, const struct words *words)
 struct witness_job *witness_job(struct witness *witness, slot_id slot, struct bytes id)
 {
     struct witness_slot *at = &witness->slots[slot];
-    for (size_t i = 0; i < at->jobs_count; i++) {
+    for (size_t i = 0; i < at->jobs_count; i++)
         if (bytes_is_equal(at->jobs[i].id, id))
             return &at->jobs[i];
-    }
     return NULL;
 }
 
 bool witness_is_blocked(const struct witness *witness, slot_id slot, struct bytes user)
 {
     const struct witness_slot *at = &witness->slots[slot];
-    for (size_t i = 0; i < at->jobs_count; i++) {
+    for (size_t i = 0; i < at->jobs_count; i++)
         if (at->jobs[i].blocks && bytes_is_equal(at->jobs[i].user, user))
             return true;
-    }
     return false;
 }
 
-static void begin(struct witness *witness, slot_id slot, uint64_t index,
-                  const struct command_user_deletion *command)
+static void begin(struct witness *witness, slot_id slot, uint64_t index, const struct command_user_deletion *command)
 {
     struct witness_slot *at = &witness->slots[slot];
     if (witness_job(witness, slot, command->job) != NULL)
@@ -84,11 +110,30 @@ static void begin(struct witness *witness, slot_id slot, uint64_t index,
         at->jobs_capacity = at->jobs_capacity * 2 + 8;
         at->jobs = alloc_resize(at->jobs, at->jobs_capacity, sizeof(*at->jobs));
     }
-    at->jobs[at->jobs_count++] =
-        (struct witness_job){.id = arena_copy(&witness->arena, command->job),
-                             .user = arena_copy(&witness->arena, command->from_uid),
-                             .fence = index,
-                             .blocks = command->blocks};
+    at->jobs[at->jobs_count++] = (struct witness_job){.id = arena_copy(&witness->arena, command->job),
+                                                      .user = arena_copy(&witness->arena, command->selection.from_uid),
+                                                      .selection = command->selection,
+                                                      .fence = index,
+                                                      .blocks = command->blocks};
+    fields_keep(&witness->arena, selection_fields(&at->jobs[at->jobs_count - 1].selection));
+}
+
+/* It does not use base/selection.c, which it checks. */
+bool witness_job_covers(const struct witness_job *job, struct channel channel, const struct witness_message *message)
+{
+    const struct selection *is = &job->selection;
+    bool has_user = is->from_uid.len == 0;
+    for (size_t start = 0, end = 0; end <= is->from_uid.len && !has_user; end++) {
+        if (end == is->from_uid.len || is->from_uid.data[end] == '\n') {
+            has_user = bytes_is_equal(message->from_uid, bytes_of(is->from_uid.data + start, end - start));
+            start = end + 1;
+        }
+    }
+    return has_user && message->append_index < job->fence &&
+           (is->before_ms == 0 || message->timestamp_ms < is->before_ms) &&
+           (is->channel_types == 0 || is->channel_types == channel.type + 1u) &&
+           (is->channel_id.len == 0 || bytes_is_equal(channel.id, is->channel_id)) &&
+           bytes_has_prefix(channel.id, is->channel_prefix);
 }
 
 /* I49: when a job ends, no message that it covers is left. */
@@ -99,12 +144,9 @@ static void check_gone(struct witness *witness, slot_id slot, const struct witne
         const struct witness_channel *channel = &at->channels[c];
         for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
             const struct witness_message *message = &channel->messages[seq - 1];
-            if (message->delete_index == 0 && message->append_index < job->fence &&
-                bytes_is_equal(message->from_uid, job->user))
-                world_fail(witness->world,
-                           "I49: a job has ended, but message %llu of channel %.*s is left",
-                           LLU(seq), (int)channel->name.id.len,
-                           (const char *)channel->name.id.data);
+            if (message->delete_index == 0 && witness_job_covers(job, channel->name, message))
+                world_fail(witness->world, "I49: a job has ended, but message %llu of channel %.*s is left", LLU(seq),
+                           (int)channel->name.id.len, (const char *)channel->name.id.data);
         }
     }
 }
@@ -129,49 +171,17 @@ void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index,
         break;
     case USER_DELETION_UNBLOCK:
         for (size_t i = 0; i < at->jobs_count; i++)
-            at->jobs[i].blocks &= !bytes_is_equal(at->jobs[i].user, command->from_uid);
+            at->jobs[i].blocks &= !bytes_is_equal(at->jobs[i].user, command->selection.from_uid);
         break;
     }
 }
 
-/* Whether a member of the slot lost its disk. An operator must replace it before a job can end. */
-static bool lacks_member(struct world *world, slot_id slot)
-{
-    struct raft_status status;
-    node_id leader = world_leader(world, slot);
-    if (leader == 0)
-        return false;
-    node_group_status(world->machines[leader].node, slot, &status);
-    for (node_id id = 1; id <= world->nodes; id++) {
-        if (world_is_in_slot(&status.config, id) && world_has_lost_disk(world, id))
-            return true;
-    }
-    return false;
-}
-
 /* ---- I50: every job ends ------------------------------------------------------------------------ */
-static bool find_open(struct world *world, slot_id *ret_slot)
+bool has_late_user_job(struct world *world, slot_id slot)
 {
-    for (slot_id slot = 0; slot < world->slots; slot++) {
-        const struct witness_slot *at = &world->sim->witness->slots[slot];
-        *ret_slot = slot;
-        for (size_t i = 0; i < at->jobs_count; i++) {
-            if (!at->jobs[i].has_ended && !lacks_member(world, slot))
-                return true;
-        }
-    }
+    const struct witness_slot *at = &world->sim->witness->slots[slot];
+    for (size_t i = 0; i < at->jobs_count; i++)
+        if (!at->jobs[i].has_ended)
+            return !world_lacks_member(world, slot);
     return false;
-}
-
-enum step wait_jobs(struct world *world)
-{
-    slot_id slot;
-    for (int tick = 0; find_open(world, &slot); tick++) {
-        if (!world_run(world, world->options.node.tick_ms))
-            return STEP_FAILED;
-        if (tick == JOB_TICKS)
-            return step_fail(
-                world, "I50: a job that deletes a user's messages does not end in slot %u", slot);
-    }
-    return STEP_OK;
 }

@@ -16,8 +16,7 @@ void versions_init(struct world *world, const struct words *words)
     uint64_t levels[WORLD_NODES_MAX];
     size_t count = 0;
     const char *text = words_option(words, "levels");
-    if (text != NULL &&
-        (!world->options.has_handshakes || !ids_parse(text, levels, WORLD_NODES_MAX, &count))) {
+    if (text != NULL && (!world->options.has_handshakes || !ids_parse(text, levels, WORLD_NODES_MAX, &count))) {
         fprintf(stderr, "scenario: levels=1,2 needs members=1\n");
         exit(2);
     }
@@ -34,8 +33,8 @@ void versions_init(struct world *world, const struct words *words)
 void machine_take_build(struct machine *machine)
 {
     if (machine->level != machine->history->level_next)
-        world_note(machine->world, "node %llu: build of feature level %u after %u",
-                   LLU(machine->id), machine->history->level_next, machine->level);
+        world_note(machine->world, "node %llu: build of feature level %u after %u", LLU(machine->id),
+                   machine->history->level_next, machine->level);
     machine->level = machine->history->level_next;
     if (machine->level > machine->history->level_highest)
         machine->history->level_highest = machine->level;
@@ -54,8 +53,8 @@ bool machine_upgrade_old(struct machine *machine)
     if (!machine->world->options.has_handshakes || !is_too_old(machine))
         return false;
     machine->history->level_next = LEVEL_NEWEST;
-    world_note(machine->world, "node %llu needs a newer build than one of feature level %u",
-               LLU(machine->id), machine->level);
+    world_note(machine->world, "node %llu needs a newer build than one of feature level %u", LLU(machine->id),
+               machine->level);
     return true;
 }
 
@@ -77,15 +76,14 @@ void check_level(struct world *world)
     if (table->feature_level == world->sim->level_in_force)
         return;
     if (table->feature_level < world->sim->level_in_force)
-        world_fail(world, "I39: the feature level in force falls from %u to %u",
-                   world->sim->level_in_force, table->feature_level);
+        world_fail(world, "I39: the feature level in force falls from %u to %u", world->sim->level_in_force,
+                   table->feature_level);
     if (world->sim->level_in_force != 0)
         tally_add(&world->sim->events, "FINALIZED", 1);
     world->sim->level_in_force = table->feature_level;
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
-        if (machine->node != NULL && world_is_member(world, id) && !is_leaving(machine) &&
-            is_too_old(machine))
+        if (machine->node != NULL && world_is_member(world, id) && !is_leaving(machine) && is_too_old(machine))
             world_fail(world,
                        "I39: feature level %u is in force, and the build of node %llu knows "
                        "level %u",
@@ -102,8 +100,7 @@ bool world_may_finalize(struct world *world)
         const struct machine *machine = &world->machines[id];
         const struct members_row *row = table == NULL ? NULL : members_find(table, id);
         if (machine->history->level_next < machine->level ||
-            (machine->level < machine->history->level_highest &&
-             (row == NULL || row->feature_level != machine->level)))
+            (machine->level < machine->history->level_highest && (row == NULL || row->feature_level != machine->level)))
             return false;
     }
     return true;
@@ -124,9 +121,8 @@ static bool is_finalizing(const struct world *world)
 enum step verb_build(struct world *world, const struct words *words)
 {
     uint64_t id, level;
-    if (words->words_count < 3 || !number_parse(words->word[1], &id) ||
-        !number_parse(words->word[2], &level) || world_machine(world, id) == NULL ||
-        !world->options.has_handshakes || level == 0 || level > LEVEL_NEWEST)
+    if (words->words_count < 3 || !number_parse(words->word[1], &id) || !number_parse(words->word[2], &level) ||
+        world_machine(world, id) == NULL || !world->options.has_handshakes || level == 0 || level > LEVEL_NEWEST)
         return STEP_UNKNOWN;
     struct machine *machine = world_machine(world, id);
     const struct members *table = world_table(world);

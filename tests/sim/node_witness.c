@@ -78,8 +78,7 @@ void witness_saw(struct witness *witness, slot_id slot, struct raft_pos pos, uin
     if (before == NULL)
         (void)map_put_u64(witness->log, key, (void *)(uintptr_t)hash);
     else if ((uint64_t)(uintptr_t)before != hash)
-        world_fail(witness->world, "I3: slot %u has two entries at (%llu, %llu)", slot,
-                   LLU(pos.index), LLU(pos.term));
+        world_fail(witness->world, "I3: slot %u has two entries at (%llu, %llu)", slot, LLU(pos.index), LLU(pos.term));
 }
 
 bool witness_proposed(struct witness *witness, slot_id slot, struct raft_pos pos)
@@ -100,38 +99,39 @@ static uint64_t proposed_ms(const struct witness *witness, slot_id slot, uint64_
 }
 
 /* I43: with a majority of right clocks, the time of a command is the time at which it was proposed. */
-static void check_stamp(const struct witness *witness, slot_id slot, uint64_t index,
-                        uint64_t time_ms)
+static void check_stamp(const struct witness *witness, slot_id slot, uint64_t index, uint64_t time_ms)
 {
     int64_t error_ms = (int64_t)time_ms - (int64_t)proposed_ms(witness, slot, index);
     if (llabs(error_ms) > CLOCK_ERROR_MS && !witness->world->sim->has_wrong_stamps)
-        world_fail(witness->world, "I43: the time of slot %u index %llu is wrong by %lld ms", slot,
-                   LLU(index), (long long)error_ms);
+        world_fail(witness->world, "I43: the time of slot %u index %llu is wrong by %lld ms", slot, LLU(index),
+                   (long long)error_ms);
 }
 
-/* I44: what is forgotten after a time is at least that old. */
-static void check_age(const struct witness *witness, slot_id slot, uint64_t from_index,
+/* I44: what is forgotten after a time is at least that old. The age of a message counts from its timestamp, which
+ * a boot clock of the wrong speed can make too early. stamp_ms: UINT64_MAX if there is none. */
+static void check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
                       uint64_t least_ms, const char *what)
 {
-    uint64_t age_ms = world_true_ms(witness->world) - proposed_ms(witness, slot, from_index);
+    uint64_t from_ms = proposed_ms(witness, slot, from_index);
+    if (witness->world->sim->has_skewed_stamps)
+        from_ms = MIN(from_ms, stamp_ms);
+    uint64_t age_ms = world_true_ms(witness->world) - from_ms;
     if (age_ms + CLOCK_ERROR_MS < least_ms && !witness->world->sim->has_wrong_ages)
-        world_fail(witness->world, "I44: %s of slot %u index %llu goes after %llu ms, not %llu",
-                   what, slot, LLU(from_index), LLU(age_ms), LLU(least_ms));
+        world_fail(witness->world, "I44: %s of slot %u index %llu goes after %llu ms, not %llu", what, slot,
+                   LLU(from_index), LLU(age_ms), LLU(least_ms));
 }
 
 /* ---- the model ------------------------------------------------------------------------------------ */
 struct witness_channel *witness_channel(struct witness *witness, slot_id slot, struct channel name)
 {
     struct witness_slot *at = &witness->slots[slot];
-    for (uint32_t i = 0; i < at->channels_count; i++) {
+    for (uint32_t i = 0; i < at->channels_count; i++)
         if (channel_is_equal(at->channels[i].name, name))
             return &at->channels[i];
-    }
     return NULL;
 }
 
-static struct witness_channel *channel_made(struct witness *witness, slot_id slot,
-                                            struct channel name)
+static struct witness_channel *channel_made(struct witness *witness, slot_id slot, struct channel name)
 {
     struct witness_channel *channel = witness_channel(witness, slot, name);
     struct witness_slot *at = &witness->slots[slot];
@@ -143,9 +143,8 @@ static struct witness_channel *channel_made(struct witness *witness, slot_id slo
     return channel;
 }
 
-static const struct witness_dedup *find_dedup(const struct witness_slot *slot,
-                                              const struct witness_channel *channel,
-                                              const struct command_message *message)
+static const struct witness_dedup *find_dedup(const struct witness_slot *slot, const struct witness_channel *channel,
+                                              const struct message_body *message)
 {
     for (size_t i = 0; message->client_msg_no.len > 0 && i < slot->dedup_count; i++) {
         const struct witness_dedup *dedup = &slot->dedup[i];
@@ -156,14 +155,13 @@ static const struct witness_dedup *find_dedup(const struct witness_slot *slot,
     return NULL;
 }
 
-static void model_append(struct witness *witness, slot_id slot, struct witness_channel *channel,
-                         uint64_t index, uint32_t position, uint64_t time_ms,
-                         const struct command_message *from)
+static void model_append(struct witness *witness, slot_id slot, struct witness_channel *channel, uint64_t index,
+                         uint32_t position, uint64_t time_ms, const struct message_body *from)
 {
-    channel->messages = room_for_one(channel->messages, channel->last_seq, &channel->capacity,
-                                     sizeof(*channel->messages));
-    channel->last_timestamp_ms =
-        time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
+    channel->messages =
+        room_for_one(channel->messages, channel->last_seq, &channel->capacity, sizeof(*channel->messages));
+    channel->row_index = channel->row_index == 0 ? index : channel->row_index;
+    channel->last_timestamp_ms = time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
     struct witness_message *message = &channel->messages[channel->last_seq++];
     *message = (struct witness_message){
         .append_index = index,
@@ -179,24 +177,24 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
     uint64_t capacity = at->dedup_capacity;
     at->dedup = room_for_one(at->dedup, at->dedup_count, &capacity, sizeof(*at->dedup));
     at->dedup_capacity = capacity;
-    at->dedup[at->dedup_count++] =
-        (struct witness_dedup){.channel = channel,
-                               .from_uid = message->from_uid,
-                               .client_msg_no = message->client_msg_no,
-                               .payload = message->payload,
-                               .seq = channel->last_seq,
-                               .log_index = index,
-                               .timestamp_ms = message->timestamp_ms,
-                               .generation = at->generations[at->generations_count - 1],
-                               .position = position};
+    at->dedup[at->dedup_count++] = (struct witness_dedup){.channel = channel,
+                                                          .from_uid = message->from_uid,
+                                                          .client_msg_no = message->client_msg_no,
+                                                          .payload = message->payload,
+                                                          .seq = channel->last_seq,
+                                                          .log_index = index,
+                                                          .timestamp_ms = message->timestamp_ms,
+                                                          .generation = at->generations[at->generations_count - 1],
+                                                          .position = position};
 }
 
-static void apply_message(struct witness *witness, slot_id slot, struct witness_channel *channel,
-                          uint64_t index, uint32_t position, uint64_t time_ms, bool is_mismatch,
-                          const struct command_message *message, struct msg_append_result *ret)
+static void apply_message(struct witness *witness, slot_id slot, struct witness_channel *channel, uint64_t index,
+                          uint32_t position, uint64_t time_ms, bool is_mismatch, const struct message_body *message,
+                          struct msg_append_result *ret)
 {
     const struct witness_dedup *dedup = find_dedup(&witness->slots[slot], channel, message);
-    if (dedup != NULL && !bytes_is_equal(dedup->payload, message->payload)) {
+    if (dedup != NULL && channel->messages[dedup->seq - 1].delete_index == 0 &&
+        !bytes_is_equal(dedup->payload, message->payload)) {
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
     } else if (dedup != NULL) {
         const struct witness_message *first = &channel->messages[dedup->seq - 1];
@@ -220,8 +218,7 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
     }
 }
 
-static void apply_append(struct witness *witness, slot_id slot, uint64_t index,
-                         const struct command *command)
+static void apply_append(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
 {
     const struct command_append *append = &command->append;
     struct witness_entry *entry = witness_at(witness, slot, index);
@@ -233,12 +230,11 @@ static void apply_append(struct witness *witness, slot_id slot, uint64_t index,
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct witness_channel *channel = channel_made(witness, slot, part->channel);
-        bool is_mismatch =
-            part->has_expected_last_seq && part->expected_last_seq != channel->last_seq;
+        bool is_mismatch = part->has_expected_last_seq && part->expected_last_seq != witness_last_seq(channel, index);
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             clients_applied(witness->world->sim->clients, slot, index, &part->messages[m]);
-            apply_message(witness, slot, channel, index, position, command->time_ms, is_mismatch,
-                          &part->messages[m], &entry->appends[position]);
+            apply_message(witness, slot, channel, index, position, command->time_ms, is_mismatch, &part->messages[m],
+                          &entry->appends[position]);
         }
     }
 }
@@ -247,43 +243,57 @@ static uint64_t first_visible(const struct witness_channel *channel, uint64_t in
 {
     for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
         const struct witness_message *message = &channel->messages[seq - 1];
-        if (message->append_index <= index &&
-            (message->delete_index == 0 || message->delete_index > index))
+        if (message->append_index <= index && (message->delete_index == 0 || message->delete_index > index))
             return seq;
     }
     return 0;
 }
 
-/* A delete that was planned for other limits, or before another delete. */
+/* A delete that was planned for other limits, or for more messages than other deletes have left. */
 static bool is_outdated(const struct witness_channel *channel, const struct command *command)
 {
     const struct command_limits *now = &channel->limits, *then = &command->delete_.planned_for;
-    return (command->flags & COMMAND_PLANNED) != 0 &&
-           (now->delete_version != then->delete_version || now->max_age_ms != then->max_age_ms ||
+    uint64_t messages = 0, bytes = 0;
+    if ((command->flags & COMMAND_PLANNED) == 0)
+        return false;
+    for (uint64_t i = 0; i < channel->last_seq; i++) {
+        messages += channel->messages[i].delete_index == 0;
+        bytes += channel->messages[i].delete_index == 0 ? channel->messages[i].payload.len : 0;
+    }
+    return (messages < then->messages || bytes < then->bytes || now->max_age_ms != then->max_age_ms ||
             now->max_messages != then->max_messages || now->max_bytes != then->max_bytes);
 }
 
-static void apply_limits(struct witness *witness, slot_id slot, const struct command *command)
+static void apply_limits(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
 {
     const struct command_set_retention *set = &command->set_retention;
     struct witness_channel *channel = channel_made(witness, slot, set->channel);
+    if (channel->row_index != 0 || set->max_age_ms != 0 || set->max_messages != 0 || set->max_bytes != 0)
+        channel->row_index = index;
     channel->limits.max_age_ms = set->max_age_ms;
     channel->limits.max_messages = set->max_messages;
     channel->limits.max_bytes = set->max_bytes;
 }
 
-static void apply_delete(struct witness *witness, slot_id slot, uint64_t index,
-                         const struct command *command)
+static void add_record(struct witness_slot *at, uint64_t index, uint64_t deleted_count)
+{
+    uint64_t capacity = at->records_capacity;
+    at->records = room_for_one(at->records, at->records_count, &capacity, sizeof(*at->records));
+    at->records_capacity = capacity;
+    at->records[at->records_count++] = (struct witness_record){index, deleted_count};
+}
+
+static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
 {
     const struct command_delete *delete_ = &command->delete_;
     struct witness_entry *entry = witness_at(witness, slot, index);
     struct msg_delete_result *result = &entry->deleted;
     struct witness_channel *channel = witness_channel(witness, slot, delete_->channel);
-    uint64_t last_seq = channel == NULL ? 0 : channel->last_seq;
-    const struct witness_job *job = witness_job(witness, slot, delete_->request_id);
+    uint64_t last_seq = witness_last_seq(channel, index);
+    const struct witness_job *job = witness_job(witness, slot, delete_->origin.request_id);
     /* Deletes by retention and by jobs have no client. */
-    if (job == NULL && !bytes_is_equal(delete_->operator_name, bytes_of_string("retention")))
-        clients_applied_delete(witness->world->sim->clients, slot, index, delete_->request_id);
+    if (job == NULL && !bytes_is_equal(delete_->origin.operator_name, bytes_of_string("retention")))
+        clients_applied_delete(witness->world->sim->clients, slot, index, delete_->origin.request_id);
     result->last_seq = last_seq;
     for (uint32_t i = 0; i < delete_->ranges_count; i++) {
         if (delete_->ranges[i].end > last_seq && (command->flags & COMMAND_CLAMP) == 0) {
@@ -294,66 +304,55 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index,
     if (channel == NULL || is_outdated(channel, command))
         return;
     for (uint32_t i = 0; i < delete_->ranges_count; i++) {
-        for (uint64_t seq = delete_->ranges[i].start;
-             seq <= delete_->ranges[i].end && seq <= last_seq; seq++) {
+        for (uint64_t seq = delete_->ranges[i].start; seq <= delete_->ranges[i].end && seq <= last_seq; seq++) {
             struct witness_message *message = &channel->messages[seq - 1];
-            if (job != NULL && (message->append_index >= job->fence ||
-                                !bytes_is_equal(message->from_uid, job->user)))
-                world_fail(witness->world,
-                           "I49: a job deletes message %llu, which it does not cover", LLU(seq));
-            result->already_deleted += message->delete_index != 0;
+            if (job != NULL && !witness_job_covers(job, channel->name, message))
+                world_fail(witness->world, "I49: a job deletes message %llu, which it does not cover", LLU(seq));
+            result->already_deleted += message->delete_index != 0 && message->forget_index == 0;
             result->deleted_count += message->delete_index == 0;
-            if (message->delete_index == 0)
+            if (message->delete_index == 0) {
                 message->delete_index = index;
-            if (bytes_is_equal(delete_->reason, bytes_of_string("max_age")))
-                check_age(witness, slot, message->append_index, channel->limits.max_age_ms,
+                message->has_expired = delete_is_by_retention(&delete_->origin);
+            }
+            if (bytes_is_equal(delete_->origin.reason, bytes_of_string("max_age")))
+                check_age(witness, slot, message->append_index, message->timestamp_ms, channel->limits.max_age_ms,
                           "a message");
             result->logged = true;
         }
     }
     if (!result->logged)
         return;
-    channel->limits.delete_version++;
-    struct witness_slot *at = &witness->slots[slot];
-    uint64_t capacity = at->records_capacity;
-    at->records = room_for_one(at->records, at->records_count, &capacity, sizeof(*at->records));
-    at->records_capacity = capacity;
-    at->records[at->records_count++] = (struct witness_record){index, result->deleted_count};
+    channel->row_index = index;
+    add_record(&witness->slots[slot], index, result->deleted_count);
     result->first_seq = first_visible(channel, index);
 }
 
 /* A generation is removed if the next one began at least one window before the time of the
  * command. */
-static void apply_generation(struct witness *witness, slot_id id, uint64_t index,
-                             const struct command *command)
+static void apply_generation(struct witness *witness, slot_id id, uint64_t index, const struct command *command)
 {
     struct witness_slot *slot = &witness->slots[id];
     uint64_t window_ms = command->dedup_generation.window_ms;
     while (slot->generations_count > 1 && slot->started_ms[1] + window_ms <= command->time_ms) {
         size_t kept = 0;
-        for (size_t i = 0; i < slot->dedup_count; i++) {
+        for (size_t i = 0; i < slot->dedup_count; i++)
             if (slot->dedup[i].generation != slot->generations[0])
                 slot->dedup[kept++] = slot->dedup[i];
             else
-                check_age(witness, id, slot->dedup[i].log_index, window_ms, "a client_msg_no");
-        }
+                check_age(witness, id, slot->dedup[i].log_index, UINT64_MAX, window_ms, "a client_msg_no");
         slot->dedup_count = kept;
         slot->generations_count--;
-        memmove(slot->generations, slot->generations + 1,
-                slot->generations_count * sizeof(slot->generations[0]));
-        memmove(slot->started_ms, slot->started_ms + 1,
-                slot->generations_count * sizeof(slot->started_ms[0]));
+        memmove(slot->generations, slot->generations + 1, slot->generations_count * sizeof(slot->generations[0]));
+        memmove(slot->started_ms, slot->started_ms + 1, slot->generations_count * sizeof(slot->started_ms[0]));
     }
     if (slot->generations_count == WITNESS_GENERATIONS_MAX)
         return;
     uint64_t previous_ms = slot->started_ms[slot->generations_count - 1];
     slot->generations[slot->generations_count] = index;
-    slot->started_ms[slot->generations_count++] =
-        command->time_ms > previous_ms ? command->time_ms : previous_ms;
+    slot->started_ms[slot->generations_count++] = command->time_ms > previous_ms ? command->time_ms : previous_ms;
 }
 
-static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
-                          const struct command *command)
+static void apply_command(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
 {
     if (command->kind != COMMAND_DEDUP_GENERATION) /* that one has the settled time */
         check_stamp(witness, slot, index, command->time_ms);
@@ -363,10 +362,14 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
         apply_delete(witness, slot, index, command);
     else if (command->kind == COMMAND_DEDUP_GENERATION)
         apply_generation(witness, slot, index, command);
+    else if (command->kind == COMMAND_FORGET && witness_apply_forget(witness, slot, index, &command->forget))
+        add_record(&witness->slots[slot], index, 0);
     else if (command->kind == COMMAND_SET_RETENTION)
-        apply_limits(witness, slot, command);
+        apply_limits(witness, slot, index, command);
     else if (command->kind == COMMAND_USER_DELETION)
         witness_apply_job(witness, slot, index, &command->user_deletion);
+    else if (command->kind == COMMAND_CONSUMER)
+        witness_apply_consumer(witness, slot, index, &command->consumer);
 }
 
 static void model_apply(struct witness *witness, slot_id slot, uint64_t index, struct bytes payload)
@@ -378,13 +381,11 @@ static void model_apply(struct witness *witness, slot_id slot, uint64_t index, s
     if (command_decode(payload, &arena, &command, &why) == OK)
         apply_command(witness, slot, index, &command);
     else
-        world_fail(witness->world, "I5: slot %u index %llu: not a command: %s", slot, LLU(index),
-                   why.text);
+        world_fail(witness->world, "I5: slot %u index %llu: not a command: %s", slot, LLU(index), why.text);
     arena_done(&arena);
 }
 
-void witness_apply(struct witness *witness, node_id node, slot_id slot,
-                   const struct raftlog_entry *row)
+void witness_apply(struct witness *witness, node_id node, slot_id slot, const struct raftlog_entry *row)
 {
     struct witness_slot *at = &witness->slots[slot];
     struct witness_entry *entry = witness_at(witness, slot, row->index);
@@ -392,14 +393,13 @@ void witness_apply(struct witness *witness, node_id node, slot_id slot,
     witness_saw(witness, slot, (struct raft_pos){row->term, row->index}, hash);
     if (entry->is_applied) {
         if (entry->term != row->term || entry->hash != hash)
-            world_fail(witness->world,
-                       "I5: node %llu applied another command at slot %u index %llu", LLU(node),
-                       slot, LLU(row->index));
+            world_fail(witness->world, "I5: node %llu applied another command at slot %u index %llu", LLU(node), slot,
+                       LLU(row->index));
         return;
     }
     if (row->index != at->applied + 1) {
-        world_fail(witness->world, "I5: node %llu applied slot %u index %llu after %llu", LLU(node),
-                   slot, LLU(row->index), LLU(at->applied));
+        world_fail(witness->world, "I5: node %llu applied slot %u index %llu after %llu", LLU(node), slot,
+                   LLU(row->index), LLU(at->applied));
         return;
     }
     *entry = (struct witness_entry){.is_applied = true,
@@ -409,21 +409,20 @@ void witness_apply(struct witness *witness, node_id node, slot_id slot,
                                     .committed_term = entry->committed_term,
                                     .hash = hash};
     at->applied = row->index;
-    world_note(witness->world, "slot %u applies %llu:%llu first on %llu", slot, LLU(row->index),
-               LLU(row->term), LLU(node));
+    world_note(witness->world, "slot %u applies %llu:%llu first on %llu", slot, LLU(row->index), LLU(row->term),
+               LLU(node));
     if (row->kind == RAFT_ENTRY_DATA)
         model_apply(witness, slot, row->index, row->payload);
 }
 
-void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_t index,
-                    struct hash128 digest)
+void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_t index, struct hash128 digest)
 {
     if (index == 0)
         return;
     struct witness_entry *entry = witness_at(witness, slot, index);
     if (entry->has_digest && !hash128_is_equal(entry->digest, digest))
-        world_fail(witness->world, "I12: node %llu differs from others at slot %u index %llu",
-                   LLU(node), slot, LLU(index));
+        world_fail(witness->world, "I12: node %llu differs from others at slot %u index %llu", LLU(node), slot,
+                   LLU(index));
     entry->has_digest = true;
     entry->digest = digest;
 }
@@ -432,37 +431,31 @@ void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_
 static bool page_message_fits(const struct witness_message *want, const struct msg_message *got)
 {
     return got->message_id == want->id && got->timestamp_ms == want->timestamp_ms &&
-           bytes_is_equal(got->payload, want->payload) &&
-           bytes_is_equal(got->from_uid, want->from_uid) &&
-           bytes_is_equal(got->client_msg_no, want->client_msg_no);
+           bytes_is_equal(got->body.payload, want->payload) && bytes_is_equal(got->body.from_uid, want->from_uid) &&
+           bytes_is_equal(got->body.client_msg_no, want->client_msg_no);
 }
 
 static bool is_in(const struct range *ranges, uint32_t count, uint64_t seq)
 {
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         if (seq >= ranges[i].start && seq <= ranges[i].end)
             return true;
-    }
     return false;
 }
 
-void witness_page(struct witness *witness, node_id node, slot_id slot, struct channel name,
-                  const struct msg_page *page)
+void witness_page(struct witness *witness, node_id node, slot_id slot, struct channel name, const struct msg_page *page)
 {
     static const struct witness_channel none;
     struct world *world = witness->world;
     const struct witness_channel *channel = witness_channel(witness, slot, name);
-    uint64_t at = page->applied_index, last_seq = 0, shown = 0, newest_ms = 0;
+    uint64_t at = page->applied_index, last_seq = witness_last_seq(channel, at), shown = 0, newest_ms = 0;
     if (channel == NULL)
         channel = &none;
     if (at > witness->slots[slot].applied)
-        world_fail(world, "I5: node %llu shows index %llu, which no node applied", LLU(node),
-                   LLU(at));
-    while (last_seq < channel->last_seq && channel->messages[last_seq].append_index <= at)
-        last_seq++;
+        world_fail(world, "I5: node %llu shows index %llu, which no node applied", LLU(node), LLU(at));
     if (page->last_seq != last_seq)
-        world_fail(world, "I16: node %llu says last_seq %llu instead of %llu at index %llu",
-                   LLU(node), LLU(page->last_seq), LLU(last_seq), LLU(at));
+        world_fail(world, "I16: node %llu says last_seq %llu instead of %llu at index %llu", LLU(node),
+                   LLU(page->last_seq), LLU(last_seq), LLU(at));
     for (uint64_t seq = 1; seq <= last_seq; seq++) {
         if (page->more && shown == page->messages_count)
             break; /* the rest is on the next page */
@@ -470,47 +463,40 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
         bool is_deleted = want->delete_index != 0 && want->delete_index <= at;
         bool is_shown = shown < page->messages_count && page->messages[shown].seq == seq;
         if (is_deleted && is_shown)
-            world_fail(world, "I18: node %llu shows seq %llu at index %llu, deleted by %llu",
-                       LLU(node), LLU(seq), LLU(at), LLU(want->delete_index));
+            world_fail(world, "I18: node %llu shows seq %llu at index %llu, deleted by %llu", LLU(node), LLU(seq),
+                       LLU(at), LLU(want->delete_index));
         else if (!is_deleted && !is_shown && !is_in(page->damaged, page->damaged_count, seq))
-            world_fail(world, "I19: node %llu does not show seq %llu at index %llu", LLU(node),
-                       LLU(seq), LLU(at));
+            world_fail(world, "I19: node %llu does not show seq %llu at index %llu", LLU(node), LLU(seq), LLU(at));
         else if (is_shown && !page_message_fits(want, &page->messages[shown]))
-            world_fail(world, "I12: node %llu shows another message as seq %llu", LLU(node),
-                       LLU(seq));
-        if (is_deleted != is_in(page->deleted, page->deleted_count, seq))
-            world_fail(world, "I20: node %llu does not explain seq %llu at index %llu", LLU(node),
-                       LLU(seq), LLU(at));
+            world_fail(world, "I12: node %llu shows another message as seq %llu", LLU(node), LLU(seq));
+        if ((is_deleted && !witness_is_forgotten(want, at)) != is_in(page->deleted, page->deleted_count, seq))
+            world_fail(world, "I20: node %llu does not explain seq %llu at index %llu", LLU(node), LLU(seq), LLU(at));
         if (is_shown && page->messages[shown].timestamp_ms < newest_ms)
-            world_fail(world, "I17: node %llu shows seq %llu as older than the one before it",
-                       LLU(node), LLU(seq));
+            world_fail(world, "I17: node %llu shows seq %llu as older than the one before it", LLU(node), LLU(seq));
         if (is_shown)
             newest_ms = page->messages[shown++].timestamp_ms;
     }
     if (shown != page->messages_count)
-        world_fail(world, "I19: node %llu shows %u messages instead of %llu at index %llu",
-                   LLU(node), page->messages_count, LLU(shown), LLU(at));
+        world_fail(world, "I19: node %llu shows %u messages instead of %llu at index %llu", LLU(node),
+                   page->messages_count, LLU(shown), LLU(at));
     if (page->first_seq != first_visible(channel, at))
-        world_fail(world, "I15: node %llu says first_seq %llu at index %llu", LLU(node),
-                   LLU(page->first_seq), LLU(at));
+        world_fail(world, "I15: node %llu says first_seq %llu at index %llu", LLU(node), LLU(page->first_seq), LLU(at));
 }
 
 static bool append_fits(const struct msg_append_result *want, const struct msg_append_result *got)
 {
     return want->err == got->err &&
            (want->err != OK ||
-            (want->seq == got->seq && want->message_id == got->message_id &&
-             want->timestamp_ms == got->timestamp_ms && want->log_index == got->log_index &&
-             want->duplicate == got->duplicate && want->deleted == got->deleted));
+            (want->seq == got->seq && want->message_id == got->message_id && want->timestamp_ms == got->timestamp_ms &&
+             want->log_index == got->log_index && want->duplicate == got->duplicate && want->deleted == got->deleted));
 }
 
-void witness_result(struct witness *witness, slot_id slot, const struct msg_result *result,
-                    uint64_t op)
+void witness_result(struct witness *witness, slot_id slot, const struct msg_result *result, uint64_t op)
 {
     struct world *world = witness->world;
     if (result->log_index > witness->slots[slot].applied) {
-        world_fail(world, "I35: op %llu was answered with index %llu, which no node applied",
-                   LLU(op), LLU(result->log_index));
+        world_fail(world, "I35: op %llu was answered with index %llu, which no node applied", LLU(op),
+                   LLU(result->log_index));
         return;
     }
     const struct witness_entry *entry = witness_at(witness, slot, result->log_index);
@@ -519,11 +505,10 @@ void witness_result(struct witness *witness, slot_id slot, const struct msg_resu
     for (uint32_t i = 0; fits && i < result->appends_count; i++)
         fits = append_fits(&entry->appends[i], &result->appends[i]);
     if (fits && result->kind == COMMAND_DELETE)
-        fits = want->err == got->err && want->logged == got->logged &&
-               want->deleted_count == got->deleted_count &&
+        fits = want->err == got->err && want->logged == got->logged && want->deleted_count == got->deleted_count &&
                want->already_deleted == got->already_deleted && want->last_seq == got->last_seq &&
                (!want->logged || want->first_seq == got->first_seq);
     if (!fits)
-        world_fail(world, "I35: the answer to op %llu differs from the result of index %llu",
-                   LLU(op), LLU(result->log_index));
+        world_fail(world, "I35: the answer to op %llu differs from the result of index %llu", LLU(op),
+                   LLU(result->log_index));
 }

@@ -11,6 +11,8 @@
 
 struct witness_message {
     uint64_t append_index, delete_index; /* delete_index 0: not deleted */
+    uint64_t forget_index;               /* when its channel was forgotten; 0: never */
+    bool has_expired;                    /* retention has deleted it */
     uint64_t id, timestamp_ms;
     struct bytes payload, from_uid, client_msg_no;
 };
@@ -19,7 +21,9 @@ struct witness_channel {
     struct channel name;
     struct witness_message *messages; /* owned; seq 1 is [0] */
     uint64_t last_seq, capacity, last_timestamp_ms;
-    struct command_limits limits; /* in force, and the number of deletes */
+    struct command_limits limits; /* in force */
+    uint64_t row_index;           /* of its creation, last delete or last limits; 0: it does not exist */
+    uint64_t forget_index;        /* when it was forgotten last; 0: never */
 };
 
 struct witness_dedup {
@@ -33,11 +37,17 @@ struct witness_record {
     uint64_t log_index, deleted_count;
 };
 
-/* A job that deletes the messages of one user, in one slot. */
+/* A job that deletes the messages of a selection, in one slot. */
 struct witness_job {
-    struct bytes id, user;
+    struct bytes id, user; /* whom it blocks */
+    struct selection selection;
     uint64_t fence; /* it covers the messages of earlier entries */
     bool has_ended, blocks;
+};
+
+struct witness_consumed {
+    uint64_t log_index;
+    struct command_consumer command;
 };
 
 /* One log index of one slot. */
@@ -71,15 +81,16 @@ struct witness_slot {
     size_t records_count, records_capacity;
     struct witness_job *jobs; /* owned */
     size_t jobs_count, jobs_capacity;
+    struct witness_consumed *consumed; /* in the arena */
+    uint32_t consumed_count, consumed_capacity;
 };
 
 struct witness {
     struct world *world;
     struct witness_slot slots[WORLD_SLOTS_MAX];
-    struct map *log;     /* (slot, term, index) -> hash of the entry, from any log or packet */
-    struct map *leaders; /* (slot, term) -> node */
-    struct map
-        *proposed; /* (slot, term, index) -> true time at which a leader had the entry first */
+    struct map *log;      /* (slot, term, index) -> hash of the entry, from any log or packet */
+    struct map *leaders;  /* (slot, term) -> node */
+    struct map *proposed; /* (slot, term, index) -> true time at which a leader had the entry first */
     struct arena arena;
 };
 
@@ -92,23 +103,35 @@ void witness_saw(struct witness *witness, slot_id slot, struct raft_pos pos, uin
 /* Called for each entry in the log of a core. Returns false if it was called for this entry before. */
 bool witness_proposed(struct witness *witness, slot_id slot, struct raft_pos pos);
 /* Called when a node applies an entry. The first time, the model is advanced (I5). */
-void witness_apply(struct witness *witness, node_id node, slot_id slot,
-                   const struct raftlog_entry *row);
+void witness_apply(struct witness *witness, node_id node, slot_id slot, const struct raftlog_entry *row);
 /* Compares the digest of a node after this index (I12). */
-void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_t index,
-                    struct hash128 digest);
+void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_t index, struct hash128 digest);
 struct witness_channel *witness_channel(struct witness *witness, slot_id slot,
                                         struct channel name); /* NULL: never written to */
 /* Compares a page over the whole channel with the model at the page's applied index. */
 void witness_page(struct witness *witness, node_id node, slot_id slot, struct channel name,
                   const struct msg_page *page);
 /* node_users.c: the job with this id, or NULL. */
+bool witness_job_covers(const struct witness_job *job, struct channel channel, const struct witness_message *message);
 struct witness_job *witness_job(struct witness *witness, slot_id slot, struct bytes id);
 void witness_apply_job(struct witness *witness, slot_id slot, uint64_t index,
                        const struct command_user_deletion *command); /* I49 */
 bool witness_is_blocked(const struct witness *witness, slot_id slot, struct bytes user);
+/* node_forget.c: the last seq that a node shows at this index. channel may be NULL. */
+uint64_t witness_last_seq(const struct witness_channel *channel, uint64_t index);
+bool witness_is_forgotten(const struct witness_message *message, uint64_t index);
+uint32_t witness_users_of(const struct witness_channel *channel, struct bytes ret[FORGET_USERS_MAX]);
+/* Returns whether the channel was forgotten. */
+bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index, const struct command_forget *command);
+/* I60: no row has the name of a channel that was forgotten up to this index, and not used since. */
+void witness_check_forgotten(struct witness *witness, struct store *store, slot_id slot, uint64_t index);
+/* node_consumers.c */
+void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
+                            const struct command_consumer *command);
+void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id slot); /* I70 */
+/* I71. exact_index: the restore has the entries up to here, and no others; 0: not known. */
+void witness_check_restored_consumers(struct witness *witness, struct msg *msg, slot_id slot, uint64_t exact_index);
 /* Compares a client's answer with the model's result (I35). */
-void witness_result(struct witness *witness, slot_id slot, const struct msg_result *result,
-                    uint64_t op);
+void witness_result(struct witness *witness, slot_id slot, const struct msg_result *result, uint64_t op);
 
 #endif

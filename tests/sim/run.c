@@ -58,8 +58,8 @@ static bool check_golden(const char *path, struct buf *transcript, bool rewrite)
         if (file != NULL)
             ret &= fclose(file) == 0;
     } else if (exists && !bytes_is_equal(buf_bytes(&golden), buf_bytes(transcript))) {
-        fprintf(stderr, "%s: transcript differs from %s at line %u (--rewrite accepts it)\n", path,
-                name, first_difference(buf_bytes(&golden), buf_bytes(transcript)));
+        fprintf(stderr, "%s: transcript differs from %s at line %u (--rewrite accepts it)\n", path, name,
+                first_difference(buf_bytes(&golden), buf_bytes(transcript)));
         ret = false;
     }
     buf_done(&golden);

@@ -43,10 +43,9 @@ static void fail(struct scenario_result *ret, unsigned line, const char *text, c
 static const struct backend *backend_of(const struct words *words)
 {
     const char *on = words_option(words, "on");
-    for (size_t i = 0; i < sizeof(backends) / sizeof(backends[0]); i++) {
+    for (size_t i = 0; i < sizeof(backends) / sizeof(backends[0]); i++)
         if (backends[i] != NULL && strcmp(backends[i]->name, on == NULL ? "core" : on) == 0)
             return backends[i];
-    }
     return NULL;
 }
 
@@ -82,8 +81,7 @@ static bool run_line(struct run *run, unsigned number, const char *line, struct 
     if (strcmp(verb, "converge") == 0) {
         run->converged = true;
         if (run->backend->tell != NULL)
-            run->backend->tell(run->self,
-                               &ret->tally); /* events of the run, without those of the final
+            run->backend->tell(run->self, &ret->tally); /* events of the run, without those of the final
                                               * convergence */
         step = run->backend->converge(run->self, words_number(words, "within", CONVERGE_TICKS));
     } else {
@@ -104,8 +102,7 @@ static bool run_line(struct run *run, unsigned number, const char *line, struct 
     return false;
 }
 
-static bool run_lines(struct run *run, const char *text, struct scenario_result *ret,
-                      volatile unsigned *number)
+static bool run_lines(struct run *run, const char *text, struct scenario_result *ret, volatile unsigned *number)
 {
     char line[1024];
     struct words words;
@@ -124,8 +121,7 @@ static bool run_lines(struct run *run, const char *text, struct scenario_result 
     return true;
 }
 
-void scenario_run(const char *name, const char *text, bool wants_transcript,
-                  struct scenario_result *ret)
+void scenario_run(const char *name, const char *text, bool wants_transcript, struct scenario_result *ret)
 {
     struct run *run = calloc(1, sizeof(*run));
     volatile unsigned number = 0;
@@ -154,10 +150,9 @@ void scenario_report(const struct scenario_result *result, FILE *out)
 {
     const uint8_t *data = result->transcript.data;
     size_t at = result->transcript.len;
-    for (int events = 0; at > 0; at--) {
+    for (int events = 0; at > 0; at--)
         if (data[at - 1] == '\n' && ++events > LAST_EVENTS)
             break;
-    }
     fwrite(data + at, 1, result->transcript.len - at, out);
     fprintf(out, "%s:%u: %s\n    %s\n", result->name, result->line, result->error, result->text);
 }

@@ -22,8 +22,7 @@ struct scenario_result {
 
 /* Runs a text and adds `converge` if it has none. Always fills *ret. The transcript costs a
  * fifth of the time and is created only if wanted. */
-void scenario_run(const char *name, const char *text, bool wants_transcript,
-                  struct scenario_result *ret);
+void scenario_run(const char *name, const char *text, bool wants_transcript, struct scenario_result *ret);
 /* Prints the failure and the last 50 events. */
 void scenario_report(const struct scenario_result *result, FILE *out);
 void scenario_result_done(struct scenario_result *result);

@@ -80,8 +80,7 @@ static void draw_deliver(struct rng *rng, struct buf *line, void *state)
         buf_append_string(line, "deliver *->*\n");
         break;
     case 1:
-        buf_printf(line, "deliver *->%u n=%u\n", any_node(rng, state),
-                   (unsigned)rng_between(rng, 1, 4));
+        buf_printf(line, "deliver *->%u n=%u\n", any_node(rng, state), (unsigned)rng_between(rng, 1, 4));
         break;
     default:
         buf_printf(line, "deliver %u->%u n=%u\n", any_node(rng, state), any_node(rng, state),
@@ -114,8 +113,7 @@ static void draw_propose(struct rng *rng, struct buf *line, void *state)
         count = 20;
     /* The leader accepts it, the others refuse it. */
     for (unsigned i = 1; i <= d->nodes; i++)
-        buf_printf(line, "propose %u \"p\" count=%u size=%u\n", i, count,
-                   (unsigned)rng_between(rng, 1, 60));
+        buf_printf(line, "propose %u \"p\" count=%u size=%u\n", i, count, (unsigned)rng_between(rng, 1, 60));
 }
 
 static void draw_read(struct rng *rng, struct buf *line, void *state)
@@ -179,10 +177,9 @@ static void draw_heal(struct rng *rng, struct buf *line, void *state)
 
 static void draw_link(struct rng *rng, struct buf *line, void *state)
 {
-    static const char *const verbs[] = {"drop",    "drop",    "dup",  "dup",
-                                        "reorder", "reorder", "hold", "release"};
-    buf_printf(line, "%s %u->%u n=%u\n", verbs[rng_below(rng, ARRAY_LEN(verbs))],
-               any_node(rng, state), any_node(rng, state), (unsigned)rng_between(rng, 1, 3));
+    static const char *const verbs[] = {"drop", "drop", "dup", "dup", "reorder", "reorder", "hold", "release"};
+    buf_printf(line, "%s %u->%u n=%u\n", verbs[rng_below(rng, ARRAY_LEN(verbs))], any_node(rng, state),
+               any_node(rng, state), (unsigned)rng_between(rng, 1, 3));
 }
 
 static void draw_transfer(struct rng *rng, struct buf *line, void *state)
@@ -227,8 +224,7 @@ static void draw_pause(struct rng *rng, struct buf *line, void *state)
 /* The first write of the queue fails and the process stops. The data may be on disk or not. */
 static void draw_persist_fail(struct rng *rng, struct buf *line, void *state)
 {
-    buf_printf(line, "persist-fail %u keep=%u\n", any_node(rng, state),
-               (unsigned)rng_below(rng, 2));
+    buf_printf(line, "persist-fail %u keep=%u\n", any_node(rng, state), (unsigned)rng_below(rng, 2));
 }
 
 /* Loses the end of a log or a whole disk. At most once per run, only if a quorum keeps its data,
@@ -266,10 +262,9 @@ static void draw_fill(struct rng *rng, struct buf *line, void *state)
 static void end_streams(struct rng *rng, struct buf *line, const struct drawn *d, unsigned to)
 {
     const char *verb = rng_below(rng, 3) == 0 ? "stream-fail" : "stream-end";
-    for (unsigned i = 1; i <= d->nodes; i++) {
+    for (unsigned i = 1; i <= d->nodes; i++)
         if (i != to)
             buf_printf(line, "%s %u->%u\n", verb, i, to);
-    }
 }
 
 static void draw_stream(struct rng *rng, struct buf *line, void *state)
@@ -323,8 +318,7 @@ static void draw_odd(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "floor %u to=%u\n", node, (unsigned)rng_between(rng, 0, 20));
         break;
     case 5:
-        buf_printf(line, "timeout %u %u\n", node,
-                   rng_below(rng, 3) == 0 ? 0 : (unsigned)rng_between(rng, 15, 29));
+        buf_printf(line, "timeout %u %u\n", node, rng_below(rng, 3) == 0 ? 0 : (unsigned)rng_between(rng, 15, 29));
         break;
     default:
         buf_printf(line, "skew %u %s\n", node, rng_below(rng, 2) == 0 ? "0.5" : "2");
@@ -374,11 +368,10 @@ static const struct generator generator = {
     .steps_min = 60,
     .steps_max = 500,
     .converge_ticks = 1500,
-    .menu =
-        "tick deliver settle persist apply propose read campaign crash restart cut heal drop dup "
-        "reorder hold release transfer config compact stall unstall pause resume persist-fail wipe "
-        "forget-log survive cold fill may-lead forget-leader unreachable full stream-fail "
-        "stream-end floor timeout skew ELECTION DELTA FULL",
+    .menu = "tick deliver settle persist apply propose read campaign crash restart cut heal drop dup "
+            "reorder hold release transfer config compact stall unstall pause resume persist-fail wipe "
+            "forget-log survive cold fill may-lead forget-leader unreachable full stream-fail "
+            "stream-end floor timeout skew ELECTION DELTA FULL",
 };
 
 int main(int argc, char **argv)

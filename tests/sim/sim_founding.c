@@ -26,18 +26,17 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     drawn->nodes = nodes[rng_below(rng, ARRAY_LEN(nodes))];
     drawn->has_wipes = one_in(rng, 3);
     drawn->has_lone_nodes = !one_in(rng, 3);
-    buf_printf(line, "cluster nodes=%u on=founding slots=%u seed=%u\n", drawn->nodes,
-               (unsigned)rng_between(rng, 1, 2), (unsigned)rng_below(rng, 1000000));
+    buf_printf(line, "cluster nodes=%u on=founding slots=%u seed=%u\n", drawn->nodes, (unsigned)rng_between(rng, 1, 2),
+               (unsigned)rng_below(rng, 1000000));
     if (drawn->has_lone_nodes) /* often only one has data: then the others are added to it */
-        buf_printf(line, "start %u alone=1\nrun 100\nsend 1 count=3\n",
+        buf_printf(line, "start %u alone=1\nrun 3200\nsend 1 count=3\ncopy 1\n",
                    one_in(rng, 2) ? 1 : any_node(rng, drawn));
 }
 
 static void draw_start(struct rng *rng, struct buf *line, void *state)
 {
     const struct drawn *drawn = state;
-    buf_printf(line, "start %u%s\n", any_node(rng, drawn),
-               drawn->has_lone_nodes && one_in(rng, 8) ? " alone=1" : "");
+    buf_printf(line, "start %u%s\n", any_node(rng, drawn), drawn->has_lone_nodes && one_in(rng, 8) ? " alone=1" : "");
 }
 
 static void draw_crash(struct rng *rng, struct buf *line, void *state)
@@ -81,11 +80,21 @@ static void draw_disk(struct rng *rng, struct buf *line, void *state)
         drawn->aside = 0;
         return;
     }
-    const char *verb = !drawn->has_wipes || one_in(rng, 3) ? "restore"
-                       : one_in(rng, 2)                    ? "wipe"
-                                                           : "aside";
+    const char *verb = !drawn->has_wipes || one_in(rng, 3) ? "restore" : one_in(rng, 2) ? "wipe" : "aside";
     drawn->aside = verb[0] == 'a' ? id : drawn->aside;
     buf_printf(line, "crash %u\n%s %u\n", id, verb, id);
+}
+
+/* Lets the cluster grow first. */
+static void draw_relapse(struct rng *rng, struct buf *line, void *state)
+{
+    const struct drawn *drawn = state;
+    static const char *const kinds[] = {"", " alone=1", " alone=1 empty=1"};
+    buf_append_string(line, "heal\ncrash 1\n");
+    for (unsigned id = 1; id <= drawn->nodes; id++)
+        buf_printf(line, "start %u\n", id);
+    buf_printf(line, "run %u\nrelapse 1%s\n", (unsigned)rng_between(rng, 2000, 15000),
+               kinds[rng_below(rng, ARRAY_LEN(kinds))]);
 }
 
 static void draw_command(struct rng *rng, struct buf *line, void *state, unsigned step)
@@ -93,9 +102,9 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
     const struct drawn *drawn = state;
     (void)step;
     const struct choice choices[] = {
-        {12, draw_start}, {4, draw_crash},
-        {12, draw_run},   {5, draw_client},
-        {3, draw_cut},    {drawn->has_wipes ? 3 : drawn->has_lone_nodes ? 1 : 0, draw_disk},
+        {12, draw_start},  {4, draw_crash}, {12, draw_run},
+        {5, draw_client},  {3, draw_cut},   {drawn->has_wipes ? 3 : drawn->has_lone_nodes ? 1 : 0, draw_disk},
+        {1, draw_relapse},
     };
     choose(rng, line, state, choices, ARRAY_LEN(choices));
 }
@@ -109,7 +118,8 @@ static const struct generator generator = {
     .steps_min = 5,
     .steps_max = 40,
     .converge_ticks = 600,
-    .menu = "start crash wipe aside return restore cut heal run send read BEGUN GROWN DISPUTED",
+    .menu = "start crash wipe aside return restore copy relapse cut heal run send read BEGUN GROWN "
+            "DISPUTED",
 };
 
 int main(int argc, char **argv)

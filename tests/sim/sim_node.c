@@ -3,17 +3,19 @@
  * three kinds of faults at a time. README.md lists the invariants. A seed first chooses its
  * kinds of faults, because with all of them hardly any command would succeed. */
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "node_sim.h"
 #include "simulate.h"
 
-enum { CHANNELS = 5, KINDS_MAX = 40 };
+enum { CHANNELS = 5, KINDS_MAX = 40, MIB = 1 << 20 };
 
 struct drawn {
     unsigned nodes, founders, slots, seq_guess, numbers; /* nodes: including those that may join */
     bool has_network, has_cuts, has_crashes, has_writes, has_slow, has_clocks, has_single_steps;
     bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions, has_rescue;
+    bool has_full_disks, has_stuck_slot, has_slow_reads;
     unsigned loss, dup, reorder, delay;
 };
 
@@ -46,6 +48,8 @@ static void draw_faults(struct rng *rng, struct drawn *d)
     d->has_single_steps = one_in(rng, 2);
     d->has_log_limits = one_in(rng, 2);
     d->has_forget = d->nodes > 2 && one_in(rng, 4);
+    d->has_full_disks = one_in(rng, 4);
+    d->has_stuck_slot = d->founders > 1 && d->slots > 1 && one_in(rng, 5);
     d->loss = d->has_network ? (unsigned)rng_below(rng, 30) : 0;
     d->dup = d->has_network ? (unsigned)rng_below(rng, 20) : 0;
     d->reorder = d->has_network ? (unsigned)rng_below(rng, 30) : 0;
@@ -57,8 +61,24 @@ static void draw_levels(struct rng *rng, struct buf *line, const struct drawn *d
 {
     unsigned old = (unsigned)rng_between(rng, 1, LEVEL_NEWEST - 1);
     for (unsigned i = 0; d->has_versions && i < d->founders; i++)
-        buf_printf(line, "%s%u", i == 0 ? " levels=" : ",",
-                   one_in(rng, 3) ? (unsigned)LEVEL_NEWEST : old);
+        buf_printf(line, "%s%u", i == 0 ? " levels=" : ",", one_in(rng, 3) ? (unsigned)LEVEL_NEWEST : old);
+}
+
+/* From a cache that keeps nearly nothing to one that is only cold. */
+static void draw_slow_reads_of(struct rng *rng, struct buf *line, unsigned node)
+{
+    static const unsigned delays[] = {0, 0, 1, 5, 50, 300, 3000}, evictions[] = {1, 3, 10, 30, 1000};
+    unsigned delay = delays[rng_below(rng, ARRAY_LEN(delays))];
+    buf_printf(line, "slow-reads %u %u evict=%u\n", node, delay, evictions[rng_below(rng, ARRAY_LEN(evictions))]);
+}
+
+static void draw_slow_reads(struct rng *rng, struct buf *line, void *state)
+{
+    unsigned node = any_node(rng, state);
+    if (one_in(rng, 2))
+        draw_slow_reads_of(rng, line, node);
+    else
+        buf_printf(line, "%s %u reads=1\n", one_in(rng, 3) ? "stall" : "unstall", node);
 }
 
 static void draw_cluster(struct rng *rng, struct buf *line, void *state)
@@ -76,15 +96,19 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     buf_append_string(line, "cluster voters=");
     for (unsigned i = 1; i <= d->founders; i++)
         buf_printf(line, "%s%u", i > 1 ? "," : "", i);
-    buf_printf(line, " on=node slots=%u seed=%llu", d->slots,
-               (unsigned long long)rng_below(rng, 1000000));
+    unsigned seed = (unsigned)rng_below(rng, 1000000);
+    d->has_slow_reads = seed % 3 == 0;
+    buf_printf(line, " on=node slots=%u seed=%u", d->slots, seed);
     if (d->has_log_limits)
         buf_printf(line, " log_keep=%u", (unsigned)rng_below(rng, 9));
+    if (d->has_stuck_slot || one_in(rng, 5))
+        buf_printf(line, " log_max=%u", (unsigned)rng_between(rng, 1000, 4000));
+    if (d->has_full_disks && one_in(rng, 2))
+        buf_printf(line, " ballast=%u", 256 * MIB);
     if (d->has_forget && one_in(rng, 2))
         buf_append_string(line, " suspect=1");
     if (d->has_members)
-        buf_printf(line, " members=1 joiners=%u replicas=%u", d->nodes - d->founders,
-                   one_in(rng, 4) ? 5 : 3);
+        buf_printf(line, " members=1 joiners=%u replicas=%u", d->nodes - d->founders, one_in(rng, 4) ? 5 : 3);
     d->has_versions = d->has_members && one_in(rng, 3);
     draw_levels(rng, line, d);
     if (d->has_members && one_in(rng, 2)) /* removes the rows of moved slots early */
@@ -98,8 +122,7 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, " append_entries=%u inflight_packets=%u", (unsigned)rng_between(rng, 1, 5),
                    (unsigned)rng_between(rng, 1, 4));
     if (one_in(rng, 4))
-        buf_printf(line,
-                   " append_bytes=300 inflight_bytes=600 uncommitted_bytes=%u apply_bytes=200",
+        buf_printf(line, " append_bytes=300 inflight_bytes=600 uncommitted_bytes=%u apply_bytes=200",
                    (unsigned)rng_between(rng, 200, 3000));
     if (one_in(rng, 6))
         buf_append_string(line, " unapplied_entries=4");
@@ -115,8 +138,9 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
     /* Otherwise it begins without leaders. With more founders, some hold no replica of a slot. */
     if ((!d->has_members || d->founders <= 3) && one_in(rng, 2))
-        buf_printf(line, "%select %u\n", d->has_members ? "run 100\n" : "",
-                   (unsigned)rng_between(rng, 1, d->founders));
+        buf_printf(line, "%select %u\n", d->has_members ? "run 100\n" : "", (unsigned)rng_between(rng, 1, d->founders));
+    for (unsigned node = 1; d->has_slow_reads && node <= d->nodes; node++)
+        draw_slow_reads_of(rng, line, node);
 }
 
 /* ---- time ------------------------------------------------------------------------------------------ */
@@ -155,8 +179,7 @@ static void draw_step(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "disk %u %u\n", any_node(rng, state), (unsigned)rng_between(rng, 1, 3));
         break;
     case 3:
-        buf_printf(line, "deliver *->%u n=%u\n", any_node(rng, state),
-                   (unsigned)rng_between(rng, 1, 6));
+        buf_printf(line, "deliver *->%u n=%u\n", any_node(rng, state), (unsigned)rng_between(rng, 1, 6));
         break;
     default:
         buf_printf(line, "deliver %u->%u n=%u\n", any_node(rng, state), any_node(rng, state),
@@ -190,12 +213,44 @@ static void draw_user(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "unblock %u %s\n", any_node(rng, state), any_user(rng));
         return;
     }
-    buf_printf(line, "erase-user %u %s", any_node(rng, state), any_user(rng));
-    if (one_in(rng, 5))
+    bool is_one = !one_in(rng, 3);
+    buf_printf(line, "erase-user %u %s", any_node(rng, state),
+               is_one           ? any_user(rng)
+               : one_in(rng, 2) ? "ann+bob"
+                                : "all");
+    if (is_one && one_in(rng, 4))
         buf_append_string(line, " block=1");
+    if (one_in(rng, is_one ? 4 : 2)) {
+        const char *key = one_in(rng, 2) ? "id" : "prefix";
+        buf_printf(line, " %s=%c", key, any_channel(rng));
+    }
+    if (one_in(rng, 6))
+        buf_printf(line, " type=%u", (unsigned)rng_between(rng, 1, 2));
+    if (one_in(rng, 5))
+        buf_printf(line, " age=%u", (unsigned)rng_below(rng, 500));
+    if (one_in(rng, 2))
+        buf_append_string(line, " forget=1");
     if (one_in(rng, 5))
         buf_append_string(line, " erase=1");
     buf_put_u8(line, '\n');
+}
+
+/* Mostly after a delete of all messages, and with the time for it. */
+static void draw_forget_channel(struct rng *rng, struct buf *line, void *state)
+{
+    char channel = any_channel(rng);
+    if (!one_in(rng, 4))
+        buf_printf(line, "delete %u %c all\nrun 300\n", any_node(rng, state), channel);
+    buf_printf(line, "forget %u %c%s\n", any_node(rng, state), channel, one_in(rng, 5) ? " erase=1" : "");
+}
+
+static void draw_consume(struct rng *rng, struct buf *line, void *state)
+{
+    static const char *const extras[] = {"",        "",          "",         " back=3",  " ahead=20",
+                                         " none=1", " prefix=a", " owner=x", " owner=y", " remove=1"};
+    const struct drawn *d = state;
+    unsigned node = any_node(rng, state), name = (unsigned)rng_below(rng, 2), slot = (unsigned)rng_below(rng, d->slots);
+    buf_printf(line, "consume %u c%u slot=%u%s\n", node, name, slot, extras[rng_below(rng, ARRAY_LEN(extras))]);
 }
 
 static void draw_send(struct rng *rng, struct buf *line, void *state)
@@ -213,6 +268,8 @@ static void draw_send(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, " expect_last=%u", (unsigned)rng_below(rng, 12));
     if (one_in(rng, 20))
         buf_printf(line, " size=%u", (unsigned)rng_between(rng, 1, 700));
+    else if (count == 1 && one_in(rng, 4))
+        buf_append_string(line, " size=800 forge=1");
     draw_timeout(rng, line);
     buf_put_u8(line, '\n');
     d->seq_guess += count;
@@ -245,8 +302,8 @@ static void draw_delete(struct rng *rng, struct buf *line, void *state)
     }
     default: {
         unsigned a = (unsigned)rng_between(rng, 1, most);
-        buf_printf(line, "%u-%u clamp=%u", a,
-                   a + (unsigned)rng_below(rng, one_in(rng, 6) ? 150 : 8), one_in(rng, 4) ? 0 : 1);
+        buf_printf(line, "%u-%u clamp=%u", a, a + (unsigned)rng_below(rng, one_in(rng, 6) ? 150 : 8),
+                   one_in(rng, 4) ? 0 : 1);
     }
     }
     if (one_in(rng, 5))
@@ -264,6 +321,25 @@ static void draw_read(struct rng *rng, struct buf *line, void *state)
         buf_append_string(line, " own=1");
     draw_timeout(rng, line);
     buf_put_u8(line, '\n');
+}
+
+/* A reader comes online, for one answer or for several. */
+static void draw_sync(struct rng *rng, struct buf *line, void *state)
+{
+    static const char *const readers[] = {"phone", "tail", "feed"};
+    const char *reader = readers[rng_below(rng, ARRAY_LEN(readers))];
+    char channel = any_channel(rng);
+    for (unsigned left = one_in(rng, 3) ? 3 : 1; left > 0; left--) {
+        buf_printf(line, "sync %u %c %s", any_node(rng, state), channel, reader);
+        buf_printf(line, " read=%u", (unsigned)rng_below(rng, 30));
+        if (one_in(rng, 3))
+            buf_append_string(line, " local=1");
+        if (one_in(rng, 3))
+            buf_printf(line, " bytes=%u", one_in(rng, 2) ? 1 : (unsigned)rng_between(rng, 1, 1000));
+        if (one_in(rng, 3))
+            buf_printf(line, reader[0] == 't' ? " events=%u" : " back=%u", (unsigned)rng_below(rng, 5));
+        buf_append_string(line, left > 1 ? "\nrun 100\n" : "\n");
+    }
 }
 
 /* ---- roles --------------------------------------------------------------------------------------------- */
@@ -294,8 +370,7 @@ static void draw_member(struct rng *rng, struct buf *line, void *state)
                                          "undrain", "promote", "plan",  "cancel"};
     const struct drawn *d = state;
     unsigned at = any_node(rng, d), id = any_node(rng, d);
-    if (one_in(rng,
-               8)) { /* loses its disk, but not during a change, and returns under its old id */
+    if (one_in(rng, 8)) { /* loses its disk, but not during a change, and returns under its old id */
         buf_printf(line, one_in(rng, 2) ? "run 11000\n" : "");
         buf_printf(line, "crash %u lose=none\nwipe %u\n", id, id);
         if (one_in(rng, 2))
@@ -353,11 +428,9 @@ static void draw_version(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "member %u finalize\n", node);
         return;
     }
-    unsigned level =
-        one_in(rng, 3) ? (unsigned)rng_between(rng, 2, LEVEL_NEWEST) : (unsigned)LEVEL_NEWEST;
+    unsigned level = one_in(rng, 3) ? (unsigned)rng_between(rng, 2, LEVEL_NEWEST) : (unsigned)LEVEL_NEWEST;
     buf_printf(line, "build %u %u\n%s %u\n", node, level, one_in(rng, 2) ? "drain" : "crash", node);
-    buf_printf(line, "run %u\ncrash %u lose=none\nrestart %u\n",
-               (unsigned)rng_between(rng, 1, 2000), node, node);
+    buf_printf(line, "run %u\ncrash %u lose=none\nrestart %u\n", (unsigned)rng_between(rng, 1, 2000), node, node);
 }
 
 /* ---- faults -------------------------------------------------------------------------------------------- */
@@ -380,10 +453,9 @@ static void draw_crash(struct rng *rng, struct buf *line, void *state)
         buf_append_string(line, one_in(rng, 3) ? " job=1" : "");
         buf_append_string(line, one_in(rng, 3) ? " tear=1\n" : "\n");
     }
-    for (unsigned peer = 1; all == 1 && peer <= d->nodes; peer++) {
+    for (unsigned peer = 1; all == 1 && peer <= d->nodes; peer++)
         if (peer != node && one_in(rng, 2))
             buf_printf(line, "link-down %u peer=%u gone=1\n", peer, node);
-    }
 }
 
 static void draw_restart(struct rng *rng, struct buf *line, void *state)
@@ -412,6 +484,12 @@ static void draw_cut(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+static void draw_cut_slot(struct rng *rng, struct buf *line, void *state)
+{
+    const struct drawn *d = state;
+    buf_printf(line, "cut slot=%u\n", (unsigned)rng_below(rng, d->slots));
+}
+
 static void draw_heal(struct rng *rng, struct buf *line, void *state)
 {
     (void)rng;
@@ -428,6 +506,8 @@ static void draw_link(struct rng *rng, struct buf *line, void *state)
     unsigned a = any_node(rng, state), b = any_node(rng, state);
     if (one_in(rng, 8) && d->nodes > 1)
         buf_printf(line, "link-down %u peer=%u\n", a, b == a ? a % 2 + 1 : b);
+    else if (strcmp(verb, "release") == 0) /* one link seldom has a packet that is held */
+        buf_append_string(line, "release *->*\n");
     else if (verb[1] == 'l' || verb[1] == 'n') /* clog, unclog */
         buf_printf(line, "%s %u->%u\n", verb, a, b);
     else
@@ -457,11 +537,33 @@ static void draw_disk_fault(struct rng *rng, struct buf *line, void *state)
 }
 
 /* Families in the order of their probability. Messages are damaged most often. */
+static const char *const families[] = {"messages", "messages",   "messages", "channels", "deleted",
+                                       "dedup",    "delete_log", "slots",    "log",      "log"};
+enum { DATA_FAMILIES = 7 }; /* the first ones, which an install replaces */
+
+/* Two nodes are damaged while both are down: their rows, their logs, or one of each. The bits in the logs are mostly in
+ * two entries that were just written. */
+static void draw_two_damaged(struct rng *rng, struct buf *line, const struct drawn *d, bool is_same)
+{
+    enum { ENTRY_BYTES = 1200 };
+    unsigned first = any_node(rng, d), nodes[] = {first, first % d->nodes + 1};
+    unsigned logs = one_in(rng, 6) ? 1 : 2 * (unsigned)rng_below(rng, 2);
+    unsigned row = (unsigned)rng_below(rng, ENTRY_BYTES);
+    const char *family = families[rng_below(rng, DATA_FAMILIES)];
+    for (unsigned i = 0; i < logs; i++) /* in two slots, if there are two */
+        buf_printf(line, "send %u %c \"m\" size=1000\nsettle\n", first, "bd"[i]);
+    for (unsigned i = 0; i < ARRAY_LEN(nodes); i++) {
+        if (i >= logs || one_in(rng, 6))
+            buf_printf(line, "flush %u\n", nodes[i]);
+        buf_printf(line, "crash %u lose=none\ndamage %u %s row=%u bit=%u%s\n", nodes[i], nodes[i],
+                   i < logs ? "log" : family, row, (unsigned)rng_below(rng, 4000), is_same ? " same=1" : "");
+        row += one_in(rng, 4) ? 0 : ENTRY_BYTES + (unsigned)rng_below(rng, 100);
+    }
+    buf_printf(line, "restart %u\nrestart %u\n", nodes[0], nodes[1]);
+}
+
 static void draw_damage(struct rng *rng, struct buf *line, void *state)
 {
-    static const char *const families[] = {"messages", "messages", "messages",   "channels",
-                                           "deleted",  "dedup",    "delete_log", "slots",
-                                           "log",      "log"};
     const struct drawn *d = state;
     unsigned node = any_node(rng, d);
     if (one_in(rng, 3)) {
@@ -469,9 +571,13 @@ static void draw_damage(struct rng *rng, struct buf *line, void *state)
         return;
     }
     if (one_in(rng, 3)) {
-        const char *family = families[rng_below(rng, 7)];
-        buf_printf(line, "spoil %u %s row=%u rows=%u\n", node, family,
-                   (unsigned)rng_below(rng, 400), 1 + (unsigned)rng_below(rng, 20));
+        draw_two_damaged(rng, line, d, false);
+        return;
+    }
+    if (one_in(rng, 3)) {
+        const char *family = families[rng_below(rng, DATA_FAMILIES)];
+        buf_printf(line, "spoil %u %s row=%u rows=%u\n", node, family, (unsigned)rng_below(rng, 400),
+                   1 + (unsigned)rng_below(rng, 20));
         if (one_in(rng, 2))
             buf_printf(line, "compact %u %s\n", node, family);
         return;
@@ -529,18 +635,55 @@ static void draw_slow(struct rng *rng, struct buf *line, void *state)
 {
     static const unsigned delays[] = {0, 0, 0, 5, 50, 300, 2000};
     unsigned node = any_node(rng, state);
-    switch (rng_below(rng, 5)) {
+    switch (rng_below(rng, 4)) {
     case 0:
         buf_printf(line, "stall %u\n", node);
         break;
     case 1:
         buf_printf(line, "unstall %u\n", node);
         break;
-    case 2:
-        buf_printf(line, "disk-space %u%s\n", node, one_in(rng, 2) ? " free=1000" : "");
-        break;
     default:
         buf_printf(line, "slow %u %u\n", node, delays[rng_below(rng, ARRAY_LEN(delays))]);
+    }
+}
+
+/* Nothing, too little for a file of the log, less than the reserve of compactions, less than the hard mark, or less
+ * than the soft mark. */
+static unsigned any_free_bytes(struct rng *rng)
+{
+    static const unsigned left[] = {0, 0, 0, 1000, 6000, MIB, 50 * MIB, 500 * MIB};
+    return left[rng_below(rng, ARRAY_LEN(left))];
+}
+
+static void draw_fill_at(struct rng *rng, struct buf *line, unsigned node, const char *step)
+{
+    unsigned free_bytes = any_free_bytes(rng);
+    buf_printf(line, "disk-space %u free=%u at=%s n=%u\n", node, free_bytes, step,
+               one_in(rng, 2) ? 0 : (unsigned)rng_below(rng, 20));
+}
+
+/* A disk fills, mostly during a step of its node, or has space again. */
+static void draw_full_disk(struct rng *rng, struct buf *line, void *state)
+{
+    static const char *const steps[] = {"write", "apply", "flush", "install", "purge", "job"};
+    unsigned node = any_node(rng, state);
+    switch (rng_below(rng, 16)) {
+    case 0:
+        buf_printf(line, "disk-space %u free=%u\n", node, any_free_bytes(rng));
+        break;
+    case 1:
+        draw_fill_at(rng, line, node, "check");
+        buf_printf(line, "check %u\n", node);
+        break;
+    case 2:
+        draw_fill_at(rng, line, node, "purge");
+        buf_printf(line, "compact %u messages job=1\n", node);
+        break;
+    case 3 ... 8:
+        draw_fill_at(rng, line, node, steps[rng_below(rng, ARRAY_LEN(steps))]);
+        break;
+    default:
+        buf_printf(line, "disk-space %u\nrestart %u\n", node, node);
     }
 }
 
@@ -589,12 +732,118 @@ static void draw_serve(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
-/* One in five seeds ends with a check of the replicas. */
+/* A running node misses a delete, and the others purge it from their logs. `settle` takes no time, so the install
+ * that follows can begin and end between two ticks. */
+static void draw_absence(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    unsigned away = any_node(rng, d), other = away % d->nodes + 1;
+    char channel = any_channel(rng);
+    buf_printf(line, "send %u %c \"m\"\nrun 3000\n", other, channel);
+    for (unsigned i = 1; i <= d->nodes; i++)
+        if (i != away)
+            buf_printf(line, "cut %u|%u\n", away, i);
+    buf_printf(line, "run 5000\ndelete %u %c all clamp=1 erase=1\nrun 15000\nheal\n", other, channel);
+    if (d->has_full_disks)
+        draw_fill_at(rng, line, away, "install");
+    for (unsigned i = one_in(rng, 2) ? 3 : 0; i > 0; i--)
+        buf_append_string(line, "tick all 1\nsettle\n");
+    if (d->has_full_disks)
+        buf_append_string(line, "run 5000\n");
+}
+
+/* A member returns with an old copy of its data directory, which has messages that were deleted since, or with an empty
+ * one. It may be cut off at first, or start twice. Clients use it, and mostly an operator removes it. */
+static void draw_wrong_directory(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = node % d->founders + 1;
+    char channel = any_channel(rng);
+    buf_printf(line, "quiet\nsend %u %c \"m\"\nrun 1000\nkeep-disk %u\n", other, channel, node);
+    buf_printf(line, "crash %u lose=none\nrestart %u\nrun 4000\n", node, node);
+    buf_printf(line, "delete %u %c all clamp=1 erase=1\nrun 4000\n", other, channel);
+    buf_printf(line, "crash %u lose=none\nrun 3000\n%s %u\n", node, one_in(rng, 3) ? "wipe" : "roll-back", node);
+    for (unsigned i = 1, is_cut = one_in(rng, 2); is_cut && i <= d->nodes; i++)
+        if (i != node && !one_in(rng, 4))
+            buf_printf(line, "cut %u|%u\n", node, i);
+    for (unsigned starts = (unsigned)rng_between(rng, 1, 2); starts > 0; starts--) {
+        buf_printf(line, "crash %u lose=none\nrestart %u\nrun %u\n", node, node, (unsigned)rng_below(rng, 5000));
+        buf_printf(line, "send %u %c \"m\"\nread %u %c\nread %u %c level=local\nrun 1000\nheal\n", node, channel, node,
+                   channel, node, channel);
+    }
+    if (!one_in(rng, 3))
+        buf_printf(line, "run 10000\nmember %u remove id=%u\nrun 1000\n", other, node);
+}
+
+static void draw_quiet(struct rng *rng, struct buf *line, bool is_stuck)
+{
+    buf_append_string(line, is_stuck ? "quiet stuck=1" : "quiet");
+    if (one_in(rng, 2)) /* beyond the deadline of purges, or also the retention of delete records */
+        buf_printf(line, " days=%u", one_in(rng, 2) ? 2 : 40);
+    buf_put_u8(line, '\n');
+}
+
+/* The slot of a channel loses its majority, with entries that it cannot commit. The others write many files of the log,
+ * with or without purges. A change of members would need all slots, so it ends before. */
+static void draw_stuck_slot(struct rng *rng, struct buf *line, const struct drawn *d)
+{
+    char channel = any_channel(rng);
+    bool purges = one_in(rng, 2);
+    if (d->has_members || one_in(rng, 2))
+        buf_append_string(line, "quiet\n");
+    if (purges)
+        buf_printf(line, "delete %u %c 1-3 clamp=1 erase=1\nsettle\n", any_node(rng, d), channel);
+    buf_printf(line, "cut slot=%u\n", channel_slot((struct channel){2, bytes_of(&channel, 1)}, d->slots));
+    buf_printf(line, "send %u %c \"m\" size=%u\n", any_node(rng, d), channel, (unsigned)rng_between(rng, 1, 20000));
+    for (unsigned i = (unsigned)rng_between(rng, 10, 50); i > 0; i--) {
+        unsigned node = any_node(rng, d);
+        channel = any_channel(rng);
+        buf_printf(line, "send %u %c \"m\" size=12000\nrun 300\n", node, channel);
+        if (one_in(rng, 3))
+            buf_printf(line, "delete %u %c all clamp=1 erase=%d\n", node, channel, purges);
+    }
+    draw_quiet(rng, line, true);
+}
+
+/* Two replicas of a slot are damaged, which may leave only one. No other fault keeps that one behind. Clients may meet
+ * the damage; the periodic check finds the rest. */
+static void draw_last_copy(struct rng *rng, struct buf *line, struct drawn *d)
+{
+    buf_append_string(line, "quiet days=2\n");
+    draw_send(rng, line, d);
+    buf_append_string(line, "run 1000\n");
+    draw_two_damaged(rng, line, d, true);
+    for (unsigned i = (unsigned)rng_below(rng, 6); i > 0; i--) {
+        buf_append_string(line, "run 2000\n");
+        if (one_in(rng, 2))
+            draw_delete(rng, line, d);
+        else
+            draw_read(rng, line, d);
+    }
+    buf_append_string(line, "quiet days=2\n");
+}
+
+/* Half of the seeds end their faults without a request, the others under requests. Some have a last fault before: a
+ * slot without a majority, two damaged replicas, a wrong data directory, or a node that returns.
+ * Some end with a check of the replicas, or with full disks. */
 static void draw_last(struct rng *rng, struct buf *line, void *state)
 {
-    draw_serve(rng, line, state);
+    struct drawn *d = state;
+    bool is_quiet = one_in(rng, 2);
+    if (!is_quiet)
+        draw_serve(rng, line, state);
+    if (d->has_stuck_slot)
+        draw_stuck_slot(rng, line, d);
+    else if (d->has_damage && !d->has_members && !one_in(rng, 3))
+        draw_last_copy(rng, line, d);
+    else if (d->has_members && d->founders > 2 && one_in(rng, 2))
+        draw_wrong_directory(rng, line, d);
+    else if (d->nodes > 2 && one_in(rng, d->has_full_disks ? 2 : 5))
+        draw_absence(rng, line, d);
+    if (is_quiet)
+        draw_quiet(rng, line, false);
     if (one_in(rng, 5))
         buf_printf(line, "audit %u\n", (unsigned)rng_below(rng, 100000));
+    else if (d->has_full_disks && one_in(rng, 2))
+        buf_printf(line, "serve-full %u\n", (one_in(rng, 2) ? 1 : 500) * MIB);
 }
 
 static void draw_command(struct rng *rng, struct buf *line, void *state, unsigned step)
@@ -609,20 +858,26 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {6, draw_retry},
         {7, draw_delete},
         {2, draw_user},
+        {2, draw_forget_channel},
+        {3, draw_consume},
         {9, draw_read},
+        {5, draw_sync},
         {2, draw_role},
         {d->has_members ? 8 : 0, draw_member},
         {d->has_versions ? 6 : 0, draw_version},
         {d->has_crashes ? 3 : 0, draw_crash},
         {d->has_crashes || d->has_writes || d->has_reads ? 6 : 0, draw_restart},
         {d->has_cuts ? 3 : 0, draw_cut},
-        {d->has_cuts || d->has_network ? 4 : 0, draw_heal},
+        {d->has_stuck_slot ? 1 : 0, draw_cut_slot},
+        {d->has_cuts || d->has_network || d->has_stuck_slot ? 4 : 0, draw_heal},
         {d->has_network ? 6 : 0, draw_link},
         {d->has_writes || d->has_reads ? 2 : 0, draw_disk_fault},
         {d->has_damage ? 4 : 0, draw_damage},
         {d->has_damage && d->has_members ? 6 : 0, draw_old_copy},
         {d->has_forget ? 4 : 0, draw_forget},
         {d->has_slow ? 4 : 0, draw_slow},
+        {d->has_slow_reads ? 6 : 0, draw_slow_reads},
+        {d->has_full_disks ? 6 : 0, draw_full_disk},
         {d->has_rescue ? 5 : 0, draw_rescue},
         {d->has_clocks ? 3 : 0, draw_clock},
         {d->has_clocks ? 2 : 0, draw_retain},
@@ -642,20 +897,23 @@ static const struct generator generator = {
     .steps_max = 400,
     .converge_ticks = 900,
     .last = draw_last,
-    .menu =
-        "run tick disk deliver settle send retry delete erase-user unblock read retain campaign "
-        "transfer drain member "
-        "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
-        "unclog "
-        "backup journal restore recover fail-write fail-sync fail-promise fail-read damage "
-        "keep-disk spoil compact flush "
-        "cut-log roll-back check "
-        "audit slow "
-        "stall "
-        "disk-space wall skew pause serve ELECTION DELTA FULL INSTALLED FINALIZED LOST_ROW AMNESIA "
-        "QUARANTINE PURGED USER_DELETED RESTORED RESTORED_TAIL "
-        "ANSWERED "
-        "REFUSED UNKNOWN",
+    .menu = "run tick disk deliver settle send retry delete erase-user unblock forget read retain campaign "
+            "transfer drain member consume CONSUMED "
+            "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
+            "unclog "
+            "backup journal restore recover fail-write fail-sync fail-promise fail-read damage "
+            "keep-disk spoil compact flush "
+            "cut-log roll-back check "
+            "audit slow slow-reads APPLY_PAUSED APPLY_STALLED "
+            "stall "
+            "disk-space wall skew pause serve ELECTION DELTA FULL INSTALLED FINALIZED LOST_ROW AMNESIA "
+            "QUARANTINE PURGED USER_DELETED FORGOTTEN RESTORED RESTORED_TAIL "
+            "quiet QUIET_DAYS QUIET_REPAIR QUIET_STUCK serve-full FULL_ENDS_NODE "
+            "FULL_IN_WRITE FULL_IN_APPLY FULL_IN_FLUSH FULL_IN_INSTALL FULL_IN_PURGE FULL_IN_CHECK "
+            "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "
+            "disk_full old_data_directory new_data_directory ANSWERED "
+            "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE READER_RESTORED "
+            "REFUSED UNKNOWN",
 };
 
 int main(int argc, char **argv)

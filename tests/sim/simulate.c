@@ -6,6 +6,7 @@
 #include "simulate.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,10 +17,9 @@
 #include "base/check.h"
 #include "scenario.h"
 
-enum { SHRINK_SECONDS = 60, MENU_SEEDS = 1000 };
+enum { SHRINK_SECONDS = 60, MENU_SEEDS = 1000, KEPT_MEMORY_BYTES = 256 << 20 };
 
-void choose(struct rng *rng, struct buf *line, void *state, const struct choice *choices,
-            size_t count)
+void choose(struct rng *rng, struct buf *line, void *state, const struct choice *choices, size_t count)
 {
     unsigned all = 0;
     for (size_t i = 0; i < count; i++)
@@ -64,8 +64,7 @@ static struct rng rng_of_seed(uint64_t seed)
 }
 
 /* Creates the whole scenario of a seed. The commands never depend on the run. */
-static void draw(const struct generator *generator, uint64_t seed, const char *more,
-                 struct buf *text)
+static void draw(const struct generator *generator, uint64_t seed, const char *more, struct buf *text)
 {
     struct rng rng = rng_of_seed(seed);
     void *state = alloc_zero(generator->state_bytes);
@@ -152,8 +151,8 @@ static void keep_failure(const struct generator *generator, uint64_t seed, struc
     if (result->line > 0)
         cut_after(text, result->line);
     if (!still_fails(buf_string(text), result->invariant))
-        fprintf(stderr, "seed %llu: the replay does not fail with %s: not deterministic\n",
-                (unsigned long long)seed, result->invariant);
+        fprintf(stderr, "seed %llu: the replay does not fail with %s: not deterministic\n", (unsigned long long)seed,
+                result->invariant);
     else
         shrink(text, result->invariant);
     if (mkdir(out, 0777) != 0 && errno != EEXIST)
@@ -165,13 +164,13 @@ static void keep_failure(const struct generator *generator, uint64_t seed, struc
         perror(path);
     if (file != NULL)
         fclose(file);
-    fprintf(stderr, "seed %llu failed: %s; kept as %s (%u lines)\n", (unsigned long long)seed,
-            result->error, path, lines_of(buf_string(text)));
+    fprintf(stderr, "seed %llu failed: %s; kept as %s (%u lines)\n", (unsigned long long)seed, result->error, path,
+            lines_of(buf_string(text)));
 }
 
 /* out: folder for shortened failing scenarios; NULL: only report them. */
-static bool run_seed(const struct generator *generator, uint64_t seed, const char *more,
-                     const char *out, struct tally *tally)
+static bool run_seed(const struct generator *generator, uint64_t seed, const char *more, const char *out,
+                     struct tally *tally)
 {
     struct buf text = BUF_INIT;
     struct scenario_result result;
@@ -240,8 +239,7 @@ static uint64_t missing(const struct generator *generator, const struct tally *t
         at += len;
         if (tally_get(tally, name) > 0)
             continue;
-        fprintf(stderr, "%s: no seed had '%s': the generator draws it never, or too rarely\n",
-                generator->name, name);
+        fprintf(stderr, "%s: no seed had '%s': the generator draws it never, or too rarely\n", generator->name, name);
         ret++;
     }
     return ret;
@@ -255,14 +253,11 @@ static int run_seeds(const struct generator *generator, const struct options *op
     printf("%s: seeds %llu to %llu\n", generator->name, (unsigned long long)options->seed,
            (unsigned long long)(options->seed + options->count - 1));
     fflush(stdout);
-    for (uint64_t i = 0;
-         i < options->count && failed < options->failures && now_s() - started < options->seconds;
-         i++) {
+    for (uint64_t i = 0; i < options->count && failed < options->failures && now_s() - started < options->seconds; i++)
         if (run_seed(generator, options->seed + i, options->more, options->out, &tally))
             passed++;
         else
             failed++;
-    }
     printf("%s: %.1f s, %.0f seeds/s\n", generator->name, now_s() - started,
            (double)(passed + failed) / (now_s() - started));
     tally_print(&tally);
@@ -274,8 +269,7 @@ static int run_seeds(const struct generator *generator, const struct options *op
 
 int simulate_main(const struct generator *generator, int argc, char **argv)
 {
-    struct options options = {
-        .seed = 1, .count = 100, .seconds = 1e9, .out = "found", .more = "", .failures = 5};
+    struct options options = {.seed = 1, .count = 100, .seconds = 1e9, .out = "found", .more = "", .failures = 5};
     if (!parse(argc, argv, &options)) {
         fprintf(stderr,
                 "usage: %s [--seed S] [--count N] [--seconds S] [--out DIR] [--first] "
@@ -283,6 +277,9 @@ int simulate_main(const struct generator *generator, int argc, char **argv)
                 argv[0]);
         return 2;
     }
+    /* Each seed frees all its memory. Returning it to the system would take a quarter of the time. */
+    (void)mallopt(M_TRIM_THRESHOLD, KEPT_MEMORY_BYTES);
+    (void)mallopt(M_MMAP_THRESHOLD, KEPT_MEMORY_BYTES / 8);
     if (!options.print)
         return run_seeds(generator, &options);
     struct buf text = BUF_INIT;

@@ -36,7 +36,6 @@ struct choice {
     unsigned weight;
     void (*draw)(struct rng *rng, struct buf *line, void *state);
 };
-void choose(struct rng *rng, struct buf *line, void *state, const struct choice *choices,
-            size_t count);
+void choose(struct rng *rng, struct buf *line, void *state, const struct choice *choices, size_t count);
 
 #endif

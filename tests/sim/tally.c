@@ -27,10 +27,9 @@ void tally_add_run(struct tally *tally, const struct tally *run)
 
 uint64_t tally_get(const struct tally *tally, const char *name)
 {
-    for (unsigned i = 0; i < tally->count; i++) {
+    for (unsigned i = 0; i < tally->count; i++)
         if (strcmp(tally->items[i].name, name) == 0)
             return tally->items[i].times;
-    }
     return 0;
 }
 

@@ -38,15 +38,12 @@ struct edit {
 static enum store_family family_of(const char *name)
 {
     static const char *const names[STORE_FAMILIES] = {
-        [STORE_MESSAGES] = "messages", [STORE_CHANNELS] = "channels",
-        [STORE_DELETED] = "deleted",   [STORE_DELETE_LOG] = "delete_log",
-        [STORE_DEDUP] = "dedup",       [STORE_USERS] = "users",
+        [STORE_MESSAGES] = "messages",     [STORE_CHANNELS] = "channels", [STORE_DELETED] = "deleted",
+        [STORE_DELETE_LOG] = "delete_log", [STORE_DEDUP] = "dedup",       [STORE_USERS] = "users",
     };
-    for (int i = 0; i < STORE_FAMILIES; i++) {
-        if (names[i] != NULL && strcmp(names[i], name) == 0) {
+    for (int i = 0; i < STORE_FAMILIES; i++)
+        if (names[i] != NULL && strcmp(names[i], name) == 0)
             return (enum store_family)i;
-        }
-    }
     return STORE_FAMILIES;
 }
 
@@ -58,9 +55,8 @@ static enum err open_store(const char *dir, struct store **ret, struct why *why)
     options.dir = dir;
     options.read_only = true;
     enum err err = store_open(&options, ret, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     struct store_identity identity = *store_identity(*ret);
     store_close(*ret);
     options.read_only = false;
@@ -72,8 +68,7 @@ static enum err open_store(const char *dir, struct store **ret, struct why *why)
 
 static bool is_meant(const struct edit *edit, const struct store_row *row)
 {
-    return row->channel.type == edit->channel.type &&
-           bytes_is_equal(row->channel.id, edit->channel.id) &&
+    return row->channel.type == edit->channel.type && bytes_is_equal(row->channel.id, edit->channel.id) &&
            (edit->any_number || edit->family == STORE_CHANNELS || row->number == edit->number);
 }
 
@@ -87,8 +82,8 @@ static enum err find_row(struct edit *edit, struct why *why)
         buf_clear(&edit->value);
         buf_append_bytes(&edit->key, store_raw_key(raw));
         buf_append_bytes(&edit->value, store_raw_value(raw));
-        enum err err = store_row_decode(edit->family, buf_bytes(&edit->key),
-                                        buf_bytes(&edit->value), &edit->extra, &edit->row);
+        enum err err =
+            store_row_decode(edit->family, buf_bytes(&edit->key), buf_bytes(&edit->value), &edit->extra, &edit->row);
         found = err != OK ? err : is_meant(edit, &edit->row) ? OK : ERR_NOT_FOUND;
     }
     enum err err = store_raw_done(raw);
@@ -114,13 +109,12 @@ static void put_row(struct edit *edit)
 static enum err change_payload(struct edit *edit, struct why *why)
 {
     struct row_message *message = &edit->row.message;
-    if (edit->family != STORE_MESSAGES || message->payload.len == 0) {
+    if (edit->family != STORE_MESSAGES || message->body.payload.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "the message has no payload");
-    }
     struct buf other = BUF_INIT;
-    buf_append_bytes(&other, message->payload);
+    buf_append_bytes(&other, message->body.payload);
     other.data[other.len - 1] = other.data[other.len - 1] == '0' ? '1' : '0';
-    message->payload = buf_bytes(&other);
+    message->body.payload = buf_bytes(&other);
     put_row(edit);
     buf_done(&other);
     return OK;
@@ -136,22 +130,19 @@ static enum err rot(struct edit *edit, struct why *why)
 
 static enum err remove_row(struct edit *edit, struct why *why)
 {
-    if (edit->family == STORE_MESSAGES) {
-        store_remove_messages(edit->batch, edit->slot, edit->channel, edit->row.number,
-                              edit->row.number);
-    } else if (edit->family == STORE_DELETED) {
+    if (edit->family == STORE_MESSAGES)
+        store_remove_messages(edit->batch, edit->slot, edit->channel, edit->row.number, edit->row.number);
+    else if (edit->family == STORE_DELETED)
         store_remove_deleted(edit->batch, edit->slot, edit->channel, &edit->row.deleted.start, 1);
-    } else {
+    else
         return why_set(why, ERR_BAD_PARAMETER, "only rows of messages and deleted can be removed");
-    }
     return OK;
 }
 
 static enum err copy_row(struct edit *edit, struct why *why)
 {
-    if (edit->to_channel == NULL) {
+    if (edit->to_channel == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "copy needs TO_CHANNEL and TO_NUMBER");
-    }
     edit->row.channel.id = bytes_of_string(edit->to_channel);
     edit->row.number = edit->to_number;
     if (edit->family == STORE_DELETED) {
@@ -164,14 +155,12 @@ static enum err copy_row(struct edit *edit, struct why *why)
 }
 
 /* Updates the digest of the slot as if `less` had been removed and `more` added. */
-static enum err move_digest(struct edit *edit, struct hash128 less, struct hash128 more,
-                            struct why *why)
+static enum err move_digest(struct edit *edit, struct hash128 less, struct hash128 more, struct why *why)
 {
     struct row_applied applied;
     enum err err = store_get_applied(edit->store, NULL, edit->slot, &applied);
-    if (err != OK) {
+    if (err != OK)
         return why_set(why, err, "cannot read the digest of slot %u", edit->slot);
-    }
     applied.digest = hash128_add(hash128_sub(applied.digest, less), more);
     store_put_applied(edit->batch, edit->slot, &applied);
     return OK;
@@ -179,13 +168,10 @@ static enum err move_digest(struct edit *edit, struct hash128 less, struct hash1
 
 static enum err lose_message(struct edit *edit, struct why *why)
 {
-    if (edit->family != STORE_MESSAGES) {
+    if (edit->family != STORE_MESSAGES)
         return why_set(why, ERR_BAD_PARAMETER, "lose supports only messages");
-    }
-    struct hash128 hash =
-        row_message_hash(edit->slot, edit->channel, edit->row.number, &edit->row.message);
-    store_remove_messages(edit->batch, edit->slot, edit->channel, edit->row.number,
-                          edit->row.number);
+    struct hash128 hash = row_message_hash(edit->slot, edit->channel, edit->row.number, &edit->row.message);
+    store_remove_messages(edit->batch, edit->slot, edit->channel, edit->row.number, edit->row.number);
     return move_digest(edit, hash, (struct hash128){0}, why);
 }
 
@@ -199,23 +185,18 @@ static enum err swap_deleted(struct edit *edit, struct why *why)
     struct row_message message;
     store_value_init(&value);
     enum err err = ERR_BAD_PARAMETER;
-    if (edit->family == STORE_DELETED && from.start == from.end && edit->to_number > 1) {
-        err = store_get_message(edit->store, NULL, edit->slot, edit->channel, edit->to_number,
-                                &value, &message);
-    }
+    if (edit->family == STORE_DELETED && from.start == from.end && edit->to_number > 1)
+        err = store_get_message(edit->store, NULL, edit->slot, edit->channel, edit->to_number, &value, &message);
     if (err != OK) {
         store_value_done(&value);
-        return why_set(why, err, "swap needs a deleted interval with one seq, and a message: %s",
-                       err_sentence(err));
+        return why_set(why, err, "swap needs a deleted interval with one seq, and a message: %s", err_sentence(err));
     }
     to.start = to.end = edit->to_number;
     to.at_end = message.totals;
-    struct hash128 less =
-        hash128_add(row_deleted_hash(edit->slot, edit->channel, &from),
-                    row_message_hash(edit->slot, edit->channel, edit->to_number, &message));
-    struct hash128 more =
-        hash128_add(row_deleted_hash(edit->slot, edit->channel, &to),
-                    row_message_hash(edit->slot, edit->channel, from.start, &message));
+    struct hash128 less = hash128_add(row_deleted_hash(edit->slot, edit->channel, &from),
+                                      row_message_hash(edit->slot, edit->channel, edit->to_number, &message));
+    struct hash128 more = hash128_add(row_deleted_hash(edit->slot, edit->channel, &to),
+                                      row_message_hash(edit->slot, edit->channel, from.start, &message));
     store_remove_deleted(edit->batch, edit->slot, edit->channel, &from.start, 1);
     store_remove_messages(edit->batch, edit->slot, edit->channel, to.start, to.start);
     store_put_deleted(edit->batch, edit->slot, edit->channel, &to);
@@ -232,24 +213,19 @@ static enum err run(struct edit *edit, const char *what, struct why *why)
     } edits[] = {{"payload", change_payload}, {"rot", rot},           {"remove", remove_row},
                  {"copy", copy_row},          {"lose", lose_message}, {"swap", swap_deleted}};
     enum err err = find_row(edit, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     edit->batch = store_batch_new(edit->store);
     err = ERR_BAD_PARAMETER;
     size_t i = 0;
-    while (i < sizeof(edits) / sizeof(edits[0]) && strcmp(edits[i].name, what) != 0) {
+    while (i < sizeof(edits) / sizeof(edits[0]) && strcmp(edits[i].name, what) != 0)
         i++;
-    }
-    if (i < sizeof(edits) / sizeof(edits[0])) {
+    if (i < sizeof(edits) / sizeof(edits[0]))
         err = edits[i].edit(edit, why);
-    } else {
-        (void)why_set(why, err, "'%s' is not a known edit: payload, rot, remove, copy, lose, swap",
-                      what);
-    }
-    if (err == OK) {
+    else
+        (void)why_set(why, err, "'%s' is not a known edit: payload, rot, remove, copy, lose, swap", what);
+    if (err == OK)
         err = store_write(edit->store, edit->batch, true, why);
-    }
     store_batch_free(edit->batch);
     return err;
 }
@@ -257,9 +233,8 @@ static enum err run(struct edit *edit, const char *what, struct why *why)
 int main(int argc, char **argv)
 {
     if ((argc != 8 && argc != 10) || family_of(argv[4]) == STORE_FAMILIES) {
-        fprintf(stderr,
-                "usage: edit-rows DIR payload|rot|remove|copy|lose|swap SLOT FAMILY TYPE CHANNEL "
-                "NUMBER|- [TO_CHANNEL TO_NUMBER]\n");
+        fprintf(stderr, "usage: edit-rows DIR payload|rot|remove|copy|lose|swap SLOT FAMILY TYPE CHANNEL "
+                        "NUMBER|- [TO_CHANNEL TO_NUMBER]\n");
         return 1;
     }
     struct edit edit = {
@@ -277,9 +252,8 @@ int main(int argc, char **argv)
         err = run(&edit, argv[2], &why);
         store_close(edit.store);
     }
-    if (err != OK) {
+    if (err != OK)
         fprintf(stderr, "edit-rows: %s: %s\n", err_slug(err), why.text);
-    }
     buf_done(&edit.key);
     buf_done(&edit.value);
     buf_done(&edit.extra);

@@ -40,9 +40,8 @@ static void command_of_tomorrow(struct buf *out)
 static bool find_last(struct store *store, uint32_t slot, uint64_t *ret_index, uint64_t *ret_term)
 {
     struct raftlog_state state;
-    if (store_get_hard_state(store, slot, &state) != OK) {
+    if (store_get_hard_state(store, slot, &state) != OK)
         return false;
-    }
     struct store_value value;
     struct raftlog_entry entry;
     store_value_init(&value);
@@ -59,9 +58,8 @@ static bool find_last(struct store *store, uint32_t slot, uint64_t *ret_index, u
 static enum err put(struct store *store, uint32_t slot, struct why *why)
 {
     uint64_t last, term;
-    if (!find_last(store, slot, &last, &term)) {
+    if (!find_last(store, slot, &last, &term))
         return why_set(why, ERR_NOT_FOUND, "slot %u has no log", slot);
-    }
     struct buf command = BUF_INIT;
     command_of_tomorrow(&command);
     struct raftlog_entry entry = {
@@ -71,9 +69,8 @@ static enum err put(struct store *store, uint32_t slot, struct why *why)
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     buf_done(&command);
-    if (err == OK) {
+    if (err == OK)
         printf("%" PRIu64 "\n", entry.index);
-    }
     return err;
 }
 

@@ -5,16 +5,20 @@
  *
  * Layout, little-endian, 8 bytes each: offset of the wall clock in ns; then three numbers for each kind of
  * call (opens of files and sockets, allocations, threads): calls so far, the first call that fails (0: none),
- * and how many fail in a row. Thread: any. */
+ * and how many fail in a row; then whether lstat waits for paths in a folder named "volume" (2: it has).
+ * Thread: any. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
@@ -27,6 +31,7 @@ struct control {
     struct {
         int64_t calls, fail_from, fail_count;
     } kinds[KINDS];
+    int64_t volume_hangs;
 };
 
 static struct control *control;
@@ -35,21 +40,18 @@ __attribute__((constructor)) static void map_control(void)
 {
     const char *path = getenv("PRELOAD_CONTROL");
     int file = path == NULL ? -1 : (int)syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CLOEXEC, 0);
-    if (file < 0) {
+    if (file < 0)
         return;
-    }
     void *mapped = mmap(NULL, sizeof(*control), PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     (void)close(file);
-    if (mapped != MAP_FAILED) {
+    if (mapped != MAP_FAILED)
         control = mapped;
-    }
 }
 
 static int fails(enum kind kind)
 {
-    if (control == NULL) {
+    if (control == NULL)
         return 0;
-    }
     int64_t call = __atomic_add_fetch(&control->kinds[kind].calls, 1, __ATOMIC_RELAXED);
     int64_t from = __atomic_load_n(&control->kinds[kind].fail_from, __ATOMIC_RELAXED);
     return from > 0 && call >= from && call < from + control->kinds[kind].fail_count;
@@ -66,30 +68,38 @@ static int refused(int error)
 static int open_really(int folder, const char *path, int flags, va_list rest)
 {
     mode_t mode = 0;
-    if ((flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE) {
+    if ((flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE)
         mode = (mode_t)va_arg(rest, unsigned);
-    }
-    if (fails(OPENS)) {
+    if (fails(OPENS))
         return refused(EMFILE);
-    }
     return (int)syscall(SYS_openat, folder, path, flags, mode);
 }
 
-#define OPENS_A_FILE(name, parameters, folder, path, flags)                                        \
-    int name parameters;                                                                           \
-    int name parameters                                                                            \
-    {                                                                                              \
-        va_list rest;                                                                              \
-        va_start(rest, flags);                                                                     \
-        int file = open_really(folder, path, flags, rest);                                         \
-        va_end(rest);                                                                              \
-        return file;                                                                               \
+#define OPENS_A_FILE(name, parameters, folder, path, flags)                                                            \
+    int name parameters;                                                                                               \
+    int name parameters                                                                                                \
+    {                                                                                                                  \
+        va_list rest;                                                                                                  \
+        va_start(rest, flags);                                                                                         \
+        int file = open_really(folder, path, flags, rest);                                                             \
+        va_end(rest);                                                                                                  \
+        return file;                                                                                                   \
     }
 
 OPENS_A_FILE(open, (const char *path, int flags, ...), AT_FDCWD, path, flags)
 OPENS_A_FILE(open64, (const char *path, int flags, ...), AT_FDCWD, path, flags)
 OPENS_A_FILE(openat, (int folder, const char *path, int flags, ...), folder, path, flags)
 OPENS_A_FILE(openat64, (int folder, const char *path, int flags, ...), folder, path, flags)
+
+int lstat(const char *restrict path, struct stat *restrict ret)
+{
+    while (control != NULL && __atomic_load_n(&control->volume_hangs, __ATOMIC_RELAXED) && strstr(path, "/volume/")) {
+        (void)__atomic_compare_exchange_n(&control->volume_hangs, &(int64_t){1}, 2, false, __ATOMIC_RELAXED,
+                                          __ATOMIC_RELAXED);
+        (void)usleep(10000);
+    }
+    return fstatat(AT_FDCWD, path, ret, AT_SYMLINK_NOFOLLOW);
+}
 
 int socket(int domain, int type, int protocol)
 {
@@ -104,14 +114,24 @@ int accept4(int listener, struct sockaddr *restrict from, socklen_t *restrict si
 /* ---- allocations --------------------------------------------------------------------------------- */
 
 /* Calls the function that this library hides, of the allocator that the program uses. */
-#define REALLY(name, ...)                                                                          \
-    ({                                                                                             \
-        static __typeof__(&name) really;                                                           \
-        if (really == NULL) {                                                                      \
-            really = (__typeof__(&name))dlsym(RTLD_NEXT, #name);                                   \
-        }                                                                                          \
-        really(__VA_ARGS__);                                                                       \
+#define REALLY(name, ...)                                                                                              \
+    ({                                                                                                                 \
+        static __typeof__(&name) really;                                                                               \
+        if (really == NULL) {                                                                                          \
+            really = (__typeof__(&name))dlsym(RTLD_NEXT, #name);                                                       \
+        }                                                                                                              \
+        really(__VA_ARGS__);                                                                                           \
     })
+
+/* RocksDB and OpenSSL use the results of some allocations without a check, so the process would get SIGSEGV instead of
+ * SIGABRT. RocksDB's calls of `new` can fail. */
+static bool is_unchecked(void *caller)
+{
+    Dl_info found;
+    return dladdr(caller, &found) != 0 &&
+           (strstr(found.dli_fname, "librocksdb") != NULL || strstr(found.dli_fname, "libcrypto") != NULL);
+}
+#define LACKS_MEMORY (fails(ALLOCATIONS) && !is_unchecked(__builtin_return_address(0)))
 
 static void *no_memory(void)
 {
@@ -121,27 +141,27 @@ static void *no_memory(void)
 
 void *malloc(size_t size)
 {
-    return fails(ALLOCATIONS) ? no_memory() : REALLY(malloc, size);
+    return LACKS_MEMORY ? no_memory() : REALLY(malloc, size);
 }
 
 void *calloc(size_t count, size_t size)
 {
-    return fails(ALLOCATIONS) ? no_memory() : REALLY(calloc, count, size);
+    return LACKS_MEMORY ? no_memory() : REALLY(calloc, count, size);
 }
 
 void *realloc(void *old, size_t size)
 {
-    return fails(ALLOCATIONS) ? no_memory() : REALLY(realloc, old, size);
+    return LACKS_MEMORY ? no_memory() : REALLY(realloc, old, size);
 }
 
 void *aligned_alloc(size_t alignment, size_t size)
 {
-    return fails(ALLOCATIONS) ? no_memory() : REALLY(aligned_alloc, alignment, size);
+    return LACKS_MEMORY ? no_memory() : REALLY(aligned_alloc, alignment, size);
 }
 
 int posix_memalign(void **ret, size_t alignment, size_t size)
 {
-    return fails(ALLOCATIONS) ? ENOMEM : REALLY(posix_memalign, ret, alignment, size);
+    return LACKS_MEMORY ? ENOMEM : REALLY(posix_memalign, ret, alignment, size);
 }
 
 /* The operators of C++. jemalloc has its own, which do not call malloc; those of libstdc++ do, and throw. */
@@ -164,8 +184,8 @@ void *_Znam(size_t size)
 
 /* ---- threads ------------------------------------------------------------------------------------- */
 
-int pthread_create(pthread_t *restrict ret, const pthread_attr_t *restrict attributes,
-                   void *(*run)(void *), void *restrict arg)
+int pthread_create(pthread_t *restrict ret, const pthread_attr_t *restrict attributes, void *(*run)(void *),
+                   void *restrict arg)
 {
     return fails(THREADS) ? EAGAIN : REALLY(pthread_create, ret, attributes, run, arg);
 }
@@ -176,16 +196,14 @@ static int64_t wall_ns(void)
 {
     struct timespec now;
     (void)syscall(SYS_clock_gettime, CLOCK_REALTIME, &now);
-    int64_t offset =
-        control == NULL ? 0 : __atomic_load_n(&control->clock_offset_ns, __ATOMIC_RELAXED);
+    int64_t offset = control == NULL ? 0 : __atomic_load_n(&control->clock_offset_ns, __ATOMIC_RELAXED);
     return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec + offset;
 }
 
 int clock_gettime(clockid_t clock, struct timespec *ret)
 {
-    if (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE) {
+    if (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE)
         return (int)syscall(SYS_clock_gettime, clock, ret);
-    }
     int64_t now = wall_ns();
     ret->tv_sec = now / 1000000000;
     ret->tv_nsec = now % 1000000000;
@@ -204,8 +222,7 @@ int gettimeofday(struct timeval *restrict ret, void *restrict zone)
 time_t time(time_t *ret)
 {
     time_t now = wall_ns() / 1000000000;
-    if (ret != NULL) {
+    if (ret != NULL)
         *ret = now;
-    }
     return now;
 }

@@ -1,49 +1,38 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Tests the status page in a browser (headless Chromium, controlled over WebDriver) with three nodes.
 
-LETHED is the daemon to test (default: build/bin/lethed). With SHOTS=FOLDER, screenshots are saved there.
-Prints a line per test, then `N passed, N failed[, N skipped]`. Without the browser the tests are skipped;
-with LETHE_NO_SKIP=1 this is a failure.
-"""
+The arguments select tests by a part of their name. With SHOTS=FOLDER, screenshots are saved there. Without the browser
+the tests are skipped."""
 import base64
-import json
+import contextlib
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
-import time
-import urllib.error
-import urllib.request
+import urllib.parse
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "ops"))
-from run import Failed, check, free_run, wait_until  # pylint: disable=wrong-import-position
+from ..cluster.lib import Runner, Skip, TemporaryCluster, ask, background, check, free_port, retry
 
-LETHED = os.environ.get("LETHED", os.path.join(ROOT, "build", "bin", "lethed"))
 SHOTS = os.environ.get("SHOTS", "")
 
 
 class Browser:
-    """A WebDriver session. text returns what a reader sees."""
+    """A WebDriver session, until the stack ends. text returns what a reader sees."""
 
-    def __init__(self, folder, width=1280, height=900, dark=False):
-        number = free_run(1)
-        self.driver = subprocess.Popen(["chromedriver", f"--port={number}"], stdout=subprocess.DEVNULL,
-                                       stderr=subprocess.DEVNULL)
-        self.base = f"http://127.0.0.1:{number}"
-        self.session = None
+    def __init__(self, stack, width=1280, height=900, dark=False):
+        self.port, folder = free_port(), stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
+        stack.enter_context(background(["chromedriver", f"--port={self.port}"]))
         flags = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
                  "--no-first-run", "--disable-background-networking", "--hide-scrollbars",
                  f"--user-data-dir={folder}", f"--window-size={width},{height}"]
         if dark:
             flags.append("--force-dark-mode")
-        wait_until("chromedriver", 30, lambda: self.ask("GET", "/status")["ready"])
+        retry(lambda: self.ask("GET", "/status")["ready"], 30, "chromedriver")
         made = self.ask("POST", "/session", {"capabilities": {"alwaysMatch": {
             "browserName": "chrome", "goog:loggingPrefs": {"browser": "ALL"},
             "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}}}})
         self.session = f"/session/{made['sessionId']}"
+        stack.callback(self.call, "DELETE", "")
         self.call("POST", "/goog/cdp/execute", {
             "cmd": "Emulation.setDeviceMetricsOverride",
             "params": {"width": width, "height": height, "deviceScaleFactor": 1,
@@ -54,20 +43,15 @@ class Browser:
                 "params": {"features": [{"name": "prefers-color-scheme", "value": "dark"}]}})
 
     def ask(self, method, path, body=None):
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.base + path, data, {"Content-Type": "application/json"},
-                                         method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=60) as reply:
-                return json.load(reply)["value"]
-        except urllib.error.HTTPError as fault:
-            raise Failed(f"WebDriver {path}: {json.load(fault)['value'].get('message', '')[:300]}") from fault
+        reply = ask(self.port, method, path, body, timeout=60)
+        check(reply.status == 200, f"WebDriver {path}:", reply.body[:400])
+        return reply.json["value"]
 
     def call(self, method, path, body=None):
         return self.ask(method, self.session + path, body)
 
-    def go(self, url):
-        self.call("POST", "/url", {"url": url})
+    def go(self, node, path):
+        self.call("POST", "/url", {"url": f"http://{node.address}{path}"})
 
     def run(self, script, *args):
         return self.call("POST", "/execute/sync", {"script": script, "args": list(args)})
@@ -106,54 +90,33 @@ class Browser:
             with open(os.path.join(SHOTS, name + ".png"), "wb") as file:
                 file.write(base64.b64decode(self.call("GET", "/screenshot")))
 
-    def close(self):
-        try:
-            if self.session:
-                self.call("DELETE", "")
-        finally:
-            self.driver.terminate()
-            self.driver.wait(20)
 
-
-class Nodes:
-    """Three nodes on free ports, started by scripts/cluster.sh."""
-
-    def __init__(self, folder):
-        ports = free_run(6)
-        self.http = [f"http://127.0.0.1:{ports + i}" for i in range(3)]
-        self.environment = dict(os.environ, LETHED=LETHED, CLUSTER_DIR=folder, HTTP_PORT=str(ports),
-                                PEER_PORT=str(ports + 3))
-        self.script("up", "3")
-
-    def script(self, *words):
-        done = subprocess.run([os.path.join(ROOT, "scripts", "cluster.sh"), *words], check=False, timeout=120,
-                              env=self.environment, capture_output=True, text=True)
-        check(done.returncode == 0, f"cluster.sh {words}: {done.stdout}{done.stderr}")
-
-    def ask(self, method, path, body=None, node=1):
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.http[node - 1] + path, data,
-                                         {"Content-Type": "application/json"}, method=method)
-        with urllib.request.urlopen(request, timeout=20) as reply:
-            return json.load(reply)
-
-    def fill(self):
+@contextlib.contextmanager
+def nodes_and_browser():
+    for program in ("chromium", "chromedriver"):
+        if shutil.which(program) is None:
+            raise Skip(f"no {program}: scripts/install-deps ui")
+    with TemporaryCluster() as nodes, contextlib.ExitStack() as stack:
         for name, number in (("room-1", 300), ("room-2", 40), ("a/b c\u00e9", 5)):
-            path = "/v1/channels/2/" + urllib.request.quote(name, safe="")
-            self.ask("POST", path + "/messages:batch", {"messages": [
-                {"payload": f"hello {i} <b>&amp;</b>", "payload_encoding": "utf8", "from_uid": "ann"}
+            call(nodes, "POST", f"/v1/channels/2/{urllib.parse.quote(name, safe='')}/messages:batch", {"messages": [
+                {"payload": f"hello {i} <b>&amp;</b>", "from_uid": "ann"}
                 for i in range(1, number + 1)]})
-        self.ask("POST", "/v1/channels/2/room-1/deletes",
-                 {"start_seq": 100, "end_seq": 200, "reason": "gdpr-4711", "operator": "alice"})
-        self.ask("POST", "/v1/channels/2/room-2/deletes", {"seqs": [7, 9], "operator": "bob"})
+        call(nodes, "POST", "/v1/channels/2/room-1/deletes",
+             {"start_seq": 100, "end_seq": 200, "reason": "gdpr-4711", "operator": "alice"})
+        call(nodes, "POST", "/v1/channels/2/room-2/deletes", {"seqs": [7, 9], "operator": "bob"})
+        yield nodes, Browser(stack)
 
-    def close(self):
-        self.script("wipe")
+
+def call(nodes, method, path, body=None):
+    """A request to node 1 that must succeed."""
+    reply = nodes.node(1).ask(method, path, body, timeout=20)
+    check(reply.status < 300, reply)
+    return reply.json
 
 
 def soon(browser, what, script, *args, seconds=30):
     """Waits until the script returns a true value."""
-    return wait_until(what, seconds, lambda: browser.run(script, *args))
+    return retry(lambda: browser.run(script, *args), seconds, what)
 
 
 HAS = "return document.querySelector(arguments[0]).innerText.includes(arguments[1])"
@@ -161,7 +124,7 @@ HAS = "return document.querySelector(arguments[0]).innerText.includes(arguments[
 
 def test_overview(nodes, browser):
     """Nodes, metrics and small charts appear without a reload."""
-    browser.go(nodes.http[0] + "/")
+    browser.go(nodes.node(1), "/")
     soon(browser, "healthy", HAS, "#health", "healthy")
     check(browser.run("return document.querySelectorAll('#nodes .card.ok').length") == 3, "three nodes up")
     facts = browser.text("#facts")
@@ -176,7 +139,7 @@ def test_overview(nodes, browser):
 
 def test_slots(nodes, browser):
     """The grid shows every slot. Enter on a slot shows all of its replicas, at any node."""
-    browser.go(nodes.http[0] + "/ui/#slots")
+    browser.go(nodes.node(1), "/ui/#slots")
     soon(browser, "64 tiles", "return document.querySelectorAll('.tile.ok').length === 64")
     browser.run("document.querySelector('.tile').focus()")
     browser.keys("\ue014\ue014\ue007")  # right, right, Enter
@@ -192,14 +155,14 @@ def test_addresses(nodes, browser):
     for address, place, text in (("slots/5", "#slot-detail", "Slot 5"), ("nodes/2", "#node", "Node 2"),
                                  ("channels/2/a%2Fb%20c%C3%A9", "#channel", "a/b c\u00e9"),
                                  ("channels/2/room-1/from/95", "#channel", "#95"), ("%zz", "#view-overview", "Nodes")):
-        browser.go("about:blank")
-        browser.go(nodes.http[1] + "/#" + address)
+        browser.call("POST", "/url", {"url": "about:blank"})
+        browser.go(nodes.node(2), "/#" + address)
         soon(browser, address, HAS, place, text)
 
 
 def test_times(nodes, browser):
     """Times are in UTC, wherever the browser is."""
-    browser.go(nodes.http[0] + "/")
+    browser.go(nodes.node(1), "/")
     for zone in ("Pacific/Kiritimati", "Pacific/Pago_Pago"):  # UTC+14, UTC-11
         browser.set_zone(zone)
         shown = browser.run("return [time(Date.UTC(2026, 0, 31, 2)), time(Date.UTC(2026, 0, 31, 23))]")
@@ -209,7 +172,7 @@ def test_times(nodes, browser):
 
 def test_gaps(nodes, browser):
     """Seqs that a restore skipped are not called deleted."""
-    browser.go(nodes.http[0] + "/")
+    browser.go(nodes.node(1), "/")
     shown = browser.run("""
         const message = (seq) => ({message_seq: seq, timestamp: 1, payload: "x", payload_encoding: "utf8"});
         const page = {messages: [message(2), message(1000003)], deleted: [{start_seq: 3, end_seq: 4}],
@@ -221,7 +184,7 @@ def test_gaps(nodes, browser):
 
 def test_strip(nodes, browser):
     """A million skipped seqs hide neither the messages nor the deletes of a channel."""
-    browser.go(nodes.http[0] + "/")
+    browser.go(nodes.node(1), "/")
     shown = browser.run("""
         const info = {last_seq: 1000120, deleted_count: 3, skipped: [[101, 1000100]]};
         const page = {messages: [{message_seq: 1000101}, {message_seq: 1000120}]};
@@ -232,7 +195,7 @@ def test_strip(nodes, browser):
 
 def test_growth(nodes, browser):
     """While a slot lacks replicas, no part of the page calls it healthy."""
-    browser.go(nodes.http[0] + "/")
+    browser.go(nodes.node(1), "/")
     soon(browser, "healthy", HAS, "#health", "healthy")
     browser.run("""
         state.paused = true;
@@ -258,11 +221,14 @@ def test_growth(nodes, browser):
 
 def test_matrix(nodes, browser):
     """Deletes by replica: all are applied; for a node that is down they become pending without a reload."""
-    browser.go(nodes.http[0] + "/ui/#deletes")
+    browser.go(nodes.node(1), "/ui/#deletes")
     soon(browser, "two deletes", "return document.querySelectorAll('#matrix tbody tr').length === 2")
     soon(browser, "all applied", "return document.querySelectorAll('#matrix td.applied').length === 6")
-    nodes.script("kill", "3")
-    nodes.ask("POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
+    call(nodes, "PUT", "/v1/consumers/search", {"channel_type": 2, "channel_prefix": "room-"})
+    soon(browser, "a consumer that has not confirmed them", HAS, "#consumers", "pending for")
+    call(nodes, "DELETE", "/v1/consumers/search")
+    nodes.node(3).kill()
+    call(nodes, "POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
     soon(browser, "a cell that is pending", """
          return document.querySelectorAll('#matrix tbody tr').length === 3 &&
          document.querySelectorAll('#matrix tbody tr:first-child td.pending').length === 1""")
@@ -278,7 +244,7 @@ def test_matrix(nodes, browser):
     soon(browser, "the overview counts what is down", HAS, "#replicas", "Node 3 is down: its 64 replicas")
     check("2 of 3" in browser.text("#facts") and "128 of 192" in browser.text("#facts"), browser.text("#facts"))
     browser.run("location.hash = '#deletes'")
-    nodes.script("start", "3")
+    nodes.node(3).start().wait_ready(30)
     soon(browser, "all applied again", "return document.querySelectorAll('#matrix td.applied').length === 9",
          seconds=60)
 
@@ -286,7 +252,7 @@ def test_matrix(nodes, browser):
 def test_channels(nodes, browser):
     """Search, open a channel, turn pages. Deleted ranges are shown, and text from users is not interpreted
     as markup."""
-    browser.go(nodes.http[0] + "/ui/#channels")
+    browser.go(nodes.node(1), "/ui/#channels")
     soon(browser, "three channels", "return document.querySelectorAll('#channel-list li').length === 3")
     browser.type("#prefix", "room-1")
     browser.click("#channel-find button")
@@ -305,7 +271,7 @@ def test_channels(nodes, browser):
 
 def test_audit(nodes, browser):
     """Deletes by operator."""
-    browser.go(nodes.http[1] + "/ui/#audit")
+    browser.go(nodes.node(2), "/ui/#audit")
     soon(browser, "all deletes", HAS, "#audit", "gdpr-4711")
     browser.type("#audit-operator", "bob")
     browser.click("#audit-find button")
@@ -316,17 +282,17 @@ def test_audit(nodes, browser):
 def test_user_job(nodes, browser):
     """A job that deletes a user's messages names the node it waits for. Its deletes are one row, without the user's name."""
     for number in range(5):
-        nodes.ask("POST", f"/v1/channels/2/team-{number}/messages", {"payload": "aGk=", "from_uid": "zoe-smith"})
-    nodes.script("kill", "3")
+        call(nodes, "POST", f"/v1/channels/2/team-{number}/messages", {"payload": "hi", "from_uid": "zoe-smith"})
+    nodes.node(3).kill()
     # A command that is sent to the killed node gets 504.
-    wait_until("other leaders", 30, lambda: all(s["leader"] in (1, 2) for s in nodes.ask("GET", "/v1/slots")["slots"]))
-    job = nodes.ask("DELETE", "/v1/users/zoe-smith/messages?reason=forget&operator=carol")["id"]
-    browser.go(nodes.http[0] + "/ui/#jobs")
+    retry(lambda: all(s["leader"] in (1, 2) for s in call(nodes, "GET", "/v1/slots")["slots"]), 30, "other leaders")
+    job = call(nodes, "DELETE", "/v1/users/zoe-smith/messages?reason=forget&operator=carol")["id"]
+    browser.go(nodes.node(1), "/ui/#jobs")
     soon(browser, "what it waits for", HAS, "#jobs", "5 messages deleted; waits for node 3 (node_down)")
     check(job in browser.text("#jobs") and "running" in browser.text("#jobs"), browser.text("#jobs"))
     check("zoe" not in browser.run("return document.documentElement.innerHTML"), "the name is shown")
     browser.shot("jobs")
-    nodes.script("start", "3")
+    nodes.node(3).start().wait_ready(30)
     soon(browser, "its end", HAS, "#jobs", "done", seconds=60)
     browser.run("document.querySelector('#audit-operator').value = 'carol'; location.hash = '#audit'")
     soon(browser, "one row", "return document.querySelectorAll('#audit tbody tr').length === 1")
@@ -341,7 +307,7 @@ def test_user_job(nodes, browser):
 
 def test_theme_and_jobs(nodes, browser):
     """Both themes, using only the keyboard. Every view opens."""
-    browser.go(nodes.http[0] + "/ui/")
+    browser.go(nodes.node(1), "/ui/")
     soon(browser, "healthy", HAS, "#health", "healthy")
     before = browser.run("return getComputedStyle(document.body).backgroundColor")
     browser.run("document.querySelector('#theme').focus()")
@@ -362,41 +328,37 @@ def test_silence(_, browser):
 
 def test_phone(nodes, _):
     """On a phone, in dark mode, the page is not wider than the screen."""
-    folder = tempfile.mkdtemp()
-    browser = Browser(folder, 390, 844, dark=True)
-    try:
+    with contextlib.ExitStack() as stack:
+        browser = Browser(stack, 390, 844, dark=True)
         for view in ("overview", "slots", "deletes", "channels"):
-            browser.go(nodes.http[0] + "/ui/#" + view)
+            browser.go(nodes.node(1), "/ui/#" + view)
             soon(browser, "healthy", HAS, "#health", "healthy")
             wide = browser.run("return document.documentElement.scrollWidth")
             check(wide <= 390, f"{view} is {wide} wide")
             browser.shot("phone-" + view)
         check(browser.run("return matchMedia('(prefers-color-scheme: dark)').matches"), "dark mode is off")
-    finally:
-        browser.close()
-        shutil.rmtree(folder, ignore_errors=True)
 
 
 def test_unreachable(nodes, browser):
     """When the node stops, the page reports it, and connects again later."""
-    browser.go(nodes.http[2] + "/ui/")
+    browser.go(nodes.node(3), "/ui/")
     soon(browser, "healthy", HAS, "#health", "healthy")
-    nodes.script("kill", "3")
+    nodes.node(3).kill()
     soon(browser, "the page reports the node as unreachable", HAS, "#health", "unreachable")
     banner = browser.text("#banner")
     check("Node 3 does not respond" in banner and "The figures below are from" in banner, banner)
     opacity = browser.run("return Number(getComputedStyle(document.querySelector('main')).opacity)")
     check(opacity < 1, "old figures look current")
-    nodes.script("start", "3")
+    nodes.node(3).start().wait_ready(30)
     soon(browser, "the page reports the node as healthy", HAS, "#health", "healthy", seconds=60)
     check(browser.run("return document.querySelector('#banner').hidden"), "the banner is still shown")
 
 
 def test_no_leader(nodes, browser):
     """With one node of three, the page says that no slot has a leader, and shows what the node has."""
-    browser.go(nodes.http[0] + "/")
-    nodes.script("kill", "2")
-    nodes.script("kill", "3")
+    browser.go(nodes.node(1), "/")
+    nodes.node(2).kill()
+    nodes.node(3).kill()
     soon(browser, "no leaders", HAS, "#facts", "0 of 64")
     soon(browser, "the slots are counted", HAS, "#replicas", "64 slots without a leader")
     check("0 of 192" in browser.text("#facts"), browser.text("#facts"))
@@ -410,37 +372,5 @@ TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_
          test_matrix, test_user_job, test_theme_and_jobs, test_silence, test_phone, test_unreachable, test_no_leader)
 
 
-def main():
-    for program in ("chromium", "chromedriver"):
-        if shutil.which(program) is None:
-            refused = os.environ.get("LETHE_NO_SKIP") == "1"
-            print(f"SKIP ui: no {program}: scripts/install-deps ui")
-            print("0 passed, 1 failed" if refused else "0 passed, 0 failed, 1 skipped")
-            return int(refused)
-    folder = tempfile.mkdtemp(prefix="lethe-ui-")
-    passed = failed = 0
-    nodes = browser = None
-    try:
-        nodes = Nodes(os.path.join(folder, "nodes"))
-        nodes.fill()
-        browser = Browser(os.path.join(folder, "browser"))
-        for test in TESTS:
-            try:
-                test(nodes, browser)
-                passed += 1
-                print(f"ok   {test.__name__[5:]}: {test.__doc__.splitlines()[0]}", flush=True)
-            except (Failed, OSError) as fault:
-                failed += 1
-                print(f"FAIL {test.__name__[5:]}: {fault}", flush=True)
-    finally:
-        if browser:
-            browser.close()
-        if nodes:
-            nodes.close()
-        shutil.rmtree(folder, ignore_errors=True)
-    print(f"{passed} passed, {failed} failed")
-    return 1 if failed else 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(Runner(sys.argv[1:]).run_all({test.__name__: test for test in TESTS}, nodes_and_browser).finish())

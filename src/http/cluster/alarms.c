@@ -1,56 +1,75 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Alarms of this node. Each node lists and clears only its own alarms; their ids begin with the
- * node's id. */
+ * node's id. Background work that is overdue is listed with them. */
+#include <stdio.h>
+
 #include "http/cluster/handlers.h"
-#include "text/jwrite.h"
+#include "text/jtree.h"
 #include "http/cluster/metrics.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 #include "text/number.h"
 
-static const char *alarm_id(struct request *req, const struct node_alarm *alarm)
+/* "<node>-<name>" */
+static json_t *id_json(node_id node, const char *name)
 {
     char text[64];
-    (void)snprintf(text, sizeof(text), "%llu-%s",
-                   (unsigned long long)node_self(http_node(req->http)),
-                   node_alarm_slug((enum node_alarm_kind)alarm->kind));
-    return arena_string(&req->arena, bytes_of_string(text));
+    (void)snprintf(text, sizeof(text), "%llu-%s", (unsigned long long)node, name);
+    return jtree_text(text);
 }
 
-static void write_alarm(struct request *req, const struct node_alarm *alarm)
+static json_t *alarm_json(node_id node, const struct node_alarm *alarm)
 {
-    struct buf *out = &req->out;
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_text(out, "id", alarm_id(req, alarm));
-    jwrite_member_text(out, "kind", node_alarm_slug((enum node_alarm_kind)alarm->kind));
-    jwrite_member_u64(out, "node", node_self(http_node(req->http)));
-    jwrite_member_bool(out, "active", alarm->active);
-    jwrite_member_u64(out, "since", alarm->since_ms);
-    jwrite_member_u64(out, "last", alarm->last_ms);
-    jwrite_member_u64(out, "count", alarm->count);
-    jwrite_key(out, "slots");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < alarm->slots_count; i++) {
-        jwrite_comma(out);
-        jwrite_u64(out, alarm->slots[i]);
+    const char *kind = node_alarm_slug((enum node_alarm_kind)alarm->kind);
+    json_t *slots = json_array();
+    for (uint32_t i = 0; i < alarm->slots_count; i++)
+        json_array_append_new(slots, jtree_u64(alarm->slots[i]));
+    return JTREE_OBJECT({"id", id_json(node, kind)}, {"kind", jtree_text(kind)}, {"node", jtree_u64(node)},
+                        {"active", json_boolean(alarm->active)}, {"since", jtree_u64(alarm->since_ms)},
+                        {"last", jtree_u64(alarm->last_ms)}, {"count", jtree_u64(alarm->count)}, {"slots", slots},
+                        {"detail", jtree_text(alarm->detail)});
+}
+
+static const char *const work_names[NODE_WORKS] = {
+    [NODE_WORK_PURGE] = "purge",           [NODE_WORK_EXPIRY] = "expiry",
+    [NODE_WORK_REPAIR] = "repair",         [NODE_WORK_JOB] = "job",
+    [NODE_WORK_BACKUP] = "backup",         [NODE_WORK_RAFT_LOG] = "raft_log",
+    [NODE_WORK_DELETE_LOG] = "delete_log", [NODE_WORK_CONSUMER] = "consumer"};
+
+static json_t *overdue_json(node_id node, const char *work, const struct node_overdue *item)
+{
+    return JTREE_OBJECT({"id", id_json(node, work)}, {"work", jtree_text(work)}, {"node", jtree_u64(node)},
+                        {"slot", jtree_known(item->slot >= 0, (uint64_t)item->slot)},
+                        {"overdue_ms", jtree_u64(item->ms)}, {"blocked_by", jtree_text(item->blocked_by)});
+}
+
+void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics)
+{
+    metrics_head(out, prefix, "background_overdue_seconds", "gauge",
+                 "By how much the oldest item of this kind of background work is late; 0: none is.");
+    for (int work = 0; work < NODE_WORKS; work++) {
+        const struct node_overdue *item = &metrics->overdue[work];
+        buf_printf(out, "%sbackground_overdue_seconds{work=\"%s\",blocked_by=\"%s\"} %llu\n", prefix, work_names[work],
+                   item->ms == 0 ? "" : item->blocked_by, (unsigned long long)((item->ms + 999) / 1000));
     }
-    buf_put_u8(out, ']');
-    jwrite_member_text(out, "detail", alarm->detail);
-    buf_put_u8(out, '}');
 }
 
 void alarms_run(struct request *req)
 {
+    struct node *node = http_node(req->http);
     struct node_alarm *alarms = arena_alloc(&req->arena, NODE_ALARM_KINDS * sizeof(*alarms));
-    uint32_t count = node_get_alarms(http_node(req->http), alarms);
-    buf_append_string(&req->out, "{\"alarms\":[");
+    struct node_metrics *metrics = arena_alloc(&req->arena, sizeof(*metrics));
+    uint32_t count = node_get_alarms(node, alarms);
+    node_get_metrics(node, metrics);
+    json_t *raised = json_array(), *overdue = json_array();
     for (uint32_t i = 0; i < count; i++)
-        write_alarm(req, &alarms[i]);
-    buf_put_u8(&req->out, ']');
-    jwrite_member_bool(&req->out, "more", false);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+        json_array_append_new(raised, alarm_json(node_self(node), &alarms[i]));
+    for (int work = 0; work < NODE_WORKS; work++) {
+        const struct node_overdue *item = &metrics->overdue[work];
+        if (item->ms != 0)
+            json_array_append_new(overdue, overdue_json(node_self(node), work_names[work], item));
+    }
+    reply_json_take(req, 200, JTREE_OBJECT({"alarms", raised}, {"overdue", overdue}, {"more", json_false()}));
 }
 
 /* Reads "<node>-<kind>"; node must be this one. */
@@ -65,10 +84,9 @@ static enum err read_alarm_id(struct request *req, enum node_alarm_kind *ret_kin
         return why_set(why, ERR_NOT_FOUND, "an alarm id must have the form <node>-<kind>");
     struct bytes slug = bytes_of(text.data + dash + 1, text.len - dash - 1);
     if (id != node_self(http_node(req->http)))
-        return why_set(
-            why, ERR_NOT_FOUND,
-            "this alarm belongs to node %llu, but this is node %llu; send the request to that node",
-            (unsigned long long)id, (unsigned long long)node_self(http_node(req->http)));
+        return why_set(why, ERR_NOT_FOUND,
+                       "this alarm belongs to node %llu, but this is node %llu; send the request to that node",
+                       (unsigned long long)id, (unsigned long long)node_self(http_node(req->http)));
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         if (bytes_is_equal(slug, bytes_of_string(node_alarm_slug((enum node_alarm_kind)kind)))) {
             *ret_kind = (enum node_alarm_kind)kind;
@@ -92,11 +110,7 @@ void alarm_clear_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    buf_put_u8(&req->out, '{');
-    jwrite_member_string(&req->out, "id", req->name);
-    jwrite_member_bool(&req->out, "cleared", true);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
 }
 
 void metrics_write_alarms(struct request *req, const char *prefix)
@@ -108,7 +122,7 @@ void metrics_write_alarms(struct request *req, const char *prefix)
         bool is_raised = false;
         for (uint32_t i = 0; i < count; i++)
             is_raised |= alarms[i].kind == kind;
-        buf_printf(&req->out, "%salarms{kind=\"%s\"} %d\n", prefix,
-                   node_alarm_slug((enum node_alarm_kind)kind), is_raised);
+        buf_printf(&req->out, "%salarms{kind=\"%s\"} %d\n", prefix, node_alarm_slug((enum node_alarm_kind)kind),
+                   is_raised);
     }
 }

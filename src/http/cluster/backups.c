@@ -4,11 +4,13 @@
 #include <stdio.h>
 
 #include "http/cluster/backups.h"
+#include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
 #include "http/cluster/jobs.h"
-#include "http/http.h"
-#include "text/jwrite.h"
+#include "sys/log.h"
+#include "sys/tar.h"
+#include "text/jtree.h"
 #include "http/request/reply.h"
 
 static const char *state_slug(const struct node_backup *backup)
@@ -19,93 +21,55 @@ static const char *state_slug(const struct node_backup *backup)
     return slugs[backup->state];
 }
 
-static void write_or_null(struct buf *out, const char *name, uint64_t value)
-{
-    if (value == 0)
-        jwrite_member_null(out, name);
-    else
-        jwrite_member_u64(out, name, value);
-}
-
-static void write_backup(struct buf *out, const struct node_backup *backup)
+static json_t *backup_json(const struct node_backup *backup)
 {
     char incarnation[24];
     snprintf(incarnation, sizeof(incarnation), "%016" PRIx64, backup->incarnation);
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_text(out, "id", backup->id);
-    jwrite_member_text(out, "state", state_slug(backup));
-    jwrite_member_bool(out, "verified", backup->state == NODE_BACKUP_VERIFIED);
-    jwrite_member_u64(out, "node", backup->node);
-    jwrite_member_text(out, "cluster_id", backup->cluster_id);
-    jwrite_member_text(out, "incarnation", incarnation);
-    write_or_null(out, "created_at", backup->created_ms);
-    write_or_null(out, "verified_at", backup->verified_ms);
-    write_or_null(out, "expires_at", backup->expires_ms);
-    jwrite_member_u64(out, "age_ms", backup->age_ms);
-    jwrite_member_u64(out, "bytes", backup->bytes);
-    jwrite_member_bool(out, "holds_deleted", true);
-    jwrite_member_text(out, "path", backup->path);
-    if (backup->detail[0] == '\0')
-        jwrite_member_null(out, "detail");
-    else
-        jwrite_member_text(out, "detail", backup->detail);
-    buf_put_u8(out, '}');
+    return JTREE_OBJECT({"id", jtree_text(backup->id)}, {"state", jtree_text(state_slug(backup))},
+                        {"verified", json_boolean(backup->state == NODE_BACKUP_VERIFIED)},
+                        {"node", jtree_u64(backup->node)}, {"cluster_id", jtree_text(backup->cluster_id)},
+                        {"incarnation", jtree_text(incarnation)}, {"created_at", jtree_nonzero(backup->created_ms)},
+                        {"verified_at", jtree_nonzero(backup->verified_ms)},
+                        {"expires_at", jtree_nonzero(backup->expires_ms)}, {"age_ms", jtree_u64(backup->age_ms)},
+                        {"bytes", jtree_u64(backup->bytes)}, {"holds_deleted", json_true()},
+                        {"path", jtree_text(backup->path)}, {"detail", jtree_nonempty(backup->detail)});
 }
 
 /* ---- the list: of all nodes ------------------------------------------------------------------ */
 
-static void write_backups(struct buf *out, const struct node_backups *backups, bool *has_more)
-{
-    for (uint32_t i = 0; i < backups->count; i++)
-        write_backup(out, &backups->items[i]);
-    *has_more |= backups->has_more;
-}
-
-static void write_failed(struct buf *out, const struct node_call *call)
-{
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "node", call->to);
-    reply_problem_members(out, call->err, &call->why);
-    buf_put_u8(out, '}');
-}
-
-/* Reads the answer of another node. A failure is in call->err. */
-static struct node_backups take_answer(struct request *req, struct node_call *call)
+struct node_backups backups_take_answer(struct request *req, struct node_call *call)
 {
     struct node_backups ret = {.count = 0};
     if (call->err == OK && !node_backups_answer_decode(blob_bytes(call->answer), &req->arena, &ret))
         call->err = why_set(&call->why, ERR_NOT_SUPPORTED, "it runs another version");
-    blob_unref(call->answer);
-    call->answer = NULL;
+    node_call_free_result(call);
     return ret;
 }
 
-const struct node_backups *backups_take(struct request *req, struct why *why)
+/* Returns the backups of this node, followed by those of the node of each of req->calls. NULL: why says what failed. */
+static const struct node_backups *backups_take(struct request *req, struct why *why)
 {
     struct node_backups *ret = arena_zero(&req->arena, (req->calls_count + 1) * sizeof(*ret));
     if (node_list_backups(http_node(req->http), &req->arena, &ret[0], why) != OK)
         ret = NULL;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        struct node_backups backups = take_answer(req, &req->calls[i]);
+        struct node_backups backups = backups_take_answer(req, &req->calls[i]);
         if (ret != NULL)
             ret[i + 1] = backups;
     }
     return ret;
 }
 
-void backups_ask(struct request *req, request_handler *next)
+/* Asks the other nodes for their backups, and then runs next. */
+static void backups_ask(struct request *req, request_handler *next)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     struct node_call *calls = arena_alloc(&req->arena, (cluster->peers_count + 1) * sizeof(*calls));
     uint32_t count = 0;
-    for (uint32_t i = 0; i < cluster->peers_count; i++) {
+    for (uint32_t i = 0; i < cluster->peers_count; i++)
         if (!cluster->peers[i].self)
-            jobs_prepare_ask(req, &calls[count++], cluster->peers[i].id, NODE_JOB_ASK_BACKUPS,
-                             BYTES_NONE);
-    }
+            jobs_prepare_ask(req, &calls[count++], cluster->peers[i].id, NODE_JOB_ASK_BACKUPS, BYTES_NONE);
     if (count == 0)
         request_yield(req, next); /* without calls */
     else
@@ -115,26 +79,25 @@ void backups_ask(struct request *req, request_handler *next)
 static void show_backups(struct request *req)
 {
     struct why why = {.err = OK};
-    struct buf *out = &req->out;
     bool has_more = false;
     const struct node_backups *backups = backups_take(req, &why);
     if (backups == NULL) {
         reply_problem(req, why.err, &why);
         return;
     }
-    buf_append_string(out, "{\"backups\":[");
-    for (uint32_t i = 0; i <= req->calls_count; i++)
-        write_backups(out, &backups[i], &has_more);
-    buf_put_u8(out, ']');
-    jwrite_member_bool(out, "more", has_more);
-    jwrite_key(out, "failed");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < req->calls_count; i++) {
-        if (req->calls[i].err != OK)
-            write_failed(out, &req->calls[i]);
+    json_t *list = json_array(), *failed = json_array();
+    for (uint32_t i = 0; i <= req->calls_count; i++) {
+        for (uint32_t k = 0; k < backups[i].count; k++)
+            json_array_append_new(list, backup_json(&backups[i].items[k]));
+        has_more |= backups[i].has_more;
     }
-    buf_append_string(out, "]}");
-    reply_send(req, 200, MEDIA_JSON);
+    for (uint32_t i = 0; i < req->calls_count; i++) {
+        const struct node_call *call = &req->calls[i];
+        if (call->err != OK)
+            json_array_append_new(
+                failed, reply_add_problem(JTREE_OBJECT({"node", jtree_u64(call->job.node)}), call->err, &call->why));
+    }
+    reply_json_take(req, 200, JTREE_OBJECT({"backups", list}, {"more", json_boolean(has_more)}, {"failed", failed}));
 }
 
 void backups_list_run(struct request *req)
@@ -149,14 +112,18 @@ void backup_create_run(struct request *req)
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     struct bytes name = BYTES_NONE;
+    bool replaces = false;
     char job[NODE_JOB_ID_BYTES];
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_name(body, "name", &name, &why);
-    if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_BACKUP, name, &err, &why))
+    if (err == OK)
+        err = json_fields_bool(body, "replace", &replaces, &why);
+    enum node_job_ask ask = replaces ? NODE_JOB_ASK_REPLACE_BACKUPS : NODE_JOB_ASK_BACKUP;
+    if (err == OK && jobs_begin_elsewhere(req, body, ask, name, &err, &why))
         return;
     if (err == OK)
-        err = node_start_backup(http_node(req->http), name, job, &why);
+        err = node_start_backup(http_node(req->http), name, replaces, job, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -185,9 +152,68 @@ void backup_remove_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    buf_put_u8(&req->out, '{');
-    jwrite_member_string(&req->out, "id", req->name);
-    jwrite_member_bool(&req->out, "removed", true);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"removed", json_true()}));
+}
+
+/* ---- download: on a worker thread, because it waits for the disk ------------------------------ */
+
+/* A download does not keep a backup from being removed. It breaks instead. */
+static enum stream_next download_more(struct request *req)
+{
+    struct tar_stream *archive = req->stream_state;
+    struct why why = {.err = OK};
+    if (archive->is_done)
+        return STREAM_ENDS;
+    if (http_is_stopping(req->http))
+        return STREAM_BREAKS;
+    if (tar_stream_read(archive, &req->out, &why) == OK)
+        return STREAM_WROTE;
+    log_warn("http", "cannot read a backup", "why=%s " ORIGIN_FIELDS, LOG_QUOTED(why.text),
+             ORIGIN_ARGS(req->id, req->trace));
+    return STREAM_BREAKS;
+}
+
+static enum err open_archive(struct request *req, struct tar_stream *ret, struct why *why)
+{
+    struct node_backups backups;
+    enum err err = node_list_backups(http_node(req->http), &req->arena, &backups, why);
+    if (err != OK)
+        return err;
+    for (uint32_t i = 0; i < backups.count; i++)
+        if (bytes_is_equal(req->name, bytes_of_string(backups.items[i].id)))
+            return tar_stream_open(backups.items[i].path, backups.items[i].id, &req->arena, ret, why);
+    return why_set(why, ERR_NOT_FOUND, "this node has no such backup: each node has its own backups");
+}
+
+static void download_begin(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct tar_stream *archive = arena_alloc(&req->arena, sizeof(*archive));
+    enum err err = open_archive(req, archive, &why);
+    if (err == OK)
+        err = node_note_download(http_node(req->http), req->name, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    req->stream_bytes = archive->bytes;
+    request_stream(req, MEDIA_TAR, download_more, archive);
+}
+
+void backup_download_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
+    /* The role admin alone may not read messages. */
+    enum err err = MUTANT(admin_reads_backups) ? OK : access_check_role(req, ROLE_READ, &why);
+    if (err == OK)
+        err = json_fields_parse(req, &body, &why);
+    if (err == OK)
+        err = request_become_reader(req, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    req->is_long = true;
+    request_yield(req, download_begin);
 }

@@ -5,10 +5,8 @@
 
 #include "http/request/request.h"
 
-/* Asks the other nodes for their backups, and then runs next. */
-void backups_ask(struct request *req, request_handler *next);
-/* For next: returns the backups of this node, followed by those of the node of each of req->calls. If a node did not
- * answer, err of its call is set, and it has none here. NULL: this node cannot read its own; why says so. */
-const struct node_backups *backups_take(struct request *req, struct why *why);
+/* Reads a node's list of backups into the arena of the request, and frees the answer. If the node did not answer,
+ * call->err is set and the list is empty. */
+struct node_backups backups_take_answer(struct request *req, struct node_call *call);
 
 #endif

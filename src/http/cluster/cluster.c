@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The cluster, its nodes and its slots as this node sees them, and transfers of leadership. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
-#include "text/jwrite.h"
+#include "text/jtree.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
 
@@ -22,69 +23,45 @@ static const char *peer_state(const struct node_peer *peer)
     return peer->up || peer->self ? "up" : "down";
 }
 
-static void write_peer(struct buf *out, const struct node_peer *peer)
+static json_t *peer_json(const struct node_peer *peer)
 {
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "id", peer->id);
-    jwrite_member_text(out, "state", peer_state(peer));
-    jwrite_member_bool(out, "self", peer->self);
-    jwrite_member_text(out, "address", peer->address);
-    jwrite_member_text(out, "http_address", peer->http_address);
-    jwrite_member_u64(out, "slots", peer->slots);
-    jwrite_member_u64(out, "leaders", peer->leaders);
-    if (peer->version[0] == '\0')
-        jwrite_member_null(out, "version");
-    else
-        jwrite_member_text(out, "version", peer->version);
-    jwrite_member_known(out, "feature_level", peer->feature_level != 0, peer->feature_level);
-    jwrite_member_bool(out, "learner", peer->learner);
-    jwrite_member_bool(out, "leaving", peer->leaving);
-    jwrite_member_text(out, "zone", peer->zone);
-    if (peer->refusal[0] != '\0' && !peer->up)
-        jwrite_member_text(out, "refused", peer->refusal);
-    jwrite_member_known(out, "last_contact_ms", peer->last_contact_ms != NODE_UNKNOWN,
-                        peer->last_contact_ms);
-    buf_put_u8(out, '}');
+    bool is_refused = peer->refusal[0] != '\0' && !peer->up;
+    bool had_contact = peer->last_contact_ms != NODE_UNKNOWN;
+    return JTREE_OBJECT({"id", jtree_u64(peer->id)}, {"state", jtree_text(peer_state(peer))},
+                        {"self", json_boolean(peer->self)}, {"address", jtree_text(peer->address)},
+                        {"http_address", jtree_text(peer->http_address)}, {"slots", jtree_u64(peer->slots)},
+                        {"leaders", jtree_u64(peer->leaders)}, {"version", jtree_nonempty(peer->version)},
+                        {"feature_level", jtree_nonzero(peer->feature_level)}, {"learner", json_boolean(peer->learner)},
+                        {"leaving", json_boolean(peer->leaving)}, {"zone", jtree_text(peer->zone)},
+                        {"refused", is_refused ? jtree_text(peer->refusal) : NULL},
+                        {"last_contact_ms", jtree_known(had_contact, peer->last_contact_ms)});
 }
 
-static void write_peers(struct buf *out, const struct node_cluster *cluster)
+static json_t *peers_json(const struct node_cluster *cluster)
 {
-    jwrite_key(out, "nodes");
-    buf_put_u8(out, '[');
+    json_t *peers = json_array();
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        write_peer(out, &cluster->peers[i]);
-    buf_put_u8(out, ']');
+        json_array_append_new(peers, peer_json(&cluster->peers[i]));
+    return peers;
 }
 
 void cluster_run(struct request *req)
 {
     const struct node_cluster *cluster = get_cluster(req);
-    struct buf *out = &req->out;
-    buf_put_u8(out, '{');
-    jwrite_member_text(out, "cluster_id", cluster->cluster_id);
-    write_peers(out, cluster);
-    jwrite_key(out, "slots");
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "total", cluster->slots_total);
-    jwrite_member_u64(out, "with_leader", cluster->slots_with_leader);
-    jwrite_member_u64(out, "degraded", cluster->slots_degraded);
-    buf_put_u8(out, '}');
-    jwrite_member_u64(out, "feature_level", cluster->feature_level);
-    jwrite_member_u64(out, "served_by", cluster->self);
-    jwrite_member_text(out, "version", LETHE_VERSION);
-    buf_put_u8(out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    json_t *slots =
+        JTREE_OBJECT({"total", jtree_u64(cluster->slots_total)}, {"with_leader", jtree_u64(cluster->slots_with_leader)},
+                     {"degraded", jtree_u64(cluster->slots_degraded)});
+    reply_json_take(req, 200,
+                    JTREE_OBJECT({"cluster_id", jtree_text(cluster->cluster_id)},
+                                 {"identity", jtree_nonempty(cluster->identity)},
+                                 {"replica_count", jtree_u64(cluster->replica_count)}, {"nodes", peers_json(cluster)},
+                                 {"slots", slots}, {"feature_level", jtree_u64(cluster->feature_level)},
+                                 {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)}));
 }
 
 void nodes_run(struct request *req)
 {
-    const struct node_cluster *cluster = get_cluster(req);
-    buf_put_u8(&req->out, '{');
-    write_peers(&req->out, cluster);
-    jwrite_member_bool(&req->out, "more", false);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"nodes", peers_json(get_cluster(req))}, {"more", json_false()}));
 }
 
 void node_run(struct request *req)
@@ -92,8 +69,7 @@ void node_run(struct request *req)
     const struct node_cluster *cluster = get_cluster(req);
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         if (cluster->peers[i].id == req->number) {
-            write_peer(&req->out, &cluster->peers[i]);
-            reply_send(req, 200, MEDIA_JSON);
+            reply_json_take(req, 200, peer_json(&cluster->peers[i]));
             return;
         }
     }
@@ -103,7 +79,14 @@ void node_run(struct request *req)
 }
 
 /* ---- slots ---------------------------------------------------------------------------------------- */
-static void write_replica(struct buf *out, const struct node_replica *replica)
+static json_t *transfer_json(const struct node_replica *replica)
+{
+    return JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)}, {"rows", jtree_u64(replica->transfer_rows)},
+                        {"total_bytes", jtree_u64(replica->transfer_total_bytes)},
+                        {"eta_ms", jtree_nonzero(replica->transfer_eta_ms)});
+}
+
+static json_t *replica_json(const struct node_replica *replica)
 {
     static const char *const states[] = {[NODE_PROBE] = "probe",
                                          [NODE_REPLICATE] = "replicate",
@@ -113,77 +96,41 @@ static void write_replica(struct buf *out, const struct node_replica *replica)
     static const char *const checked[] = {
         [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
     assert(replica->state < ARRAY_LEN(states) && replica->checked < ARRAY_LEN(checked));
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "node", replica->node);
-    jwrite_member_text(out, "role",
-                       replica->leader    ? "leader"
-                       : replica->learner ? "learner"
-                                          : "follower");
-    jwrite_member_known(out, "match_index", !replica->unheard, replica->match_index);
-    jwrite_member_known(out, "applied_index", !replica->unheard, replica->applied_index);
-    jwrite_member_text(out, "state", states[replica->state]);
-    jwrite_member_known(out, "lag", !replica->unheard, replica->lag);
-    jwrite_member_text(out, "checked", checked[replica->checked]);
-    jwrite_member_known(out, "checked_index", replica->checked_index != 0, replica->checked_index);
-    if (replica->state == NODE_DELTA || replica->state == NODE_FULL) {
-        jwrite_key(out, "transfer");
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "bytes", replica->transfer_bytes);
-        jwrite_member_u64(out, "rows", replica->transfer_rows);
-        jwrite_member_u64(out, "total_bytes", replica->transfer_total_bytes);
-        jwrite_member_known(out, "eta_ms", replica->transfer_eta_ms != 0, replica->transfer_eta_ms);
-        buf_put_u8(out, '}');
-    }
-    buf_put_u8(out, '}');
+    const char *role = replica->leader ? "leader" : replica->learner ? "learner" : "follower";
+    bool has_transfer = replica->state == NODE_DELTA || replica->state == NODE_FULL;
+    return JTREE_OBJECT(
+        {"node", jtree_u64(replica->node)}, {"role", jtree_text(role)},
+        {"match_index", jtree_known(!replica->unheard, replica->match_index)},
+        {"applied_index", jtree_known(!replica->unheard, replica->applied_index)},
+        {"state", jtree_text(states[replica->state])}, {"lag", jtree_known(!replica->unheard, replica->lag)},
+        {"checked", jtree_text(checked[replica->checked])}, {"checked_index", jtree_nonzero(replica->checked_index)},
+        {"transfer", has_transfer ? transfer_json(replica) : NULL});
 }
 
 /* whose: "leader" or "local", the node that supplied the data. */
-static void write_slot(struct buf *out, const struct node_slot *slot, bool is_local,
-                       const char *whose)
+static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *whose)
 {
     char digest[HASH128_HEX_SIZE];
     hash128_hex(slot->digest, digest);
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "slot", slot->slot);
-    jwrite_member_u64(out, "leader", slot->leader);
-    jwrite_member_u64(out, "term", slot->term);
-    jwrite_member_u64(out, "commit_index", slot->commit_index);
     /* A digest is only meaningful with the index of the state that it was computed from. */
     bool is_of_digest = is_local && slot->has_counts;
-    jwrite_member_u64(out, "applied_index",
-                      is_of_digest ? slot->digest_index : slot->applied_index);
-    jwrite_member_u64(out, "durable_applied_index", slot->durable_applied_index);
-    jwrite_member_u64(out, "first_index", slot->first_index);
-    jwrite_member_u64(out, "last_index", slot->last_index);
-    jwrite_member_u64(out, "log_count", slot->log_count);
-    jwrite_member_u64(out, "log_bytes", slot->log_bytes);
-    jwrite_member_known(out, "delete_log_floor", slot->has_counts, slot->delete_log_floor);
-    jwrite_member_known(out, "delete_log_count", slot->has_counts, slot->delete_log_count);
-    if (slot->has_counts)
-        jwrite_member_text(out, "digest", digest);
-    else
-        jwrite_member_null(out, "digest");
-    jwrite_member_known(out, "digest_index", slot->has_counts, slot->digest_index);
-    jwrite_member_known(out, "channels", slot->has_counts, slot->channels);
-    jwrite_member_text(out, "replica_state",
-                       slot->left          ? "left"
-                       : slot->leaving     ? "leaving"
-                       : !slot->holds      ? "none"
-                       : slot->amnesia     ? "amnesia"
-                       : slot->diverged    ? "diverged"
-                       : slot->quarantined ? "quarantined"
-                       : slot->installing  ? "installing"
-                                           : "normal");
-    jwrite_member_bool(out, "undecided", slot->undecided);
-    jwrite_member_bool(out, "degraded", slot->degraded);
-    jwrite_member_text(out, "view", whose);
-    jwrite_key(out, "replicas");
-    buf_put_u8(out, '[');
+    json_t *replicas = json_array();
     for (uint32_t i = 0; i < slot->replicas_count; i++)
-        write_replica(out, &slot->replicas[i]);
-    buf_append_string(out, "]}");
+        json_array_append_new(replicas, replica_json(&slot->replicas[i]));
+    return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
+                        {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},
+                        {"applied_index", jtree_u64(is_of_digest ? slot->digest_index : slot->applied_index)},
+                        {"durable_applied_index", jtree_u64(slot->durable_applied_index)},
+                        {"first_index", jtree_u64(slot->first_index)}, {"last_index", jtree_u64(slot->last_index)},
+                        {"log_count", jtree_u64(slot->log_count)}, {"log_bytes", jtree_u64(slot->log_bytes)},
+                        {"delete_log_floor", jtree_known(slot->has_counts, slot->delete_log_floor)},
+                        {"delete_log_count", jtree_known(slot->has_counts, slot->delete_log_count)},
+                        {"digest", slot->has_counts ? jtree_text(digest) : json_null()},
+                        {"digest_index", jtree_known(slot->has_counts, slot->digest_index)},
+                        {"channels", jtree_known(slot->has_counts, slot->channels)},
+                        {"replica_state", jtree_text(node_slot_state_slug(slot))},
+                        {"undecided", json_boolean(slot->undecided)}, {"degraded", json_boolean(slot->degraded)},
+                        {"view", jtree_text(whose)}, {"replicas", replicas});
 }
 
 static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret)
@@ -192,15 +139,20 @@ static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret
     return node_get_slot(http_node(req->http), number, ret);
 }
 
-/* Only the leader of a slot knows the state of all replicas. Slots led by other nodes are therefore
- * requested from them, a group at a time. If a leader does not answer soon, this node's own view is
+/* Only the leader of a slot knows the state of all replicas. Slots are therefore requested from their
+ * leaders, a group at a time. During a handover, the call waits for the next leader. If a leader does not answer soon, this node's own view is
  * returned and marked as such. */
 enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
 struct slots_state {
-    uint32_t at, end; /* slots that are not written yet */
+    uint32_t at, end; /* slots that are not visited yet */
     uint32_t group_end;
     struct node_slot *slot; /* buffer for one slot */
+    void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leaders);
+    request_handler *on_end;
+    request_handler *on_safe; /* this and the next: see slots_check_stop */
+    struct why unsafe;
+    bool is_unknown;
 };
 
 static bool is_led_here(const struct request *req, const struct node_slot *slot)
@@ -208,15 +160,14 @@ static bool is_led_here(const struct request *req, const struct node_slot *slot)
     return slot->leader == node_self(http_node(req->http));
 }
 
-static bool is_led_elsewhere(const struct request *req, const struct node_slot *slot)
+static bool has_leader(const struct node_slot *slot)
 {
-    return slot->leader != 0 && !is_led_here(req, slot);
+    return slot->leader != 0 || slot->in_handover;
 }
 
 static void prepare_view(struct request *req, struct node_call *call, uint32_t slot)
 {
-    request_prepare_read(req, call, slot, NODE_LEADER);
-    call->kind = NODE_CALL_SLOT;
+    request_prepare_call(req, call, NODE_CALL_SLOT, slot);
     uint64_t soon_ms = clock_mono_ms() + SLOT_VIEW_WAIT_MS;
     if (soon_ms < call->deadline_ms)
         call->deadline_ms = soon_ms;
@@ -232,28 +183,25 @@ static bool take_view(const struct node_call *call, struct node_slot *slot)
     return has;
 }
 
-/* Writes the slots of the current group. calls has those led by other nodes, in ascending order. */
-static void write_group(struct request *req, struct slots_state *state,
-                        const struct node_call *calls, uint32_t count)
+/* Visits the slots of the current group. calls has those with a leader, in ascending order. */
+static void visit_group(struct request *req, struct slots_state *state, const struct node_call *calls, uint32_t count)
 {
     uint32_t next = 0;
     for (; state->at < state->group_end; state->at++) {
         if (!get_slot(req, state->at, state->slot))
             continue;
         bool is_asked = next < count && calls[next].slot == state->at;
-        bool is_leaders = is_led_here(req, state->slot);
-        if (is_asked)
-            is_leaders = take_view(&calls[next++], state->slot);
-        write_slot(&req->out, state->slot, false, is_leaders ? "leader" : "local");
+        bool is_leaders = (is_asked && take_view(&calls[next++], state->slot)) || is_led_here(req, state->slot);
+        state->on_slot(req, state->slot, is_leaders);
     }
 }
 
-static void slots_go_on(struct request *req);
+static void continue_slots(struct request *req);
 
 static void slots_answered(struct request *req)
 {
-    write_group(req, req->state, req->calls, req->calls_count);
-    slots_go_on(req);
+    visit_group(req, req->state, req->calls, req->calls_count);
+    continue_slots(req);
 }
 
 static void slots_end(struct request *req)
@@ -262,45 +210,101 @@ static void slots_end(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void slots_go_on(struct request *req)
+static void continue_slots(struct request *req)
 {
     struct slots_state *state = req->state;
     while (state->at < state->end) {
         if (request_is_late(req)) {
-            request_yield(req, slots_go_on);
+            request_yield(req, continue_slots);
             return;
         }
         uint32_t count = 0;
         struct node_call *calls = arena_alloc(&req->arena, SLOTS_AT_ONCE * sizeof(*calls));
         state->group_end = state->at;
-        for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++) {
-            if (get_slot(req, state->group_end, state->slot) && is_led_elsewhere(req, state->slot))
+        for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++)
+            if (get_slot(req, state->group_end, state->slot) && has_leader(state->slot))
                 prepare_view(req, &calls[count++], state->group_end);
-        }
         if (count > 0) {
             request_wait_calls(req, calls, count, slots_answered);
             return;
         }
-        write_group(req, state, NULL, 0);
+        visit_group(req, state, NULL, 0);
     }
-    slots_end(req);
+    state->on_end(req);
 }
 
-void slots_run(struct request *req)
+static struct slots_state *slots_begin(struct request *req)
 {
     struct slots_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->slot = arena_alloc(&req->arena, sizeof(*state->slot));
     state->end = node_slot_count(http_node(req->http));
-    buf_append_string(&req->out, "{\"slots\":[");
-    slots_go_on(req);
+    return state;
 }
 
-static void send_slot(struct request *req, const struct node_slot *slot, bool is_local,
-                      const char *whose)
+/* One tree of all slots would take about ten times the memory of its text. */
+static void list_slot(struct request *req, const struct node_slot *slot, bool is_leaders)
 {
-    write_slot(&req->out, slot, is_local, whose);
+    jtree_append_take(&req->out, slot_json(slot, false, is_leaders ? "leader" : "local"));
+}
+
+void slots_run(struct request *req)
+{
+    struct slots_state *state = slots_begin(req);
+    state->on_slot = list_slot;
+    state->on_end = slots_end;
+    buf_append_string(&req->out, "{\"slots\":[");
+    continue_slots(req);
+}
+
+static void judge_stop(struct request *req, const struct node_slot *slot, bool is_leaders)
+{
+    struct slots_state *state = req->state;
+    bool is_needed = false, has_unheard = false;
+    for (uint32_t i = 0; i < slot->replicas_count; i++) {
+        const struct node_replica *replica = &slot->replicas[i];
+        is_needed |= replica->node == node_self(http_node(req->http)) && replica->is_needed;
+        has_unheard |= replica->unheard && replica->state != NODE_DOWN;
+    }
+    if (state->unsafe.err != OK || (is_leaders && !is_needed))
+        return;
+    state->is_unknown = !is_leaders || has_unheard;
+    why_set(&state->unsafe, ERR_NEEDS_MAINTENANCE,
+            state->is_unknown ? "it is not known whether slot %u needs this node"
+                              : "slot %u would lose its majority without this node",
+            slot->slot);
+}
+
+static void stop_judge_again(struct request *req)
+{
+    struct slots_state *state = req->state;
+    state->at = 0;
+    state->unsafe.err = OK;
+    continue_slots(req);
+}
+
+/* A new leader knows its replicas a moment later, so the question is repeated. */
+static void stop_judged(struct request *req)
+{
+    struct slots_state *state = req->state;
+    if (state->unsafe.err == OK)
+        state->on_safe(req);
+    else if (!state->is_unknown || !request_wait_seen(req, stop_judge_again))
+        reply_problem(req, state->unsafe.err, &state->unsafe);
+}
+
+void slots_check_stop(struct request *req, request_handler *on_safe)
+{
+    struct slots_state *state = slots_begin(req);
+    state->on_slot = judge_stop;
+    state->on_end = stop_judged;
+    state->on_safe = on_safe;
+    continue_slots(req);
+}
+
+static void send_slot(struct request *req, const struct node_slot *slot, bool is_local, const char *whose)
+{
     reply_set_applied(req, is_local ? slot->digest_index : slot->applied_index);
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, slot_json(slot, is_local, whose));
 }
 
 static void slot_answered(struct request *req)
@@ -319,7 +323,7 @@ static void one_slot(struct request *req, bool is_local)
         reply_problem(req, ERR_NOT_FOUND, &why);
         return;
     }
-    if (!is_local && is_led_elsewhere(req, slot)) {
+    if (!is_local && has_leader(slot) && !is_led_here(req, slot)) {
         prepare_view(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, slot_answered);
         return;
@@ -343,14 +347,9 @@ static void transfer_done(struct request *req)
     struct node_slot *slot = req->state;
     if (reply_calls_error(req))
         return;
-    if (get_slot(req, req->slot, slot) && slot->leader != req->call.leader &&
-        request_wait_seen(req, transfer_done))
+    if (get_slot(req, req->slot, slot) && slot->leader != req->call.leader && request_wait_seen(req, transfer_done))
         return;
-    buf_put_u8(&req->out, '{');
-    jwrite_member_u64(&req->out, "slot", req->slot);
-    jwrite_member_u64(&req->out, "leader", req->call.leader);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"leader", jtree_u64(req->call.leader)}));
 }
 
 void transfer_leader_run(struct request *req)
@@ -365,9 +364,8 @@ void transfer_leader_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_TRANSFER;
-    req->call.to = (node_id)to;
+    request_prepare_call(req, &req->call, NODE_CALL_TRANSFER, req->slot);
+    req->call.transfer.to = (node_id)to;
     req->state = arena_alloc(&req->arena, sizeof(struct node_slot));
     request_wait_calls(req, &req->call, 1, transfer_done);
 }

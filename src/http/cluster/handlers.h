@@ -14,13 +14,17 @@ request_handler full_sync_run, collect_delete_log_run, config_run;
 /* nodes.c */
 request_handler nodes_add_run, nodes_promote_run, nodes_drain_run, nodes_undrain_run;
 request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_finalize_run;
-/* jobs.c */
+/* jobs.c, node_jobs.c */
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
 /* backups.c */
-request_handler backups_list_run, backup_create_run, backup_verify_run, backup_remove_run;
+request_handler backups_list_run, backup_create_run, backup_verify_run, backup_download_run, backup_remove_run;
 /* alarms.c */
 request_handler alarms_run, alarm_clear_run;
 /* health.c */
+/* Asks the leader of each slot whether it needs this node. Continues with on_safe if none does, otherwise replies with an
+ * error. Uses req->state. */
+void slots_check_stop(struct request *req, request_handler *on_safe);
+
 request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;

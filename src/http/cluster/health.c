@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Health checks, the version, and the OpenAPI description. */
+#include <stdio.h>
+
 #include "certificate/certificate.h"
 #include "http/cluster/handlers.h"
-#include "text/jwrite.h"
+#include "text/jtree.h"
 #include "http/request/reply.h"
 #include "openapi_json.h" /* made from api/openapi.yaml */
 
@@ -39,26 +41,23 @@ static enum err read_excluded(struct request *req, struct check *checks, struct 
         while (i < CHECKS && !bytes_is_equal(name, bytes_of_string(check_names[i])))
             i++;
         if (i == CHECKS)
-            return why_set(
-                why, ERR_BAD_PARAMETER,
-                "'exclude' must be a list of 'store', 'cluster', 'leaders' and 'draining'");
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'exclude' must be a list of 'store', 'cluster', 'leaders' and 'draining'");
         checks[i].is_excluded = true;
         start = end + 1;
     }
     return OK;
 }
 
-static void fill_checks(struct request *req, const struct node_cluster *cluster,
-                        struct check *checks)
+static void fill_checks(struct request *req, const struct node_cluster *cluster, struct check *checks)
 {
     if (cluster->draining || http_is_stopping(req->http)) {
         checks[CHECK_DRAINING].err = ERR_DRAINING;
         snprintf(checks[CHECK_DRAINING].text, sizeof(checks->text), "the server is stopping");
     }
-    if (cluster->shut_out != OK) {
-        checks[CHECK_CLUSTER].err = cluster->shut_out;
-        snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s",
-                 err_sentence(cluster->shut_out));
+    if (cluster->rejection != OK) {
+        checks[CHECK_CLUSTER].err = cluster->rejection;
+        snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s", err_sentence(cluster->rejection));
     } else if (cluster->notice[0] != '\0') {
         checks[CHECK_CLUSTER].err = ERR_UNREADY;
         snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s", cluster->notice);
@@ -66,83 +65,68 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
     if (cluster->slots_total == 0) {
         checks[CHECK_STORE].err = ERR_STARTING;
         snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the store is not open yet");
+    } else if (cluster->is_stalled) {
+        checks[CHECK_STORE].err = ERR_UNREADY;
+        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "the disk does not respond");
     } else if (cluster->slots_replaying > 0) {
         checks[CHECK_STORE].err = ERR_STARTING;
-        snprintf(checks[CHECK_STORE].text, sizeof(checks->text),
-                 "%u of %u slots are still applying their log", cluster->slots_replaying,
-                 cluster->slots_total);
+        snprintf(checks[CHECK_STORE].text, sizeof(checks->text), "%u of %u slots are still applying their log",
+                 cluster->slots_replaying, cluster->slots_total);
     }
     if (cluster->slots_with_leader < cluster->slots_total) {
         checks[CHECK_LEADERS].err = ERR_NO_LEADER;
         snprintf(checks[CHECK_LEADERS].text, sizeof(checks->text),
                  "%u of %u slots have no leader; nodes that are down: %s",
-                 cluster->slots_total - cluster->slots_with_leader, cluster->slots_total,
-                 cluster->down);
+                 cluster->slots_total - cluster->slots_with_leader, cluster->slots_total, cluster->down);
     }
 }
 
-/* Writes what is wrong although the node can serve requests, as a JSON array or as lines. */
-static void write_warnings(struct buf *out, const struct node_cluster *cluster, bool is_json)
+/* Returns what is wrong although the node can serve requests. */
+static json_t *warnings_json(const struct node_cluster *cluster)
 {
     char texts[4][NODE_NOTICE_MAX_BYTES] = {"", "", "", ""};
-    if (cluster->slots_shut > 0)
+    if (cluster->slots_read_only > 0)
         snprintf(texts[0], sizeof(texts[0]),
                  "%u of %u slots refuse writes because of damaged data, the first is slot %u: see "
                  "/v1/alarms",
-                 cluster->slots_shut, cluster->slots_total, cluster->first_shut);
+                 cluster->slots_read_only, cluster->slots_total, cluster->first_read_only);
     if (cluster->slots_full > 0)
         snprintf(texts[1], sizeof(texts[1]),
-                 "%u of %u slots refuse appends because the disk is nearly full: see /v1/alarms",
-                 cluster->slots_full, cluster->slots_total);
+                 "%u of %u slots refuse appends because the disk is nearly full: see /v1/alarms", cluster->slots_full,
+                 cluster->slots_total);
     if (cluster->slots_degraded > 0)
-        snprintf(texts[2], sizeof(texts[2]),
-                 "%u of %u slots have a replica that is missing, down or behind",
+        snprintf(texts[2], sizeof(texts[2]), "%u of %u slots have a replica that is missing, down or behind",
                  cluster->slots_degraded, cluster->slots_total);
     if (cluster->slots_uncopyable > 0)
         snprintf(texts[3], sizeof(texts[3]),
                  "%u of %u slots cannot be copied to other nodes, because rows of their only copy "
                  "are damaged; the first is slot %u: see /v1/alarms",
                  cluster->slots_uncopyable, cluster->slots_total, cluster->first_uncopyable);
-    if (is_json)
-        buf_append_string(out, ",\"warnings\":[");
-    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
-        if (texts[i][0] == '\0')
-            continue;
-        if (!is_json) {
-            buf_printf(out, "warning: %s\n", texts[i]);
-            continue;
-        }
-        jwrite_comma(out);
-        jwrite_string(out, bytes_of_string(texts[i]));
-    }
-    if (is_json)
-        buf_put_u8(out, ']');
+    json_t *warnings = json_array();
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        if (texts[i][0] != '\0')
+            json_array_append_new(warnings, jtree_text(texts[i]));
+    return warnings;
 }
 
 static const struct check *first_failed(const struct check *checks)
 {
-    for (size_t i = 0; i < CHECKS; i++) {
+    for (size_t i = 0; i < CHECKS; i++)
         if (checks[i].err != OK && !checks[i].is_excluded)
             return &checks[i];
-    }
     return NULL;
 }
 
-static void write_checks_json(struct buf *out, const struct check *checks)
+static json_t *checks_json(const struct check *checks)
 {
-    jwrite_key(out, "checks");
-    buf_put_u8(out, '[');
+    json_t *list = json_array();
     for (size_t i = 0; i < CHECKS; i++) {
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        jwrite_member_text(out, "name", check_names[i]);
-        jwrite_member_bool(out, "ok", checks[i].err == OK);
-        jwrite_member_bool(out, "excluded", checks[i].is_excluded);
-        if (checks[i].err != OK)
-            jwrite_member_text(out, "detail", checks[i].text);
-        buf_put_u8(out, '}');
+        bool is_ok = checks[i].err == OK;
+        json_array_append_new(list, JTREE_OBJECT({"name", jtree_text(check_names[i])}, {"ok", json_boolean(is_ok)},
+                                                 {"excluded", json_boolean(checks[i].is_excluded)},
+                                                 {"detail", is_ok ? NULL : jtree_text(checks[i].text)}));
     }
-    buf_put_u8(out, ']');
+    return list;
 }
 
 static void write_checks_text(struct buf *out, const struct check *checks)
@@ -154,36 +138,39 @@ static void write_checks_text(struct buf *out, const struct check *checks)
                                          : checks[i].text);
 }
 
-static void write_ready(struct request *req, const struct node_cluster *cluster,
-                        const struct check *checks, bool is_verbose)
+static void write_ready(struct request *req, const struct node_cluster *cluster, const struct check *checks,
+                        bool is_verbose)
 {
+    json_t *warnings = warnings_json(cluster);
     if (req->accepts == MEDIA_JSON) {
-        buf_append_string(&req->out, "{\"status\":\"ready\"");
-        write_checks_json(&req->out, checks);
-        write_warnings(&req->out, cluster, true);
-        buf_put_u8(&req->out, '}');
-    } else {
-        if (is_verbose)
-            write_checks_text(&req->out, checks);
-        buf_append_string(&req->out, is_verbose ? "readyz check passed\n" : "ok\n");
-        if (is_verbose || cluster->slots_shut > 0 || cluster->slots_full > 0 ||
-            cluster->slots_uncopyable > 0)
-            write_warnings(&req->out, cluster, false);
+        reply_json_take(
+            req, 200,
+            JTREE_OBJECT({"status", jtree_text("ready")}, {"checks", checks_json(checks)}, {"warnings", warnings}));
+        return;
     }
+    if (is_verbose)
+        write_checks_text(&req->out, checks);
+    buf_append_string(&req->out, is_verbose ? "readyz check passed\n" : "ok\n");
+    if (is_verbose || cluster->slots_read_only > 0 || cluster->slots_full > 0 || cluster->slots_uncopyable > 0)
+        JTREE_EACH (warning, warnings)
+            buf_printf(&req->out, "warning: %s\n", json_string_value(warning));
+    json_decref(warnings);
     reply_send(req, 200, req->accepts);
 }
 
-static void write_unready(struct request *req, const struct check *failed,
-                          const struct check *checks)
+static void write_unready(struct request *req, const struct check *failed, const struct check *checks)
 {
     struct why why;
     why_set(&why, failed->err, "%s", failed->text);
     reply_problem_begin(req, failed->err, &why);
-    write_checks_json(&req->out, checks);
+    buf_append_string(&req->out, ",\"checks\":");
+    jtree_append_take(&req->out, checks_json(checks));
     reply_problem_end(req);
 }
 
-void readyz_run(struct request *req)
+static void readyz_when_safe(struct request *req);
+
+static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
     struct check checks[CHECKS] = {{.err = OK}};
@@ -203,10 +190,20 @@ void readyz_run(struct request *req)
     const struct check *failed = first_failed(checks);
     if (failed != NULL)
         write_unready(req, failed, checks);
-    else if (maintenance && !node_is_safe_to_stop(http_node(req->http)))
-        reply_problem(req, ERR_NEEDS_MAINTENANCE, NULL);
+    else if (maintenance && !is_safe)
+        slots_check_stop(req, readyz_when_safe);
     else
         write_ready(req, cluster, checks, is_verbose);
+}
+
+static void readyz_when_safe(struct request *req)
+{
+    readyz_answer(req, true);
+}
+
+void readyz_run(struct request *req)
+{
+    readyz_answer(req, false);
 }
 
 /* ---- version and openapi.json ---------------------------------------------------------------- */
@@ -214,17 +211,13 @@ void version_run(struct request *req)
 {
     uint8_t key[CERTIFICATE_KEY_BYTES];
     char key_text[CERTIFICATE_KEY_TEXT_SIZE];
-    buf_put_u8(&req->out, '{');
-    jwrite_member_text(&req->out, "name", "lethe");
-    jwrite_member_text(&req->out, "version", LETHE_VERSION);
-    jwrite_member_text(&req->out, "api", "v1");
-    jwrite_member_u64(&req->out, "feature_level", node_feature_level(http_node(req->http)));
-    jwrite_member_u64(&req->out, "node", node_self(http_node(req->http)));
-    certificate_key_public(node_key(http_node(req->http)), key);
+    struct node *node = http_node(req->http);
+    certificate_key_public(node_key(node), key);
     certificate_key_format(key, key_text);
-    jwrite_member_text(&req->out, "certificate_key", key_text);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200,
+                    JTREE_OBJECT({"name", jtree_text("lethe")}, {"version", jtree_text(LETHE_VERSION)},
+                                 {"api", jtree_text("v1")}, {"feature_level", jtree_u64(node_feature_level(node))},
+                                 {"node", jtree_u64(node_self(node))}, {"certificate_key", jtree_text(key_text)}));
 }
 
 void openapi_run(struct request *req)

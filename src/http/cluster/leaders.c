@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Spreads leaders evenly over the nodes: node_plan_leaders plans, and unless only the plan was asked for, the moves are
  * carried out, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time. */
+#include <stdio.h>
+
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
-#include "http/http.h"
-#include "text/jwrite.h"
+#include "text/jtree.h"
 #include "http/request/reply.h"
 
 /* What came of a move. */
@@ -20,47 +21,32 @@ struct balance {
     uint32_t started;       /* moves */
 };
 
-static void write_counts(struct buf *out, const struct node_leader_plan *plan, bool is_after)
+static json_t *move_json(const struct balance *balance, uint32_t at)
 {
-    jwrite_key(out, is_after ? "after" : "before");
-    buf_put_u8(out, '{');
-    for (uint32_t i = 0; i < plan->nodes_count; i++) {
-        char name[DIGITS_SIZE];
-        const struct node_leader_count *count = &plan->nodes[i];
-        jwrite_member_u64(out, digits_of(count->node, name),
-                          is_after ? count->after : count->before);
-    }
-    buf_put_u8(out, '}');
+    const struct node_leader_move *move = &balance->plan.moves[at];
+    const struct result *result = &balance->results[at];
+    json_t *json =
+        JTREE_OBJECT({"slot", jtree_u64(move->slot)}, {"from", jtree_u64(move->from)}, {"to", jtree_u64(move->to)},
+                     {"done", balance->is_dry_run ? NULL : json_boolean(result->err == OK)});
+    return result->err == OK ? json : reply_add_problem(json, result->err, &result->why);
 }
 
 static void finish(struct request *req)
 {
     const struct balance *balance = req->state;
-    struct buf *out = &req->out;
-    buf_put_u8(out, '{');
-    jwrite_member_bool(out, "dry_run", balance->is_dry_run);
-    jwrite_key(out, "moves");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < balance->plan.moves_count; i++) {
-        const struct node_leader_move *move = &balance->plan.moves[i];
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "slot", move->slot);
-        jwrite_member_u64(out, "from", move->from);
-        jwrite_member_u64(out, "to", move->to);
-        if (!balance->is_dry_run) {
-            const struct result *result = &balance->results[i];
-            jwrite_member_bool(out, "done", result->err == OK);
-            if (result->err != OK)
-                reply_problem_members(out, result->err, &result->why);
-        }
-        buf_put_u8(out, '}');
+    json_t *moves = json_array(), *before = json_object(), *after = json_object();
+    for (uint32_t i = 0; i < balance->plan.moves_count; i++)
+        json_array_append_new(moves, move_json(balance, i));
+    for (uint32_t i = 0; i < balance->plan.nodes_count; i++) {
+        const struct node_leader_count *count = &balance->plan.nodes[i];
+        char node[24];
+        snprintf(node, sizeof(node), "%llu", (unsigned long long)count->node);
+        json_object_set_new(before, node, jtree_u64(count->before));
+        json_object_set_new(after, node, jtree_u64(count->after));
     }
-    buf_put_u8(out, ']');
-    write_counts(out, &balance->plan, false);
-    write_counts(out, &balance->plan, true);
-    buf_put_u8(out, '}');
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200,
+                    JTREE_OBJECT({"dry_run", json_boolean(balance->is_dry_run)}, {"moves", moves}, {"before", before},
+                                 {"after", after}));
 }
 
 static void count_failed(struct node_leader_plan *plan, const struct node_leader_move *move)
@@ -98,9 +84,8 @@ static void move_some(struct request *req)
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
         const struct node_leader_move *move = &balance->plan.moves[balance->started + i];
-        request_prepare_read(req, &calls[i], move->slot, NODE_LINEARIZABLE);
-        calls[i].kind = NODE_CALL_TRANSFER;
-        calls[i].to = move->to;
+        request_prepare_call(req, &calls[i], NODE_CALL_TRANSFER, move->slot);
+        calls[i].transfer.to = move->to;
     }
     balance->started += count;
     request_wait_calls(req, calls, count, some_moved);

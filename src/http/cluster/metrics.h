@@ -5,9 +5,10 @@
 
 #include "http/request/request.h"
 
-void metrics_head(struct buf *buf, const char *prefix, const char *name, const char *type,
-                  const char *help);
-void metrics_value(struct buf *buf, const char *prefix, const char *name, uint64_t value);
+void metrics_head(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help);
+/* The head and the value of a metric without labels. */
+void metrics_write(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help,
+                   uint64_t value);
 
 /* A metric that is a field of a struct. */
 struct metrics_row {
@@ -17,9 +18,11 @@ struct metrics_row {
 uint64_t metrics_field(const void *base, size_t offset);
 
 /* metrics_requests.c: HTTP requests per route */
-void metrics_write_requests(struct http_stats *stats, const char *prefix, struct buf *buf);
+void metrics_write_requests(struct request *req, const char *prefix);
 
 /* alarms.c */
+struct node_metrics;
+void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics);
 void metrics_write_alarms(struct request *req, const char *prefix);
 
 /* metrics_slots.c: slots and their replicas */

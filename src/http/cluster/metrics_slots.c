@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Metrics of slots and replicas. Each node reports the logs that it has. Only the leader of a slot reports
  * its replicas, so a sum over all nodes counts each replica once. */
-#include "http/http.h"
+#include <string.h>
+
 #include "http/request/limits.h"
 #include "http/cluster/metrics.h"
 
@@ -13,10 +14,9 @@ static const struct metrics_row slot_rows[] = {
     {"raft_log_first_index", "gauge", "First index in the log of the slot.", SLOT(first_index)},
     {"raft_log_last_index", "gauge", "Last index in the log of the slot.", SLOT(last_index)},
     {"raft_log_applied_index", "gauge", "Last index applied on this node.", SLOT(applied_index)},
-    {"message_delete_records_count", "gauge", "Records in the delete log of the slot.",
-     SLOT(delete_log_count)},
-    {"delete_log_floor", "gauge",
-     "Records of the delete log up to this index may have been collected.", SLOT(delete_log_floor)},
+    {"message_delete_records_count", "gauge", "Records in the delete log of the slot.", SLOT(delete_log_count)},
+    {"delete_log_floor", "gauge", "Records of the delete log up to this index may have been collected.",
+     SLOT(delete_log_floor)},
 };
 
 /* What a replica lacks of the delete logs of slots led here. */
@@ -27,8 +27,7 @@ struct pending {
 };
 
 struct sums {
-    uint64_t led, without_leader, at_risk, installing, amnesia, quarantined, diverged, undecided,
-        leaving;
+    uint64_t led, without_leader, at_risk, installing, amnesia, quarantined, diverged, undecided, leaving;
     uint64_t lagging, channels;
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1];
     struct pending pending[NODE_MEMBERS_MAX];
@@ -46,10 +45,9 @@ static const char *const checked_names[] = {
 
 static struct pending *pending_of(struct sums *sums, node_id node)
 {
-    for (uint32_t i = 0; i < sums->pending_count; i++) {
+    for (uint32_t i = 0; i < sums->pending_count; i++)
         if (sums->pending[i].node == node)
             return &sums->pending[i];
-    }
     if (sums->pending_count == NODE_MEMBERS_MAX)
         return NULL;
     struct pending *pending = &sums->pending[sums->pending_count++];
@@ -58,16 +56,16 @@ static struct pending *pending_of(struct sums *sums, node_id node)
 }
 
 /* Adds the deletes that a replica lacks. Reads the store only if there can be any. */
-static void add_pending(struct node *node, const struct node_slot *slot,
-                        const struct node_replica *replica, struct sums *sums)
+static void add_pending(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
+                        struct sums *sums)
 {
     struct pending *pending = pending_of(sums, replica->node);
-    if (pending == NULL || slot->delete_log_count == 0 ||
-        replica->applied_index >= slot->applied_index || sums->deletes_left == 0)
+    if (pending == NULL || slot->delete_log_count == 0 || replica->applied_index >= slot->applied_index ||
+        sums->deletes_left == 0)
         return;
     uint64_t count = 0, oldest_ms = 0;
-    if (node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, &count,
-                           &oldest_ms, NULL) != OK) {
+    if (node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, &count, &oldest_ms, NULL) !=
+        OK) {
         pending->is_unknown = true; /* requests that need these rows report the damage */
         return;
     }
@@ -92,7 +90,7 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
             continue;
         sums->states[replica->state]++;
         sums->checked[replica->checked]++;
-        sums->lagging += replica->lag > HTTP_TUNED(req->http, replica_lag_threshold);
+        sums->lagging += replica->lag > node_lag_threshold(node);
         add_pending(node, slot, replica, sums);
     }
     /* The slot would lose its majority with one more voter down. Slots that cannot lose any voter
@@ -102,7 +100,7 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
 
 static void add_slot(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
-    sums->without_leader += slot->leader == 0;
+    sums->without_leader += slot->leader == 0 && !slot->in_handover;
     sums->installing += slot->installing;
     sums->leaving += slot->leaving;
     sums->amnesia += slot->amnesia;
@@ -112,11 +110,9 @@ static void add_slot(struct request *req, const struct node_slot *slot, struct s
         add_led(req, slot, sums);
 }
 
-static void write_gauge(struct buf *out, const char *prefix, const char *name, const char *help,
-                        uint64_t value)
+static void write_gauge(struct buf *out, const char *prefix, const char *name, const char *help, uint64_t value)
 {
-    metrics_head(out, prefix, name, "gauge", help);
-    metrics_value(out, prefix, name, value);
+    metrics_write(out, prefix, name, "gauge", help, value);
 }
 
 static void write_replicas(struct buf *out, const char *prefix, const struct sums *sums)
@@ -124,17 +120,14 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
     metrics_head(out, prefix, "replicas", "gauge",
                  "Follower replicas of slots led by this node, by replication state.");
     for (size_t i = 0; i < ARRAY_LEN(state_names); i++)
-        buf_printf(out, "%sreplicas{state=\"%s\"} %llu\n", prefix, state_names[i],
-                   (unsigned long long)sums->states[i]);
-    metrics_head(
-        out, prefix, "replicas_compared", "gauge",
-        "Follower replicas of slots led by this node, by the result of their last comparison.");
+        buf_printf(out, "%sreplicas{state=\"%s\"} %llu\n", prefix, state_names[i], (unsigned long long)sums->states[i]);
+    metrics_head(out, prefix, "replicas_compared", "gauge",
+                 "Follower replicas of slots led by this node, by the result of their last comparison.");
     for (size_t i = 0; i < ARRAY_LEN(checked_names); i++)
         buf_printf(out, "%sreplicas_compared{result=\"%s\"} %llu\n", prefix, checked_names[i],
                    (unsigned long long)sums->checked[i]);
     write_gauge(out, prefix, "replica_lag_count",
-                "Follower replicas of slots led by this node that lag by more than the threshold.",
-                sums->lagging);
+                "Follower replicas of slots led by this node that lag by more than the threshold.", sums->lagging);
 }
 
 static void write_pending(struct request *req, const char *prefix, struct sums *sums)
@@ -143,25 +136,20 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        (void)pending_of(sums,
-                         cluster->peers[i].id); /* creates the row, so that it is reported with 0 */
+        (void)pending_of(sums, cluster->peers[i].id); /* creates the row, so that it is reported with 0 */
     uint64_t now_ms = node_time_ms(http_node(req->http));
-    metrics_head(out, prefix, "peer_up", "gauge",
-                 "1 if this node has heard from the other node recently.");
+    metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        buf_printf(out, "%speer_up{peer=\"%llu\"} %d\n", prefix,
-                   (unsigned long long)cluster->peers[i].id,
+        buf_printf(out, "%speer_up{peer=\"%llu\"} %d\n", prefix, (unsigned long long)cluster->peers[i].id,
                    cluster->peers[i].up || cluster->peers[i].self);
-    metrics_head(
-        out, prefix, "deletes_pending", "gauge",
-        "Deletes in slots led by this node that a replica has not confirmed to this node as "
-        "applied, at most 1000. After a change of leaders, older deletes count again until the "
-        "replica answers.");
+    metrics_head(out, prefix, "deletes_pending", "gauge",
+                 "Deletes in slots led by this node that a replica has not confirmed to this node as "
+                 "applied, at most 1000. After a change of leaders, older deletes count again until the "
+                 "replica answers.");
     for (uint32_t i = 0; i < sums->pending_count; i++)
         if (!sums->pending[i].is_unknown)
             buf_printf(out, "%sdeletes_pending{replica=\"%llu\"} %llu\n", prefix,
-                       (unsigned long long)sums->pending[i].node,
-                       (unsigned long long)sums->pending[i].count);
+                       (unsigned long long)sums->pending[i].node, (unsigned long long)sums->pending[i].count);
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
                  "Age of the oldest of these deletes; 0 if there is none.");
     for (uint32_t i = 0; i < sums->pending_count; i++) {
@@ -179,27 +167,21 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
 {
     write_gauge(out, prefix, "slots", "Slots in the cluster.", slots);
     write_gauge(out, prefix, "slots_led", "Slots led by this node.", sums->led);
-    write_gauge(out, prefix, "slots_without_leader",
-                "Slots without a leader, as far as this node knows.", sums->without_leader);
+    write_gauge(out, prefix, "slots_without_leader", "Slots without a leader, as far as this node knows.",
+                sums->without_leader);
     write_gauge(out, prefix, "slots_at_risk",
-                "Slots led by this node that would lose their majority with one more node down.",
-                sums->at_risk);
-    write_gauge(out, prefix, "slots_installing",
-                "Slots for which this node is receiving a full copy.", sums->installing);
-    write_gauge(
-        out, prefix, "slots_leaving",
-        "Slots that moved to other nodes and whose replica on this node is not removed yet.",
-        sums->leaving);
+                "Slots led by this node that would lose their majority with one more node down.", sums->at_risk);
+    write_gauge(out, prefix, "slots_installing", "Slots for which this node is receiving a full copy.",
+                sums->installing);
+    write_gauge(out, prefix, "slots_leaving",
+                "Slots that moved to other nodes and whose replica on this node is not removed yet.", sums->leaving);
     write_gauge(out, prefix, "slots_amnesia",
-                "Slots in which this node must not vote, because it has lost part of its log.",
-                sums->amnesia);
-    write_gauge(
-        out, prefix, "slots_quarantined",
-        "Slots that this node does not serve, because its replica differs from the majority.",
-        sums->quarantined);
+                "Slots in which this node must not vote, because it has lost part of its log.", sums->amnesia);
+    write_gauge(out, prefix, "slots_quarantined",
+                "Slots that this node does not serve, because its replica differs from the majority.",
+                sums->quarantined);
     write_gauge(out, prefix, "slots_diverged",
-                "Slots whose replica on this node was found to differ from the majority.",
-                sums->diverged);
+                "Slots whose replica on this node was found to differ from the majority.", sums->diverged);
     write_gauge(out, prefix, "slots_undecided",
                 "Slots led by this node whose replicas differ without a majority. Appends to them "
                 "are refused.",
@@ -236,9 +218,8 @@ void metrics_write_slots(struct request *req, const char *prefix)
         for (uint32_t j = 0; all[i].leader == node_self(node) && j < all[i].replicas_count; j++) {
             const struct node_replica *replica = &all[i].replicas[j];
             if (replica->node != node_self(node) && !replica->unheard)
-                buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%llu\"} %llu\n",
-                           prefix, i, (unsigned long long)replica->node,
-                           (unsigned long long)replica->lag);
+                buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%llu\"} %llu\n", prefix, i,
+                           (unsigned long long)replica->node, (unsigned long long)replica->lag);
         }
     }
     write_sums(out, prefix, sums, slots);

@@ -1,37 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Operations on the cluster's nodes, shown as jobs named "members-<revision>". They are stored in
- * the table of nodes, with a few earlier ones. Any node can therefore report them, also after a
+ * the member table, with a few earlier ones. Any node can therefore report them, also after a
  * restart. */
 #include <stdio.h>
+#include <stdlib.h>
 
-#include "http/request/json_fields.h"
-#include "http/cluster/handlers.h"
-#include "http/http.h"
-#include "text/jwrite.h"
+#include "http/cluster/job_view.h"
 #include "http/cluster/node_operations.h"
 #include "http/request/reply.h"
 
-#define PREFIX "members-"
-
-bool node_operations_read_id(struct bytes name, uint64_t *ret_revision)
+const char *node_operations_id(struct request *req, uint64_t revision)
 {
-    size_t at = sizeof(PREFIX) - 1;
-    uint64_t revision = 0;
-    if (name.len <= at || name.len > at + 19 || memcmp(name.data, PREFIX, at) != 0)
-        return false;
-    for (; at < name.len; at++) {
-        if (name.data[at] < '0' || name.data[at] > '9')
-            return false;
-        revision = revision * 10 + (uint64_t)(name.data[at] - '0');
-    }
-    *ret_revision = revision;
-    return true;
-}
-
-const char *node_operations_id(uint64_t revision, char text[NODE_OPERATION_ID_BYTES])
-{
-    (void)snprintf(text, NODE_OPERATION_ID_BYTES, PREFIX "%llu", (unsigned long long)revision);
-    return text;
+    char *id = arena_alloc(&req->arena, NODE_JOB_ID_BYTES);
+    snprintf(id, NODE_JOB_ID_BYTES, NODE_OPERATION_PREFIX "%llu", (unsigned long long)revision);
+    return id;
 }
 
 static const char *kind_of(const struct node_operation *operation)
@@ -56,42 +38,9 @@ static const char *kind_of(const struct node_operation *operation)
     return "place_slots";
 }
 
-static const char *state_of(const struct node_operation *operation)
+/* Returns what a running operation waits for: its own node if that is down, else another node that is, else NULL. */
+static const char *wait_of(struct request *req, const struct node_operation *operation)
 {
-    return operation->state == NODE_OPERATION_RUNNING ? "running"
-           : operation->state == NODE_OPERATION_DONE  ? "done"
-                                                      : "cancelled";
-}
-
-/* Computes the progress from the number of slots to move. An operation that moves none is done. */
-static void write_progress(struct request *req, const struct node_operation *operation)
-{
-    struct buf *out = &req->out;
-    bool is_running = operation->state == NODE_OPERATION_RUNNING;
-    uint32_t parts = operation->state == NODE_OPERATION_DONE ? 1000
-                     : !is_running || operation->moves == 0
-                         ? 0
-                         : operation->moves_settled * 1000u / operation->moves;
-    char text[16];
-    snprintf(text, sizeof(text), "%u.%03u", parts / 1000, parts % 1000);
-    jwrite_key(out, "progress");
-    buf_append_string(out, text);
-    uint64_t now_ms = node_time_ms(http_node(req->http));
-    if (is_running && operation->moves_settled > 0 && now_ms > operation->started_ms)
-        jwrite_member_u64(out, "eta_ms",
-                          (now_ms - operation->started_ms) *
-                              (operation->moves - operation->moves_settled) /
-                              operation->moves_settled);
-    else
-        jwrite_member_null(out, "eta_ms");
-}
-
-/* Writes what an operation is waiting for: its own node if that is down, else another node that is.
- */
-static void write_wait(struct request *req, const struct node_operation *operation)
-{
-    if (operation->state != NODE_OPERATION_RUNNING)
-        return;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     const struct node_peer *down = NULL;
@@ -102,116 +51,145 @@ static void write_wait(struct request *req, const struct node_operation *operati
             down = peer;
     }
     if (down == NULL)
-        return;
+        return NULL;
     bool is_refused = down->refusal[0] != '\0';
     char text[sizeof(down->refusal) + 128];
     snprintf(text, sizeof(text), "no connection to node %llu%s: %s%s", (unsigned long long)down->id,
              down->id == operation->node ? "" : ", so operations that involve it are waiting",
              is_refused ? "" : "check that it is running and reachable at ",
              is_refused ? down->refusal : down->address);
-    jwrite_member_text(&req->out, "detail", text);
+    return arena_string(&req->arena, bytes_of_string(text));
 }
 
-void node_operations_write(struct request *req, const struct node_operation *operation)
+static struct job_view view_of(struct request *req, const struct node_operation *operation)
 {
-    struct buf *out = &req->out;
-    char id[NODE_OPERATION_ID_BYTES];
-    jwrite_member_text(out, "id", node_operations_id(operation->revision, id));
-    jwrite_member_text(out, "kind", kind_of(operation));
-    jwrite_member_text(out, "state", state_of(operation));
-    jwrite_member_null(out, "node"); /* the job does not belong to a single node */
-    jwrite_member_null(out, "slot");
-    if (operation->what != NODE_MEMBER_PLAN)
-        jwrite_member_u64(out, "member", operation->node);
-    if (operation->replaced != 0)
-        jwrite_member_u64(out, "replaces", operation->replaced);
-    write_progress(req, operation);
-    jwrite_member_bool(out, "cancellable", operation->state == NODE_OPERATION_RUNNING);
-    jwrite_member_u64(out, "created_at", operation->started_ms);
-    jwrite_member_u64(out, "started_at", operation->started_ms);
-    if (operation->ended_ms == 0)
-        jwrite_member_null(out, "ended_at");
-    else
-        jwrite_member_u64(out, "ended_at", operation->ended_ms);
-    write_wait(req, operation);
-    jwrite_member_u64(out, "items_count", 0);
+    bool has_member = operation->what != NODE_MEMBER_PLAN;
+    bool is_done = operation->state == NODE_OPERATION_DONE;
+    struct job_view view = {
+        .id = node_operations_id(req, operation->revision),
+        .kind = kind_of(operation),
+        .state = is_done ? NODE_JOB_DONE : NODE_JOB_CANCELLED,
+        .slot = -1,
+        .done = is_done,
+        .total = 1,
+        .created_ms = operation->started_ms,
+        .started_ms = operation->started_ms,
+        .ended_ms = operation->ended_ms,
+        .details = JTREE_OBJECT({"member", has_member ? jtree_u64(operation->node) : NULL},
+                                {"replaces", operation->replaced != 0 ? jtree_u64(operation->replaced) : NULL})};
+    if (operation->state != NODE_OPERATION_RUNNING)
+        return view;
+    uint64_t now_ms = node_time_ms(http_node(req->http));
+    view.state = NODE_JOB_RUNNING;
+    view.detail = wait_of(req, operation);
+    view.done = operation->moves_settled;
+    view.total = operation->moves > 0 ? operation->moves : 1;
+    if (view.done > 0 && now_ms > view.started_ms)
+        view.eta_ms = (now_ms - view.started_ms) * (view.total - view.done) / view.done;
+    return view;
+}
+
+/* Returns NULL if the call has failed, or its answer is invalid. */
+static struct node_placement *decode(const struct node_call *call)
+{
+    return call->err != OK || call->answer == NULL ? NULL : node_placement_decode(blob_bytes(call->answer));
+}
+
+/* The same, with the reason in the call. Frees the answer. */
+static struct node_placement *take(struct node_call *call)
+{
+    struct node_placement *placement = decode(call);
+    if (call->err == OK && placement == NULL)
+        call->err = why_set(&call->why, ERR_OUTCOME_UNKNOWN, "the answer of the leader of slot 0 cannot be read");
+    node_call_free_result(call);
+    return placement;
 }
 
 struct node_placement *node_operations_take(struct request *req)
 {
-    struct node_placement *ret =
-        req->call.answer == NULL ? NULL : node_placement_decode(blob_bytes(req->call.answer));
-    blob_unref(req->call.answer);
-    req->call.answer = NULL;
-    return ret;
+    struct node_placement *placement = take(&req->call);
+    if (placement == NULL)
+        reply_call_error(req, &req->call);
+    return placement;
 }
 
 uint64_t node_operations_revision(const struct request *req)
 {
-    struct node_placement *placement =
-        req->call.answer == NULL ? NULL : node_placement_decode(blob_bytes(req->call.answer));
+    struct node_placement *placement = decode(&req->call);
     uint64_t revision = placement == NULL ? 0 : placement->revision;
     free(placement);
     return revision;
 }
 
-static const struct node_operation *find_order(const struct node_placement *placement,
-                                               uint64_t revision)
+/* Returns the operations of a placement, newest first, and then NULL. */
+static const struct node_operation *operation_at(const struct node_placement *placement, uint32_t at)
 {
-    if (placement->operation.state != NODE_OPERATION_NONE &&
-        placement->operation.revision == revision)
+    if (placement->operation.state != NODE_OPERATION_NONE && at-- == 0)
         return &placement->operation;
-    for (uint32_t i = 0; i < placement->earlier_count; i++) {
-        if (placement->earlier[i].revision == revision)
-            return &placement->earlier[i];
-    }
-    return NULL;
+    return at < placement->earlier_count ? &placement->earlier[placement->earlier_count - 1 - at] : NULL;
 }
 
-static void answer(struct request *req)
+static void show(struct request *req)
 {
-    uint64_t revision = 0;
-    struct why why = {.err = OK};
-    if (reply_calls_error(req))
-        return;
     struct node_placement *placement = node_operations_take(req);
-    bool is_order = node_operations_read_id(req->name, &revision);
-    const struct node_operation *operation =
-        placement == NULL || !is_order ? NULL : find_order(placement, revision);
-    enum err err = OK;
+    const struct node_operation *operation;
     if (placement == NULL)
-        err =
-            why_set(&why, ERR_OUTCOME_UNKNOWN, "the answer of the leader of slot 0 cannot be read");
-    else if (operation == NULL)
-        err = why_set(&why, ERR_NOT_FOUND,
-                      "there is no job 'members-%llu'; only the latest operations on nodes are "
-                      "kept, see /v1/jobs",
-                      (unsigned long long)revision);
-    if (err != OK) {
-        reply_problem(req, err, &why);
+        return;
+    for (uint32_t i = 0; (operation = operation_at(placement, i)) != NULL; i++)
+        if (operation->revision == req->number)
+            break;
+    if (operation != NULL) {
+        struct job_view view = view_of(req, operation);
+        job_reply(req, &view);
     } else {
-        buf_put_u8(&req->out, '{');
-        node_operations_write(req, operation);
-        jwrite_member_u64(&req->out, "items_left_out", 0);
-        buf_append_string(&req->out, ",\"items\":[]}");
-        reply_send(req, 200, MEDIA_JSON);
+        struct why why;
+        why_set(&why, ERR_NOT_FOUND, "there is no job '%s'; only the latest operations on nodes are kept, see /v1/jobs",
+                node_operations_id(req, req->number));
+        reply_problem(req, ERR_NOT_FOUND, &why);
     }
     free(placement);
 }
 
-void node_operations_run(struct request *req)
+void node_operations_ask(struct request *req, request_handler *next)
 {
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_PLACEMENT;
-    request_wait_calls(req, &req->call, 1, answer);
+    request_prepare_call(req, &req->call, NODE_CALL_PLACEMENT, 0);
+    request_wait_calls(req, &req->call, 1, next);
 }
 
-void node_operations_cancel_run(struct request *req, uint64_t revision)
+void node_operations_show(struct request *req, uint64_t revision)
+{
+    req->number = revision;
+    node_operations_ask(req, show);
+}
+
+void node_operations_cancel(struct request *req, uint64_t revision)
 {
     const struct node_member_change change = {
         .what = NODE_MEMBER_CANCEL, .id = node_self(http_node(req->http)), .revision = revision};
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_MEMBER;
+    request_prepare_call(req, &req->call, NODE_CALL_MEMBER, 0);
     req->call.command = node_member_encode(&change);
-    request_wait_calls(req, &req->call, 1, answer);
+    req->number = revision;
+    request_wait_calls(req, &req->call, 1, show);
+}
+
+/* Without a leader of slot 0 the operations are unknown, and the reply says so. */
+static void add_to_list(struct request *req)
+{
+    struct job_list *list = req->state;
+    struct node_placement *placement = take(&req->call);
+    const struct node_operation *operation;
+    if (placement == NULL)
+        list->unknown = req->call.why.text;
+    for (uint32_t i = 0; placement != NULL && (operation = operation_at(placement, i)) != NULL; i++) {
+        struct job_view view = view_of(req, operation);
+        job_list_add(req, &view);
+    }
+    free(placement);
+    job_list_continue(req, list);
+}
+
+void node_operations_list(struct request *req, struct job_list *list)
+{
+    req->state = list;
+    node_operations_ask(req, add_to_list);
 }

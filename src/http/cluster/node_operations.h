@@ -5,21 +5,16 @@
 
 #include "http/request/request.h"
 
-enum { NODE_OPERATION_ID_BYTES = 32 };
+#define NODE_OPERATION_PREFIX "members-"
 
-/* Reads "members-12", the operation with revision 12. Returns false if name is not the id of such
- * an operation. */
-bool node_operations_read_id(struct bytes name, uint64_t *ret_revision);
-const char *node_operations_id(uint64_t revision,
-                               char text[NODE_OPERATION_ID_BYTES]); /* returns text */
-/* Writes the members of a job's object into req->out, with the same names as jobs.c. */
-void node_operations_write(struct request *req, const struct node_operation *operation);
-/* Takes the answer of a PLACEMENT or MEMBER call. The caller frees it with free(). Returns NULL if
- * the answer is invalid. */
+/* Returns the id of the operation with this revision, in the request's arena. */
+const char *node_operations_id(struct request *req, uint64_t revision);
+/* Starts a PLACEMENT call, and runs next when it has ended. */
+void node_operations_ask(struct request *req, request_handler *next);
+/* Takes the answer of a PLACEMENT or MEMBER call. The caller frees it with free(). Replies with a problem and returns
+ * NULL if the call has failed or its answer is invalid. */
 struct node_placement *node_operations_take(struct request *req);
-/* The revision of the table of nodes in such an answer, which stays in the request. */
+/* The revision of the member table in such an answer, which stays in the request. */
 uint64_t node_operations_revision(const struct request *req);
-void node_operations_run(struct request *req); /* req->name must be the id of such an operation */
-void node_operations_cancel_run(struct request *req, uint64_t revision);
 
 #endif

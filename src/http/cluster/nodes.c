@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Adds, promotes, drains and removes nodes, and shows where the slots are. A change is stored and
  * answered with 202. It is complete when the placement reports all slots as settled. */
+#include <stdlib.h>
+
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
-#include "http/http.h"
-#include "text/jwrite.h"
+#include "http/cluster/jobs.h"
+#include "text/jtree.h"
 #include "http/cluster/node_operations.h"
 #include "http/request/reply.h"
 
@@ -20,81 +22,42 @@ static const char *state_name(const struct node_placed *node)
     }
 }
 
-static void write_ids(struct buf *out, const char *name, const node_id *ids, uint8_t count)
+static json_t *placed_json(const struct node_placed *node)
 {
-    jwrite_key(out, name);
-    buf_put_u8(out, '[');
-    for (uint8_t i = 0; i < count; i++) {
-        jwrite_comma(out);
-        jwrite_u64(out, ids[i]);
-    }
-    buf_put_u8(out, ']');
+    return JTREE_OBJECT({"id", jtree_u64(node->id)}, {"state", jtree_text(state_name(node))},
+                        {"learner", json_boolean(node->learner)}, {"zone", jtree_text(node->zone)},
+                        {"slots_before", jtree_u64(node->slots_before)}, {"slots_after", jtree_u64(node->slots_after)});
 }
 
-static void write_placed(struct buf *out, const struct node_placed *node)
+static json_t *placement_json(const struct node_placement *placement, const char *job)
 {
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "id", node->id);
-    jwrite_member_text(out, "state", state_name(node));
-    jwrite_member_bool(out, "learner", node->learner);
-    jwrite_member_text(out, "zone", node->zone);
-    jwrite_member_u64(out, "slots_before", node->slots_before);
-    jwrite_member_u64(out, "slots_after", node->slots_after);
-    buf_put_u8(out, '}');
-}
-
-static void write_placement(struct buf *out, const struct node_placement *placement)
-{
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "revision", placement->revision);
-    jwrite_member_u64(out, "replica_count", placement->replica_count);
-    jwrite_member_bool(out, "done", placement->settled == placement->slots);
-    char id[NODE_OPERATION_ID_BYTES];
-    if (placement->operation.state == NODE_OPERATION_NONE)
-        jwrite_member_null(out, "job");
-    else
-        jwrite_member_text(out, "job", node_operations_id(placement->operation.revision, id));
-    jwrite_member_u64(out, "feature_level", placement->feature_level);
-    jwrite_key(out, "slots");
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "total", placement->slots);
-    jwrite_member_u64(out, "settled", placement->settled);
-    buf_append_string(out, "},\"nodes\":[");
+    json_t *nodes = json_array(), *moves = json_array();
     for (uint32_t i = 0; i < placement->nodes_count; i++)
-        write_placed(out, &placement->nodes[i]);
-    buf_append_string(out, "],\"moves\":[");
+        json_array_append_new(nodes, placed_json(&placement->nodes[i]));
     for (uint32_t i = 0; i < placement->moves_count; i++) {
         const struct node_move *move = &placement->moves[i];
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "slot", move->slot);
-        write_ids(out, "from", move->from, move->from_count);
-        write_ids(out, "to", move->to, move->to_count);
-        buf_put_u8(out, '}');
+        json_array_append_new(moves, JTREE_OBJECT({"slot", jtree_u64(move->slot)},
+                                                  {"from", jtree_u64s(move->from, move->from_count)},
+                                                  {"to", jtree_u64s(move->to, move->to_count)}));
     }
-    buf_append_string(out, "]}");
+    json_t *slots = JTREE_OBJECT({"total", jtree_u64(placement->slots)}, {"settled", jtree_u64(placement->settled)});
+    return JTREE_OBJECT(
+        {"revision", jtree_u64(placement->revision)}, {"replica_count", jtree_u64(placement->replica_count)},
+        {"done", json_boolean(placement->settled == placement->slots)}, {"job", jtree_nonempty(job)},
+        {"feature_level", jtree_u64(placement->feature_level)}, {"slots", slots}, {"nodes", nodes}, {"moves", moves});
 }
 
-static void answer(struct request *req, unsigned status)
+static void answer(struct request *req, int status)
 {
-    if (reply_calls_error(req))
-        return;
     struct node_placement *placement = node_operations_take(req);
-    if (placement == NULL) {
-        struct why why;
-        why_set(&why, ERR_OUTCOME_UNKNOWN, "the answer of the leader of slot 0 cannot be read");
-        reply_problem(req, ERR_OUTCOME_UNKNOWN, &why);
+    if (placement == NULL)
         return;
-    }
-    if (status == 202 && placement->operation.state == NODE_OPERATION_RUNNING) {
-        char location[sizeof("/v1/jobs/") + NODE_OPERATION_ID_BYTES] = "/v1/jobs/";
-        (void)node_operations_id(placement->operation.revision, location + strlen(location));
-        reply_header(req, "Location", arena_string(&req->arena, bytes_of_string(location)));
-    }
-    write_placement(&req->out, placement);
+    const struct node_operation *operation = &placement->operation;
+    const char *job = operation->state == NODE_OPERATION_NONE ? NULL : node_operations_id(req, operation->revision);
+    if (status == 202 && operation->state == NODE_OPERATION_RUNNING)
+        jobs_set_location(req, job);
+    reply_json_take(req, status, placement_json(placement, job));
     free(placement);
-    reply_send(req, status, MEDIA_JSON);
 }
 
 static void planned(struct request *req)
@@ -106,16 +69,14 @@ static void changed(struct request *req)
 {
     struct node_cluster *cluster = req->state;
     node_get_cluster(http_node(req->http), cluster);
-    if (req->call.err == OK && cluster->revision < node_operations_revision(req) &&
-        request_wait_seen(req, changed))
+    if (req->call.err == OK && cluster->revision < node_operations_revision(req) && request_wait_seen(req, changed))
         return;
     answer(req, 202);
 }
 
 static void request_change(struct request *req, const struct node_member_change *change)
 {
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_MEMBER;
+    request_prepare_call(req, &req->call, NODE_CALL_MEMBER, 0);
     req->call.command = node_member_encode(change);
     req->state = arena_alloc(&req->arena, sizeof(struct node_cluster));
     request_wait_calls(req, &req->call, 1, change->dry_run ? planned : changed);
@@ -136,9 +97,8 @@ static enum err read_add(struct request *req, struct node_member_change *change,
     if (err == OK)
         err = json_fields_text(body, "address", change->address, sizeof(change->address), why);
     if (err == OK && change->address[0] == '\0')
-        err = why_set(
-            why, ERR_BAD_PARAMETER,
-            "'address' is needed: the host:port at which the new node listens for other nodes");
+        err = why_set(why, ERR_BAD_PARAMETER,
+                      "'address' is needed: the host:port at which the new node listens for other nodes");
     if (err == OK)
         err = json_fields_text(body, "zone", change->zone, sizeof(change->zone), why);
     if (err == OK)
@@ -146,8 +106,7 @@ static enum err read_add(struct request *req, struct node_member_change *change,
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change->dry_run, why);
     if (err == OK && change->learner && replaces != 0)
-        err = why_set(why, ERR_BAD_PARAMETER,
-                      "a learner cannot replace a node, because it holds no voting replicas");
+        err = why_set(why, ERR_BAD_PARAMETER, "a learner cannot replace a node, because it holds no voting replicas");
     change->id = (node_id)id;
     change->replaces = (node_id)replaces;
     return err;
@@ -175,8 +134,7 @@ static void change_one(struct request *req, enum node_member_what what)
     if (err == OK && query_has(&req->query, "dry_run"))
         err = query_bool(&req->query, "dry_run", &change.dry_run, &why);
     if (err == OK && (req->number == 0 || req->number > UINT16_MAX))
-        err =
-            why_set(&why, ERR_NOT_FOUND, "there is no node %llu", (unsigned long long)req->number);
+        err = why_set(&why, ERR_NOT_FOUND, "there is no node %llu", (unsigned long long)req->number);
     if (err != OK)
         reply_problem(req, err, &why);
     else
@@ -205,9 +163,7 @@ void nodes_remove_run(struct request *req)
 
 void placement_run(struct request *req)
 {
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_PLACEMENT;
-    request_wait_calls(req, &req->call, 1, planned);
+    node_operations_ask(req, planned);
 }
 
 void upgrade_finalize_run(struct request *req)

@@ -5,8 +5,7 @@
 
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
-#include "http/http.h"
-#include "text/jwrite.h"
+#include "text/jtree.h"
 #include "http/request/reply.h"
 
 struct fault {
@@ -30,37 +29,21 @@ static void write_compacted(struct buf *out, uint32_t slot, const struct node_ad
 {
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "slot", slot);
-        jwrite_member_u64(out, "node", item->node);
         bool has_answered = item->first_before != 0;
-        jwrite_member_known(out, "first_index_before", has_answered, item->first_before);
-        jwrite_member_known(out, "first_index_after", has_answered, item->first_after);
-        jwrite_member_known(out, "applied_index", has_answered, item->applied);
-        if (item->skipped_reason[0] == '\0')
-            jwrite_member_null(out, "skipped_reason");
-        else
-            jwrite_member_text(out, "skipped_reason", item->skipped_reason);
-        buf_put_u8(out, '}');
+        jtree_append_take(out, JTREE_OBJECT({"slot", jtree_u64(slot)}, {"node", jtree_u64(item->node)},
+                                            {"first_index_before", jtree_known(has_answered, item->first_before)},
+                                            {"first_index_after", jtree_known(has_answered, item->first_after)},
+                                            {"applied_index", jtree_known(has_answered, item->applied)},
+                                            {"skipped_reason", jtree_nonempty(item->skipped_reason)}));
     }
 }
 
 static void write_collected(struct buf *out, uint32_t slot, const struct node_admin *admin)
 {
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "slot", slot);
-    jwrite_member_u64(out, "floor_before", admin->floor_before);
-    jwrite_member_u64(out, "floor_after", admin->floor_after);
-    jwrite_member_u64(out, "removed", admin->removed);
-    jwrite_key(out, "held_by");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < admin->held_by_count; i++) {
-        jwrite_comma(out);
-        jwrite_u64(out, admin->held_by[i]);
-    }
-    buf_append_string(out, "]}");
+    jtree_append_take(out, JTREE_OBJECT({"slot", jtree_u64(slot)}, {"floor_before", jtree_u64(admin->floor_before)},
+                                        {"floor_after", jtree_u64(admin->floor_after)},
+                                        {"removed", jtree_u64(admin->removed)},
+                                        {"held_by", jtree_u64s(admin->held_by, admin->held_by_count)}));
 }
 
 static void finish(struct request *req)
@@ -70,11 +53,8 @@ static void finish(struct request *req)
     buf_append_string(out, "],\"failed\":[");
     for (uint32_t i = 0; i < order->faults_count; i++) {
         const struct fault *fault = &order->faults[i];
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "slot", fault->slot);
-        reply_problem_members(out, fault->err, &fault->why);
-        buf_put_u8(out, '}');
+        json_t *json = JTREE_OBJECT({"slot", jtree_u64(fault->slot)});
+        jtree_append_take(out, reply_add_problem(json, fault->err, &fault->why));
     }
     buf_append_string(out, "]}");
     reply_send(req, 200, MEDIA_JSON);
@@ -112,11 +92,13 @@ static void order_some(struct request *req)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
-        request_prepare_read(req, &calls[i], order->at + i, NODE_LINEARIZABLE);
-        calls[i].kind = order->kind;
-        calls[i].through_index = order->through_index;
-        calls[i].keep = order->keep;
-        calls[i].force_floor = order->force_floor;
+        request_prepare_call(req, &calls[i], order->kind, order->at + i);
+        if (order->kind == NODE_CALL_COMPACT) {
+            calls[i].compact.through_index = order->through_index;
+            calls[i].compact.keep = order->keep;
+        } else {
+            calls[i].collect.force_floor = order->force_floor;
+        }
     }
     order->at += count;
     request_wait_calls(req, calls, count, some_done);
@@ -144,8 +126,7 @@ static void compact(struct request *req, bool is_one_slot)
     order->at = is_one_slot ? req->slot : 0;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_number(body, "through_index", 1, HTTP_MAX_INTEGER, &order->through_index,
-                                 NULL, &why);
+        err = json_fields_number(body, "through_index", 1, HTTP_MAX_INTEGER, &order->through_index, NULL, &why);
     if (err == OK)
         err = json_fields_number(body, "keep", 0, HTTP_MAX_INTEGER, &order->keep, NULL, &why);
     if (err != OK)
@@ -190,13 +171,9 @@ static void full_sync_done(struct request *req)
 {
     if (reply_calls_error(req))
         return;
-    free(req->call.admin);
-    buf_put_u8(&req->out, '{');
-    jwrite_member_u64(&req->out, "slot", req->slot);
-    jwrite_member_u64(&req->out, "node", req->call.to);
-    jwrite_member_bool(&req->out, "accepted", true);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 202, MEDIA_JSON);
+    reply_json_take(req, 202,
+                    JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"node", jtree_u64(req->call.full_sync.node)},
+                                 {"accepted", json_true()}));
 }
 
 void full_sync_run(struct request *req)
@@ -214,20 +191,31 @@ void full_sync_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_FULL_SYNC;
-    req->call.to = (node_id)to;
+    request_prepare_call(req, &req->call, NODE_CALL_FULL_SYNC, req->slot);
+    req->call.full_sync.node = (node_id)to;
     request_wait_calls(req, &req->call, 1, full_sync_done);
 }
 
 /* ---- configuration ----------------------------------------------------------------------------------- */
 void config_run(struct request *req)
 {
-    if (!http_write_config(req->http, &req->out)) {
+    json_t *values = json_array();
+    mutex_lock(&req->http->config_lock);
+    for (uint32_t i = 0; i < req->http->options.config_count; i++) {
+        const struct http_config_value *value = &req->http->options.config[i];
+        json_t *later = value->after_restart == NULL ? NULL : jtree_text(value->after_restart);
+        json_array_append_new(values, JTREE_OBJECT({"key", jtree_text(value->key)}, {"value", jtree_text(value->value)},
+                                                   {"source", jtree_text(value->source)},
+                                                   {"reloadable", json_boolean(value->is_reloadable)},
+                                                   {"after_restart", later}));
+    }
+    mutex_unlock(&req->http->config_lock);
+    if (json_array_size(values) == 0) {
+        json_decref(values);
         struct why why;
         why_set(&why, ERR_NOT_SUPPORTED, "the configuration is not available");
         reply_problem(req, ERR_NOT_SUPPORTED, &why);
         return;
     }
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"values", values}));
 }

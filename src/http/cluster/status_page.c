@@ -2,6 +2,8 @@
 /* The status page. The build embeds the files of src/http/ui into the program. The page uses the
  * same API as other clients. It loads nothing from other servers, and the content policy enforces
  * that. */
+#include <stdio.h>
+
 #include "base/hash.h"
 #include "http/cluster/handlers.h"
 #include "http/request/reply.h"
@@ -24,8 +26,7 @@ static const char content_policy[] =
 
 static void send_file(struct request *req, const struct ui_file *file)
 {
-    snprintf(req->etag, sizeof(req->etag), "\"%016llx\"",
-             (unsigned long long)hash64_of(file->content, 0));
+    snprintf(req->etag, sizeof(req->etag), "\"%016llx\"", (unsigned long long)hash64_of(file->content, 0));
     reply_header(req, "Content-Security-Policy", content_policy);
     reply_header(req, "X-Content-Type-Options", "nosniff");
     reply_header(req, "Referrer-Policy", "no-referrer");

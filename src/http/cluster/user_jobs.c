@@ -3,31 +3,32 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
-#include "http/http.h"
+#include "http/cluster/job_view.h"
+#include "http/request/access.h"
+#include "http/request/confirmations.h"
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
+#include "sys/clock.h"
 #include "sys/random.h"
-#include "text/jwrite.h"
 
-#define PREFIX "user-"
-enum { ID_DIGITS = 16, LISTED_MAX = 100, SHOWN_SLOTS_MAX = 64 };
+enum { LISTED_MAX = 100, SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 2000 };
 enum state { RUNNING, DONE, CANCELLED, STATES }; /* as in struct msg_user_deletion */
 
 /* A job with the sums of its parts in the slots. */
 struct job {
     struct msg_user_deletion
-        first;              /* the first part that was found; its strings are in the arena */
+        first;              /* the first part that was found, or the first running one; its strings are in the arena */
     uint32_t parts[STATES]; /* number of slots by the state of their part */
-    struct bytes from_uid;  /* as long as a slot knows it */
     uint64_t deletes, messages, began_ms, ended_ms;
 };
 
 /* A slot that has not finished its part. */
 struct open_part {
     uint32_t slot;
-    uint64_t index; /* the last delete so far, or the beginning of the job */
+    uint64_t index; /* the last delete in the slot so far, or the beginning of the job */
 };
 
 struct user_jobs {
@@ -37,26 +38,19 @@ struct user_jobs {
     uint32_t count, capacity, last;
     struct open_part open[SHOWN_SLOTS_MAX]; /* with id */
     uint32_t open_count;
-    uint32_t unread;        /* slots that could not be read */
-    struct node_call fault; /* the first of their calls */
-    request_handler *next;
+    uint32_t unread;          /* slots that could not be read */
+    struct node_call fault;   /* the first of their calls */
+    struct job_list *list;    /* without id */
+    request_handler *allowed; /* of user_jobs_check_access */
+    /* With id: */
+    struct confirmations confirmations;
+    uint64_t until_ms, pause_ms; /* of wait=confirmed; 0: it does not wait */
 };
 
 void user_jobs_name(char ret_id[NODE_JOB_ID_BYTES])
 {
-    (void)snprintf(ret_id, NODE_JOB_ID_BYTES, PREFIX "%016llx", (unsigned long long)random_u64());
-}
-
-bool user_jobs_is_id(struct bytes name)
-{
-    size_t len = sizeof(PREFIX) - 1;
-    if (name.len != len + ID_DIGITS || memcmp(name.data, PREFIX, len) != 0)
-        return false;
-    for (size_t i = len; i < name.len; i++) {
-        if (memchr("0123456789abcdef", name.data[i], 16) == NULL)
-            return false;
-    }
-    return true;
+    (void)snprintf(ret_id, NODE_JOB_ID_BYTES, USER_JOBS_PREFIX "%0*llx", USER_JOBS_DIGITS,
+                   (unsigned long long)random_u64());
 }
 
 /* ---- reading ---------------------------------------------------------------------------------- */
@@ -64,10 +58,8 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
 {
     const struct user_jobs *jobs = (const struct user_jobs *)scan;
     (void)limit;
-    *ret = (struct msg_query){.kind = MSG_QUERY_USER_DELETIONS,
-                              .slot = slot,
-                              .names = &jobs->id,
-                              .names_count = jobs->id.len > 0};
+    *ret = (struct msg_query){
+        .kind = MSG_QUERY_USER_DELETIONS, .slot = slot, .names = &jobs->id, .names_count = jobs->id.len > 0};
 }
 
 static void make_room(struct request *req, struct user_jobs *jobs)
@@ -81,8 +73,7 @@ static void make_room(struct request *req, struct user_jobs *jobs)
 }
 
 /* Most slots have the same jobs in the same order, so the search begins after the last one that was found. */
-static struct job *find(struct request *req, struct user_jobs *jobs,
-                        const struct msg_user_deletion *part)
+static struct job *find(struct request *req, struct user_jobs *jobs, const struct msg_user_deletion *part)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
         uint32_t at = (jobs->last + 1 + i) % jobs->count;
@@ -97,9 +88,8 @@ static struct job *find(struct request *req, struct user_jobs *jobs,
     struct job *job = &jobs->jobs[jobs->last];
     *job = (struct job){.first = *part, .began_ms = part->began_ms};
     job->first.job = arena_copy(&req->arena, part->job);
-    job->first.operator_name = arena_copy(&req->arena, part->operator_name);
-    job->first.reason = arena_copy(&req->arena, part->reason);
-    job->first.channel_prefix = arena_copy(&req->arena, part->channel_prefix);
+    fields_keep(&req->arena, delete_origin_fields(&job->first.origin));
+    fields_keep(&req->arena, selection_fields(&job->first.selection));
     return job;
 }
 
@@ -110,15 +100,28 @@ static void add(struct request *req, struct user_jobs *jobs, const struct msg_us
     job->parts[part->state]++;
     job->deletes += part->deletes;
     job->messages += part->messages;
-    if (job->from_uid.len == 0)
-        job->from_uid = arena_copy(&req->arena, part->from_uid);
+    if (job->first.state != RUNNING && part->state == RUNNING) { /* it still has the names */
+        job->first.state = RUNNING;
+        job->first.selection = part->selection;
+        fields_keep(&req->arena, selection_fields(&job->first.selection));
+    }
     if (part->began_ms < job->began_ms)
         job->began_ms = part->began_ms;
     if (part->ended_ms > job->ended_ms)
         job->ended_ms = part->ended_ms;
     if (jobs->id.len > 0 && part->state == RUNNING && jobs->open_count < SHOWN_SLOTS_MAX)
-        jobs->open[jobs->open_count++] = (struct open_part){
-            part->slot, part->last_index > 0 ? part->last_index : part->log_index};
+        jobs->open[jobs->open_count++] =
+            (struct open_part){part->slot, part->last_index > 0 ? part->last_index : part->log_index};
+}
+
+/* A token for a prefix sees the jobs that it has begun. For it, there are no others. */
+static bool is_visible(struct request *req, const struct msg_user_deletion *part)
+{
+    if (access_is_unlimited(req))
+        return true;
+    bool has_channels = (part->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0;
+    return bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) && !part->blocks &&
+           (!has_channels || access_check_selection(req, &part->selection, NULL) == OK);
 }
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
@@ -134,19 +137,20 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    for (uint32_t i = 0; err == OK && i < answer.user_deletions.count; i++)
-        add(req, jobs, &answer.user_deletions.items[i]);
+    for (uint32_t i = 0; err == OK && i < answer.user_deletions.count; i++) {
+        const struct msg_user_deletion *part = &answer.user_deletions.items[i];
+        if (!is_visible(req, part))
+            continue;
+        add(req, jobs, part);
+        /* Its beginning counts too: the user may have deleted other messages shortly before. */
+        confirmations_add(req, &jobs->confirmations, &answer.consumers, &part->selection,
+                          part->state == RUNNING ? UINT64_MAX : MAX(part->log_index, part->last_index));
+    }
     arena_done(&arena);
     return err;
 }
 
-static void finish(struct request *req)
-{
-    const struct user_jobs *jobs = req->state;
-    jobs->next(req);
-}
-
-static void read_jobs(struct request *req, struct bytes id, request_handler *next)
+static struct user_jobs *prepare(struct request *req, struct bytes id, request_handler *finish)
 {
     struct user_jobs *jobs = req->state = arena_zero(&req->arena, sizeof(*jobs));
     jobs->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
@@ -157,110 +161,124 @@ static void read_jobs(struct request *req, struct bytes id, request_handler *nex
                                     .finish = finish,
                                     .takes_errors = true};
     jobs->id = id;
-    jobs->next = next;
     req->is_long = true; /* the deletes of a running job are counted in the delete log */
+    return jobs;
+}
+
+static void read_jobs(struct request *req, struct bytes id, struct job_list *list, request_handler *finish)
+{
+    prepare(req, id, finish)->list = list;
     slot_scan_start(req);
 }
 
-void user_jobs_read(struct request *req, request_handler *next)
+/* ---- views ------------------------------------------------------------------------------------ */
+static uint32_t parts_known(const struct job *job)
 {
-    read_jobs(req, BYTES_NONE, next);
+    return job->parts[RUNNING] + job->parts[DONE] + job->parts[CANCELLED];
 }
 
-/* ---- writing ---------------------------------------------------------------------------------- */
-static const char *state_of(const struct user_jobs *jobs, const struct job *job)
+static enum node_job_state state_of(const struct user_jobs *jobs, const struct job *job)
 {
-    uint32_t known = job->parts[RUNNING] + job->parts[DONE] + job->parts[CANCELLED];
-    return job->parts[RUNNING] > 0 || jobs->unread > 0 ? "running"
-           : job->parts[CANCELLED] > 0                 ? "cancelled"
-           : known < jobs->scan.end                    ? "failed" /* write_detail says why */
-                                                       : "done";
-}
-
-static void write_text(struct buf *out, const char *name, struct bytes text)
-{
-    if (text.len == 0)
-        jwrite_member_null(out, name);
-    else
-        jwrite_member_string(out, name, text);
+    return job->parts[RUNNING] > 0 || jobs->unread > 0 ? NODE_JOB_RUNNING
+           : job->parts[CANCELLED] > 0                 ? NODE_JOB_CANCELLED
+           : parts_known(job) < jobs->scan.end         ? NODE_JOB_FAILED /* detail_of says why */
+                                                       : NODE_JOB_DONE;
 }
 
 /* A slot without a record of the job: the request that began it did not reach the slot, or the record has expired. */
-static void write_detail(struct buf *out, const struct user_jobs *jobs, const struct job *job)
+static const char *detail_of(struct request *req, const struct user_jobs *jobs, const struct job *job)
 {
-    uint32_t known = job->parts[RUNNING] + job->parts[DONE] + job->parts[CANCELLED];
+    uint32_t known = parts_known(job);
     char text[sizeof(jobs->fault.why.text) + 128];
     if (jobs->unread > 0)
-        snprintf(text, sizeof(text), "%u slots cannot be read, such as slot %u: %s", jobs->unread,
-                 jobs->fault.slot, jobs->fault.why.text);
+        snprintf(text, sizeof(text), "%u slots cannot be read, such as slot %u: %s", jobs->unread, jobs->fault.slot,
+                 jobs->fault.why.text);
     else if (known < jobs->scan.end)
         snprintf(text, sizeof(text),
                  "%u of %u slots have no record of the job: it did not begin there, or the record "
                  "has expired",
                  jobs->scan.end - known, jobs->scan.end);
     else
-        return;
-    jwrite_member_text(out, "detail", text);
+        return NULL;
+    return arena_string(&req->arena, bytes_of_string(text));
 }
 
-static void write_head(struct buf *out, const struct user_jobs *jobs, const struct job *job)
+/* null, a name, or a list of several. */
+static json_t *users_json(const struct selection *selected)
 {
-    const struct msg_user_deletion *first = &job->first;
-    const char *state = state_of(jobs, job);
-    bool is_running = strcmp(state, "running") == 0;
-    uint32_t done = job->parts[DONE] * 1000u / jobs->scan.end;
-    jwrite_member_string(out, "id", first->job);
-    jwrite_member_text(out, "kind", "delete_user");
-    jwrite_member_text(out, "state", state);
-    jwrite_member_null(out, "node"); /* the job does not belong to a single node */
-    jwrite_member_null(out, "slot");
-    write_text(out, "from_uid", job->from_uid);
-    jwrite_member_u64(out, "messages", job->messages);
-    jwrite_member_u64(out, "deletes", job->deletes);
-    jwrite_member_string(out, "operator", first->operator_name);
-    jwrite_member_string(out, "reason", first->reason);
-    if (first->before_ms != 0)
-        jwrite_member_u64(out, "before", first->before_ms);
-    if (first->channel_types != 0)
-        jwrite_member_u64(out, "channel_type", first->channel_types - 1);
-    if (first->channel_prefix.len > 0)
-        jwrite_member_string(out, "channel_prefix", first->channel_prefix);
-    jwrite_key(out, "progress");
-    buf_printf(out, "%u.%03u", done / 1000, done % 1000);
-    jwrite_member_null(out, "eta_ms");
-    jwrite_member_bool(out, "cancellable", is_running);
-    jwrite_member_u64(out, "created_at", job->began_ms);
-    jwrite_member_u64(out, "started_at", job->began_ms);
-    jwrite_member_known(out, "ended_at", !is_running, job->ended_ms);
-    write_detail(out, jobs, job);
-    jwrite_member_u64(out, "items_count", job->parts[RUNNING]);
+    if (selection_count_users(selected) < 2)
+        return selected->from_uid.len > 0 ? jtree_bytes(selected->from_uid) : json_null();
+    json_t *list = json_array();
+    for (struct bytes users = selected->from_uid, name; selection_next_user(&users, &name);)
+        json_array_append_new(list, jtree_bytes(name));
+    return list;
+}
+
+/* null if the job has ended and no longer has the name; NULL if it never had one. */
+static json_t *name_json(struct bytes name, bool is_withheld)
+{
+    return name.len > 0 ? jtree_bytes(name) : is_withheld ? json_null() : NULL;
+}
+
+static json_t *details_of(const struct job *job)
+{
+    const struct selection *selected = &job->first.selection;
+    bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
+    struct fields given = delete_origin_given(&job->first.origin);
+    json_t *ret = JTREE_OBJECT(
+        {"from_uid", has_users ? users_json(selected) : NULL}, {"messages", jtree_u64(job->messages)},
+        {"deletes", jtree_u64(job->deletes)},
+        {"before", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
+        {"channel_type", selected->channel_types != 0 ? jtree_u64(selected->channel_types - 1) : NULL},
+        {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
+        {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
+        {"forget_channels", selected->forget_channels ? json_true() : NULL});
+    for (uint32_t i = 0; i < given.count; i++)
+        json_object_set_new(ret, given.table[i].name, jtree_bytes(*fields_bytes(given, i)));
+    return ret;
+}
+
+static struct job_view view_of(struct request *req, const struct user_jobs *jobs, const struct job *job)
+{
+    enum node_job_state state = state_of(jobs, job);
+    return (struct job_view){.id = arena_string(&req->arena, job->first.job),
+                             .kind = "delete_user",
+                             .state = state,
+                             .slot = -1,
+                             .done = job->parts[DONE],
+                             .total = jobs->scan.end,
+                             .created_ms = job->began_ms,
+                             .started_ms = job->began_ms,
+                             .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,
+                             .detail = detail_of(req, jobs, job),
+                             .details = details_of(job),
+                             .items_count = job->parts[RUNNING]};
 }
 
 static int newest_first(const void *a, const void *b)
 {
     const struct job *x = a, *y = b;
-    return x->began_ms == y->began_ms  ? bytes_compare(x->first.job, y->first.job)
-           : x->began_ms > y->began_ms ? -1
-                                       : 1;
+    return x->began_ms == y->began_ms ? bytes_compare(x->first.job, y->first.job) : x->began_ms > y->began_ms ? -1 : 1;
 }
 
-bool user_jobs_write(struct request *req, const struct user_jobs *jobs)
+static void add_to_list(struct request *req)
 {
-    uint32_t shown = jobs->count < LISTED_MAX ? jobs->count : LISTED_MAX;
+    const struct user_jobs *jobs = req->state;
     if (jobs->count > 0)
         qsort(jobs->jobs, jobs->count, sizeof(*jobs->jobs), newest_first);
-    for (uint32_t i = 0; i < shown; i++) {
-        jwrite_comma(&req->out);
-        buf_put_u8(&req->out, '{');
-        write_head(&req->out, jobs, &jobs->jobs[i]);
-        buf_put_u8(&req->out, '}');
+    for (uint32_t i = 0; i < jobs->count && i < LISTED_MAX; i++) {
+        struct job_view view = view_of(req, jobs, &jobs->jobs[i]);
+        job_list_add(req, &view);
     }
-    return shown < jobs->count;
+    jobs->list->has_more |= jobs->count > LISTED_MAX;
+    if (jobs->unread > 0)
+        jobs->list->unknown = jobs->fault.why.text;
+    job_list_continue(req, jobs->list);
 }
 
-const char *user_jobs_unknown(const struct user_jobs *jobs)
+void user_jobs_list(struct request *req, struct job_list *list)
 {
-    return jobs->unread == 0 ? NULL : jobs->fault.why.text;
+    read_jobs(req, BYTES_NONE, list, add_to_list);
 }
 
 /* ---- a single job ----------------------------------------------------------------------------- */
@@ -274,78 +292,120 @@ static bool is_missing(struct request *req, const struct user_jobs *jobs)
         return true;
     }
     struct why why;
-    why_set(&why, ERR_NOT_FOUND, "there is no job '%.*s'; the records of old ones expire",
-            (int)req->name.len, (const char *)req->name.data);
+    why_set(&why, ERR_NOT_FOUND, "there is no job '%.*s'; the records of old ones expire", (int)req->name.len,
+            (const char *)req->name.data);
     reply_problem(req, ERR_NOT_FOUND, &why);
     return true;
 }
 
-/* Writes which nodes have applied the deletes of a slot so far. Frees the call's answer. */
-static void write_open_part(struct buf *out, const struct open_part *part, struct node_call *call)
+static void access_read(struct request *req)
 {
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "slot", part->slot);
-    jwrite_member_text(out, "result", "running");
-    if (call->err == OK)
-        jwrite_member_null(out, "reason");
-    else
-        jwrite_member_text(out, "reason", err_slug(call->err));
-    jwrite_key(out, "nodes");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; call->err == OK && i < call->admin->items_count; i++) {
-        const struct node_admin_item *item = &call->admin->items[i];
-        bool is_pending = item->unheard || item->applied < part->index;
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "node", item->node);
-        jwrite_member_text(out, "result", is_pending ? "pending" : "applied");
-        if (is_pending && item->skipped_reason[0] != '\0')
-            jwrite_member_text(out, "reason", item->skipped_reason);
-        else
-            jwrite_member_null(out, "reason");
-        buf_put_u8(out, '}');
+    const struct user_jobs *jobs = req->state;
+    if (!is_missing(req, jobs))
+        jobs->allowed(req);
+}
+
+void user_jobs_check_access(struct request *req, request_handler *next)
+{
+    if (access_is_unlimited(req)) {
+        next(req);
+        return;
     }
-    buf_append_string(out, "]}");
-    free(call->admin);
-    call->admin = NULL;
+    prepare(req, req->name, access_read)->allowed = next;
+    slot_scan_start(req);
+}
+
+/* Fills the item of a slot, and one for each node: whether it has applied the deletes so far. Returns their number.
+ * Frees the call's answer. */
+static uint32_t fill_items(const struct open_part *part, struct node_call *call, struct node_job_item *items)
+{
+    uint32_t count = 1;
+    items[0] = (struct node_job_item){.slot = part->slot, .result = "running"};
+    if (call->err != OK)
+        snprintf(items[0].reason, sizeof(items[0].reason), "%s", err_slug(call->err));
+    for (uint32_t i = 0; call->err == OK && i < call->admin->items_count; i++) {
+        const struct node_admin_item *replica = &call->admin->items[i];
+        bool is_pending = replica->unheard || replica->applied < part->index;
+        struct node_job_item *item = &items[count++];
+        *item = (struct node_job_item){
+            .slot = part->slot, .node = replica->node, .result = is_pending ? "pending" : "applied"};
+        if (is_pending)
+            snprintf(item->reason, sizeof(item->reason), "%s", replica->skipped_reason);
+    }
+    node_call_free_result(call);
+    return count;
 }
 
 static void show(struct request *req)
 {
     const struct user_jobs *jobs = req->state;
-    struct buf *out = &req->out;
-    buf_put_u8(out, '{');
-    write_head(out, jobs, &jobs->jobs[0]);
-    jwrite_member_u64(out, "items_left_out", jobs->jobs[0].parts[RUNNING] - jobs->open_count);
-    jwrite_key(out, "items");
-    buf_put_u8(out, '[');
+    struct job_view view = view_of(req, jobs, &jobs->jobs[0]);
+    size_t most = jobs->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
+    struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));
     for (uint32_t i = 0; i < jobs->open_count; i++)
-        write_open_part(out, &jobs->open[i], &req->calls[i]);
-    buf_append_string(out, "]}");
-    reply_send(req, 200, MEDIA_JSON);
+        view.items_shown += fill_items(&jobs->open[i], &req->calls[i], items + view.items_shown);
+    view.items = items;
+    view.items_left_out = view.items_count - jobs->open_count;
+    json_object_update_new(view.details, confirmations_json(&jobs->confirmations));
+    job_reply(req, &view);
+}
+
+static void job_read(struct request *req);
+
+static void read_again(struct request *req)
+{
+    const struct user_jobs *last = req->state;
+    struct user_jobs *jobs = prepare(req, req->name, job_read);
+    jobs->until_ms = last->until_ms;
+    jobs->pause_ms = MIN(2 * last->pause_ms, LONGEST_PAUSE_MS); /* each look reads all slots */
+    slot_scan_start(req);
 }
 
 static void job_read(struct request *req)
 {
-    const struct user_jobs *jobs = req->state;
+    struct user_jobs *jobs = req->state;
     if (is_missing(req, jobs))
         return;
+    enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
+    uint64_t now_ms = clock_mono_ms();
+    if (state == NODE_JOB_RUNNING || parts_known(&jobs->jobs[0]) < jobs->scan.end)
+        confirmations_doubt(&jobs->confirmations);
+    if (jobs->confirmations.has_pending && state != NODE_JOB_FAILED && now_ms < jobs->until_ms &&
+        !http_is_stopping(req->http)) {
+        request_wait_until(req, MIN(now_ms + jobs->pause_ms, jobs->until_ms), read_again);
+        return;
+    }
     if (jobs->open_count == 0) {
         show(req);
         return;
     }
     struct node_call *calls = arena_alloc(&req->arena, jobs->open_count * sizeof(*calls));
-    for (uint32_t i = 0; i < jobs->open_count; i++) {
-        request_prepare_read(req, &calls[i], jobs->open[i].slot, NODE_LINEARIZABLE);
-        calls[i].kind = NODE_CALL_REPLICAS;
-    }
+    for (uint32_t i = 0; i < jobs->open_count; i++)
+        request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, jobs->open[i].slot);
     request_wait_calls(req, calls, jobs->open_count, show);
 }
 
-void user_jobs_run(struct request *req)
+static void read_and_show(struct request *req)
 {
-    read_jobs(req, req->name, job_read);
+    read_jobs(req, req->name, NULL, job_read);
+}
+
+void user_jobs_show(struct request *req, uint64_t number)
+{
+    struct why why = {.err = OK};
+    struct bytes wait;
+    struct user_jobs *jobs = prepare(req, req->name, job_read);
+    bool has_wait = query_find(&req->query, "wait", &wait);
+    (void)number;
+    enum err err = has_wait && !bytes_is_equal(wait, bytes_of_string("confirmed"))
+                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait' must be 'confirmed'")
+                       : confirmations_read_timeout(req, &jobs->until_ms, &why);
+    jobs->until_ms = has_wait ? jobs->until_ms : 0;
+    jobs->pause_ms = FIRST_PAUSE_MS;
+    if (err == OK)
+        slot_scan_start(req);
+    else
+        reply_problem(req, err, &why);
 }
 
 static void cancel(struct request *req)
@@ -353,11 +413,11 @@ static void cancel(struct request *req)
     const struct user_jobs *jobs = req->state;
     if (is_missing(req, jobs))
         return;
-    const char *state = state_of(jobs, &jobs->jobs[0]);
-    if (strcmp(state, "running") != 0) {
+    enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
+    if (state != NODE_JOB_RUNNING) {
         struct why why;
-        why_set(&why, ERR_CONFLICT, "job '%.*s' has ended: it is %s", (int)req->name.len,
-                (const char *)req->name.data, state);
+        why_set(&why, ERR_CONFLICT, "job '%.*s' has ended: it is %s", (int)req->name.len, (const char *)req->name.data,
+                node_job_state_slug(state));
         reply_problem(req, ERR_CONFLICT, &why);
         return;
     }
@@ -365,10 +425,11 @@ static void cancel(struct request *req)
     command->kind = COMMAND_USER_DELETION;
     command->user_deletion.step = USER_DELETION_CANCEL;
     command->user_deletion.job = req->name;
-    slot_commands_send(req, command, user_jobs_run);
+    slot_commands_send(req, command, read_and_show);
 }
 
-void user_jobs_cancel_run(struct request *req)
+void user_jobs_cancel(struct request *req, uint64_t number)
 {
-    read_jobs(req, req->name, cancel);
+    (void)number;
+    read_jobs(req, req->name, NULL, cancel);
 }

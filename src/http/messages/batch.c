@@ -10,6 +10,7 @@
 #include "http/messages/batch.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "base/hash.h"
@@ -30,15 +31,14 @@ struct part {
     struct message_input *expected; /* the one with expected_last_seq, or NULL */
     bool is_closed;                 /* the channel's next message must start a new part */
     uint32_t messages_count, filled;
-    struct command_message *messages;
+    struct message_body *messages;
     uint32_t first_position; /* position of its first message in its command */
 };
 
 struct slot_group {
     uint32_t slot, parts_count, messages_count;
     uint64_t bytes;
-    const struct node_call
-        *call; /* borrowed; with the results of these messages from first_result on */
+    const struct node_call *call; /* borrowed; with the results of these messages from first_result on */
     uint32_t first_result;
     struct shared_call *shared; /* the owner of call; NULL: the request */
     struct slot_group *next;    /* of another batch, for the same slot */
@@ -67,8 +67,7 @@ struct batch {
 /* ---- parsing --------------------------------------------------------------------------------- */
 static enum err too_many(struct why *why)
 {
-    return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages",
-                   HTTP_BATCH_MAX_MESSAGES);
+    return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages", HTTP_BATCH_MAX_MESSAGES);
 }
 
 static void reserve(struct request *req, struct batch *batch, uint32_t room)
@@ -101,8 +100,7 @@ uint32_t batch_count(const struct batch *batch)
     return batch->items_count;
 }
 
-static enum err read_json(struct request *req, bool with_channel, struct batch **ret_batch,
-                          struct why *why)
+static enum err read_json(struct request *req, bool with_channel, struct batch **ret_batch, struct why *why)
 {
     const struct jvalue *body;
     enum err err = json_fields_parse(req, &body, why);
@@ -121,10 +119,9 @@ static enum err read_json(struct request *req, bool with_channel, struct batch *
 
 static bool is_blank(struct bytes line)
 {
-    for (size_t i = 0; i < line.len; i++) {
+    for (size_t i = 0; i < line.len; i++)
         if (line.data[i] != ' ' && line.data[i] != '\t' && line.data[i] != '\r')
             return false;
-    }
     return true;
 }
 
@@ -142,8 +139,7 @@ bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_t *numb
     return false;
 }
 
-static enum err read_ndjson(struct request *req, bool with_channel, struct batch **ret_batch,
-                            struct why *why)
+static enum err read_ndjson(struct request *req, bool with_channel, struct batch **ret_batch, struct why *why)
 {
     uint32_t number = 0;
     struct bytes rest = req->body, line;
@@ -183,8 +179,8 @@ static void add_item(struct batch *batch, struct message_input *item, uint16_t *
 {
     uint32_t place = table_place(batch, item->channel);
     uint16_t index = batch->part_table[place];
-    bool is_new = index == NO_PART || batch->parts[index].is_closed ||
-                  (item->has_expected_last_seq && !batch->is_atomic);
+    bool is_new =
+        index == NO_PART || batch->parts[index].is_closed || (item->has_expected_last_seq && !batch->is_atomic);
     if (is_new) {
         index = batch->part_table[place] = (uint16_t)batch->parts_count++;
         uint32_t group = group_of(batch, groups_by_slot, item->slot);
@@ -199,8 +195,7 @@ static void add_item(struct batch *batch, struct message_input *item, uint16_t *
     item->part = index;
     batch->parts[index].messages_count++;
     group->messages_count++;
-    group->bytes += item->message.payload.len + item->message.from_uid.len +
-                    item->message.client_msg_no.len + HTTP_MESSAGE_OVERHEAD_BYTES;
+    group->bytes += fields_len(message_fields(&item->message)) + HTTP_MESSAGE_OVERHEAD_BYTES;
     if (is_new)
         group->bytes += item->channel.id.len + HTTP_MESSAGE_OVERHEAD_BYTES;
 }
@@ -214,10 +209,9 @@ static void sort_items(struct request *req, struct batch *batch)
     memset(batch->part_table, 0xff, sizeof(batch->part_table));
     batch->parts = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->parts));
     batch->groups = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->groups));
-    for (uint32_t i = 0; i < batch->items_count; i++) {
+    for (uint32_t i = 0; i < batch->items_count; i++)
         if (batch->items[i].err == OK)
             add_item(batch, &batch->items[i], groups_by_slot);
-    }
     uint32_t *positions = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*positions));
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
@@ -236,24 +230,22 @@ static void sort_items(struct request *req, struct batch *batch)
 }
 
 /* Writes the parts of a group to parts, which has room for parts_count. */
-static void list_parts(const struct batch *batch, const struct slot_group *group,
-                       struct command_part *parts)
+static void list_parts(const struct batch *batch, const struct slot_group *group, struct command_part *parts)
 {
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         const struct part *part = &batch->parts[i];
         if (&batch->groups[part->slot_group] != group)
             continue;
-        *parts++ = (struct command_part){
-            .channel = part->channel,
-            .has_expected_last_seq = part->expected != NULL,
-            .expected_last_seq = part->expected == NULL ? 0 : part->expected->expected_last_seq,
-            .messages = part->messages,
-            .messages_count = part->messages_count};
+        *parts++ =
+            (struct command_part){.channel = part->channel,
+                                  .has_expected_last_seq = part->expected != NULL,
+                                  .expected_last_seq = part->expected == NULL ? 0 : part->expected->expected_last_seq,
+                                  .messages = part->messages,
+                                  .messages_count = part->messages_count};
     }
 }
 
-static struct blob *encode_group(struct request *req, const struct batch *batch,
-                                 const struct slot_group *group)
+static struct blob *encode_group(struct request *req, const struct batch *batch, const struct slot_group *group)
 {
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
@@ -313,8 +305,7 @@ bool batch_write_result(struct request *req, const struct batch *batch, uint32_t
 
 static void write_results(struct request *req, const struct batch *batch)
 {
-    bool lines = req->accepts == MEDIA_NDJSON ||
-                 (req->body_form == BODY_IS_NDJSON && req->headers.accept == NULL) ||
+    bool lines = req->accepts == MEDIA_NDJSON || (req->body_form == BODY_IS_NDJSON && req->headers.accept == NULL) ||
                  (req->body_form == BODY_IS_NDJSON && strcmp(req->headers.accept, "*/*") == 0);
     uint32_t ok = 0;
     buf_reserve(&req->out, batch->items_count * 192 + 64);
@@ -341,8 +332,7 @@ static void refuse_whole(struct request *req, enum err err, const struct why *wh
     reply_problem_end(req);
 }
 
-static void refuse_by_result(struct request *req, const struct msg_append_result *result,
-                             uint32_t index)
+static void refuse_by_result(struct request *req, const struct msg_append_result *result, uint32_t index)
 {
     struct why why;
     message_input_explain(result, true, &why);
@@ -398,12 +388,11 @@ static void release(struct shared_call *shared)
 
 void batch_done(struct batch *batch)
 {
-    for (uint32_t i = 0; i < batch->groups_count; i++) {
+    for (uint32_t i = 0; i < batch->groups_count; i++)
         if (batch->groups[i].shared != NULL)
             release(batch->groups[i].shared);
         else
             msg_result_free(batch->groups[i].call->result);
-    }
 }
 
 static void reply(struct request *req)
@@ -427,8 +416,7 @@ static bool check_atomic(struct request *req, const struct batch *batch)
         }
         if (i > 0 && item->has_expected_last_seq) {
             struct why why;
-            why_set(&why, ERR_BAD_PARAMETER,
-                    "in an atomic batch, only the first message may have 'expected_last_seq'");
+            why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, only the first message may have 'expected_last_seq'");
             refuse_whole(req, ERR_BAD_PARAMETER, &why, i);
             return false;
         }
@@ -443,8 +431,7 @@ static bool check_size(struct request *req, const struct batch *batch)
         if (bytes <= HTTP_COMMAND_MAX_BYTES)
             continue;
         struct why why;
-        why_set(&why, ERR_TOO_LARGE,
-                "the messages of slot %u need %llu bytes in the log, but at most %d are allowed",
+        why_set(&why, ERR_TOO_LARGE, "the messages of slot %u need %llu bytes in the log, but at most %d are allowed",
                 batch->groups[i].slot, (unsigned long long)bytes, HTTP_COMMAND_MAX_BYTES);
         reply_problem(req, ERR_TOO_LARGE, &why);
         return false;
@@ -517,8 +504,7 @@ static void on_shared_done(struct node_call *call, void *arg)
 }
 
 /* Sends the groups from first to the one before end with one command. */
-static void start_shared(struct slot_group *first, const struct slot_group *end, uint32_t count,
-                         uint32_t parts_count)
+static void start_shared(struct slot_group *first, const struct slot_group *end, uint32_t count, uint32_t parts_count)
 {
     struct request *req = first->req;
     struct shared_call *shared = alloc_zero(sizeof(*shared) + count * sizeof(shared->requests[0]));
@@ -534,8 +520,7 @@ static void start_shared(struct slot_group *first, const struct slot_group *end,
         group->call = &shared->call;
         shared->requests[shared->requests_count++] = group->req;
     }
-    struct command command = {.kind = COMMAND_APPEND,
-                              .append = {.parts = parts, .parts_count = parts_count}};
+    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = parts, .parts_count = parts_count}};
     request_prepare_command(req, &shared->call, first->slot, command_encode(&command));
     shared->call.on_done = on_shared_done;
     shared->call.arg = shared;

@@ -2,24 +2,25 @@
 #include "http/messages/certificate.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "certificate/certificate.h"
-#include "http/cluster/backups.h"
 #include "http/cluster/jobs.h"
-#include "http/http.h"
+#include "http/cluster/user_jobs.h"
 #include "http/messages/handlers.h"
 #include "http/request/reply.h"
+#include "sys/clock.h"
+
+enum { ASKS_AGAIN_MAX = 6, FIRST_PAUSE_MS = 50 };
 
 /* "node 2 (node_down), node 3 (iterator)": the replicas that did not sign. */
 static void list_unsigned(const struct node_admin *members, struct buf *out)
 {
     for (uint32_t i = 0; i < members->items_count; i++) {
         const struct node_admin_item *item = &members->items[i];
-        const char *reason =
-            item->skipped_reason[0] != '\0' ? item->skipped_reason : "not purged yet";
+        const char *reason = item->skipped_reason[0] != '\0' ? item->skipped_reason : "not purged yet";
         if (!item->attested.is_signed)
-            buf_printf(out, "%snode %u (%s)", out->len == 0 ? "" : ", ", (unsigned)item->node,
-                       reason);
+            buf_printf(out, "%snode %u (%s)", out->len == 0 ? "" : ", ", (unsigned)item->node, reason);
     }
 }
 
@@ -29,73 +30,107 @@ static int compare_parts(const void *a, const void *b)
     return one->statement.node < two->statement.node ? -1 : 1;
 }
 
-/* When the node had purged the delete; 0: it is not a member of the slot. */
-static uint64_t purged_ms(const struct certificate *certificate, node_id node)
-{
-    for (uint32_t i = 0; i < certificate->parts_count; i++)
-        if (certificate->parts[i].statement.node == node)
-            return certificate->parts[i].statement.purged_ms;
-    return 0;
-}
-
-static struct certificate_part *parts_of(struct request *req,
-                                         const struct msg_delete_record *record,
+static struct certificate_part *parts_of(struct request *req, const struct msg_delete_record *record,
                                          const char *cluster, const struct node_admin *members)
 {
     struct certificate_part *parts = arena_zero(&req->arena, members->items_count * sizeof(*parts));
+    struct certificate_slot *slot = arena_zero(&req->arena, sizeof(*slot));
+    slot->slot = record->slot;
+    slot->first_index = record->origin.first_index;
+    slot->end_index = record->log_index;
     for (uint32_t i = 0; i < members->items_count; i++) {
         const struct node_admin_item *item = &members->items[i];
         const struct node_attested *attested = &item->attested;
-        parts[i].statement = (struct certificate_statement){
-            .cluster = cluster,
-            .node = item->node,
-            .incarnation = attested->incarnation,
-            .build = arena_string(&req->arena, bytes_of_string(attested->build)),
-            .purged_ms = item->purged_ms,
-            .record = record};
+        certificate_add_replica(&slot->replicas, item->node);
+        parts[i].statement =
+            (struct certificate_statement){.cluster = cluster,
+                                           .node = item->node,
+                                           .incarnation = attested->incarnation,
+                                           .build = arena_string(&req->arena, bytes_of_string(attested->build)),
+                                           .purged_ms = item->purged_ms,
+                                           .is_bound = item->is_bound,
+                                           .record = record,
+                                           .slots = slot,
+                                           .slots_count = 1};
         memcpy(parts[i].public_key, attested->public_key, sizeof(parts[i].public_key));
         memcpy(parts[i].signature, attested->signature, sizeof(parts[i].signature));
     }
     return parts;
 }
 
-/* Lists the backups of members that can have the messages: those from before the purge. */
-static enum err set_backups(struct request *req, struct certificate *certificate, struct why *why)
+static int compare_lists(const void *a, const void *b)
 {
-    const struct node_backups *lists = backups_take(req, why);
-    if (lists == NULL)
-        return why->err;
-    uint32_t count = 0;
-    for (uint32_t i = 0; i <= req->calls_count; i++) {
-        const struct node_call *call = i == 0 ? NULL : &req->calls[i - 1];
-        if (call != NULL && call->err != OK && purged_ms(certificate, call->to) != 0)
-            return why_set(why, ERR_CONFLICT, "the backups of node %u are not known: %s",
-                           (unsigned)call->to, err_slug(call->err));
-        count += lists[i].count;
+    const struct certificate_list *one = a, *two = b;
+    return one->node < two->node ? -1 : 1;
+}
+
+/* Each node has answered which of its backups can have the messages. */
+static enum err set_lists(struct request *req, struct certificate *certificate, struct why *why)
+{
+    struct certificate_list *lists = arena_zero(&req->arena, req->calls_count * sizeof(*lists));
+    enum err err = OK;
+    for (uint32_t i = 0; i < req->calls_count; i++) {
+        struct node_call *call = &req->calls[i];
+        if (call->err == OK && !node_listed_decode(blob_bytes(call->answer), &req->arena, &lists[i]))
+            call->err = ERR_NOT_SUPPORTED;
+        node_call_free_result(call);
+        if (call->err != OK)
+            err = why_set(why, ERR_CONFLICT, "the backups of node %u are not known: %s", (unsigned)call->job.node,
+                          call->err == ERR_CONFLICT ? call->why.text : err_slug(call->err));
     }
-    struct certificate_backup *backups = arena_alloc(&req->arena, count * sizeof(*backups));
-    for (uint32_t i = 0; i <= req->calls_count; i++) {
-        for (uint32_t k = 0; k < lists[i].count; k++) {
-            const struct node_backup *backup = &lists[i].items[k];
-            if (backup->created_ms < purged_ms(certificate, backup->node))
-                backups[certificate->backups_count++] =
-                    (struct certificate_backup){backup->node, backup->id, backup->expires_ms};
-        }
-    }
-    certificate->backups = backups;
-    return OK;
+    qsort(lists, req->calls_count, sizeof(*lists), compare_lists);
+    certificate->lists = lists;
+    certificate->lists_count = req->calls_count;
+    return err;
+}
+
+/* Asks all nodes, because one that has no replica now may have had one when it made a backup. */
+static void ask_for_backups(struct request *req, const struct certificate *certificate,
+                            const struct node_cluster *cluster, request_handler *next)
+{
+    struct buf question = BUF_INIT;
+    certificate_append_question(certificate, &question);
+    struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
+    for (uint32_t i = 0; i < cluster->peers_count; i++)
+        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_BACKUPS_WITH, buf_bytes(&question));
+    buf_done(&question);
+    request_wait_calls(req, calls, cluster->peers_count, next);
+}
+
+/* Whether some members have a confirmation that others have not applied yet. */
+static bool differs_in_consumers(struct request *req, const struct certificate *certificate)
+{
+    struct certificate_consumers sum = certificate_sum_consumers(certificate, &req->arena);
+    for (uint32_t i = 0; i < sum.count; i++)
+        if (sum.items[i].confirmations > 0 && !certificate_is_confirmed(&sum, i))
+            return true;
+    return false;
+}
+
+/* Members apply a confirmation at slightly different times. These routes have no number, so it counts the attempts. */
+static bool asks_again(struct request *req, const struct certificate *certificate)
+{
+    if (req->number == ASKS_AGAIN_MAX || http_is_stopping(req->http))
+        return false;
+    bool is_job = certificate->parts[0].statement.job != NULL;
+    buf_clear(&req->out);
+    request_wait_until(req, clock_mono_ms() + ((uint64_t)FIRST_PAUSE_MS << req->number++),
+                       is_job ? job_certificate_run : delete_certificate_run);
+    return true;
 }
 
 static void issue(struct request *req)
 {
     struct certificate *certificate = req->state, checked;
     struct why why = {.err = OK};
-    enum err err = set_backups(req, certificate, &why);
+    enum err err = set_lists(req, certificate, &why);
     if (err == OK) {
         certificate_write(certificate, node_key(http_node(req->http)), &req->out);
-        /* A member can have another record of the delete, or a fault. The replicas of a slot of a job can be moving. */
-        if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &why) != OK)
-            err = certificate->parts[0].statement.job == NULL ? ERR_INTERNAL : ERR_CONFLICT;
+        struct why fault = {.err = OK};
+        if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &fault) != OK)
+            err = why_set(&why, ERR_CONFLICT, "the nodes disagree, as they do while replicas move: %s", fault.text);
+        if ((err != OK || differs_in_consumers(req, certificate)) && asks_again(req, certificate))
+            return;
     }
     if (err == OK)
         reply_send(req, 200, MEDIA_JSON);
@@ -112,31 +147,33 @@ static void reply_parts(struct request *req, struct certificate_part *parts, uin
     qsort(parts, count, sizeof(*parts), compare_parts);
     certificate->parts = parts;
     certificate->parts_count = count;
-    certificate->removed = cluster->removed;
-    certificate->removed_count = cluster->removed_count;
+    for (uint32_t i = 0; i < count; i++) { /* the signature of a member that knows others is not valid */
+        parts[i].statement.removed = cluster->removed;
+        parts[i].statement.removed_count = cluster->removed_count;
+    }
     certificate->issuer = node_self(node);
-    certificate->issued_ms = node_time_ms(node);
     req->state = certificate;
-    backups_ask(req, issue);
+    ask_for_backups(req, certificate, cluster, issue);
 }
 
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
-                       const struct node_admin *members)
+                       const struct certificate_consumers *consumers, const struct node_admin *members)
 {
     struct buf missing = BUF_INIT;
     list_unsigned(members, &missing);
     if (missing.len > 0) {
         struct why why;
-        why_set(&why, ERR_CONFLICT, "not all replicas have purged the delete: %s",
-                buf_string(&missing));
+        why_set(&why, ERR_CONFLICT, "not all replicas have purged the delete: %s", buf_string(&missing));
         reply_problem(req, why.err, &why);
         buf_done(&missing);
         return;
     }
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
-    reply_parts(req, parts_of(req, record, cluster->identity, members), members->items_count,
-                cluster);
+    struct certificate_part *parts = parts_of(req, record, cluster->identity, members);
+    for (uint32_t i = 0; i < members->items_count; i++)
+        parts[i].statement.consumers = *consumers;
+    reply_parts(req, parts, members->items_count, cluster);
 }
 
 /* ---- jobs that delete the messages of a user --------------------------------------------------- */
@@ -153,11 +190,9 @@ static void refuse_job(struct request *req, const struct buf *missing, bool is_u
 {
     struct why why;
     if (is_unknown)
-        why_set(&why, ERR_NOT_FOUND,
-                "no job that deletes the messages of a user has this id, or it has expired");
+        why_set(&why, ERR_NOT_FOUND, "no job that deletes the messages of a user has this id, or it has expired");
     else
-        why_set(&why, ERR_CONFLICT, "not all nodes can sign the certificate: %s",
-                buf_string((struct buf *)missing));
+        why_set(&why, ERR_CONFLICT, "not all nodes can sign the certificate: %s", buf_string((struct buf *)missing));
     reply_problem(req, why.err, &why);
 }
 
@@ -173,13 +208,12 @@ static void job_answered(struct request *req)
         struct certificate_part *part = &parts[count];
         if (call->err == OK && !node_attested_decode(blob_bytes(call->answer), &req->arena, part))
             call->err = ERR_NOT_SUPPORTED;
-        blob_unref(call->answer);
-        call->answer = NULL;
+        node_call_free_result(call);
         count += call->err == OK && part->statement.slots_count > 0;
         unknown += call->err == ERR_NOT_FOUND;
         refused += call->err == ERR_CONFLICT;
         if (call->err != OK)
-            buf_printf(&missing, "%snode %u (%s)", missing.len == 0 ? "" : ", ", (unsigned)call->to,
+            buf_printf(&missing, "%snode %u (%s)", missing.len == 0 ? "" : ", ", (unsigned)call->job.node,
                        why_unsigned(call));
     }
     if (missing.len == 0 && count > 0)
@@ -189,7 +223,7 @@ static void job_answered(struct request *req)
     buf_done(&missing);
 }
 
-void job_certificate_run(struct request *req)
+static void ask_for_job(struct request *req)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
@@ -198,4 +232,9 @@ void job_certificate_run(struct request *req)
         jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_ATTEST, req->name);
     req->state = cluster;
     request_wait_calls(req, calls, cluster->peers_count, job_answered);
+}
+
+void job_certificate_run(struct request *req)
+{
+    user_jobs_check_access(req, ask_for_job);
 }

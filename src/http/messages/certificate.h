@@ -3,11 +3,12 @@
 #ifndef HTTP_CERTIFICATE_H
 #define HTTP_CERTIFICATE_H
 
+#include "certificate/certificate.h"
 #include "http/request/request.h"
 
 /* Replies with the certificate, or with an error that names the nodes that have not purged the delete. members is the
  * result of NODE_CALL_REPLICAS with the delete's log index. */
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
-                       const struct node_admin *members);
+                       const struct certificate_consumers *consumers, const struct node_admin *members);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/channels/{channel_type}/{channel_id} and GET /v1/channels. */
+#include "http/request/access.h"
 #include "http/request/cursor.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
@@ -67,9 +68,8 @@ enum { CURSOR_SLOT, CURSOR_TYPE };
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
-    *ret = (struct msg_query){
-        .kind = MSG_QUERY_CHANNELS,
-        .channels = {.slot = slot, .type = state->type, .prefix = state->prefix, .limit = limit}};
+    *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
+                              .channels = {.slot = slot, .type = state->type, .prefix = state->prefix, .limit = limit}};
     if (slot == scan->at)
         ret->channels.after = state->after;
 }
@@ -97,37 +97,20 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     }
     scan->left -= found.count;
     scan->more = found.more;
-    state->after = found.more && found.count > 0 ? found.channels[found.count - 1].channel
-                                                 : (struct channel){0, BYTES_NONE};
+    state->after =
+        found.more && found.count > 0 ? found.channels[found.count - 1].channel : (struct channel){0, BYTES_NONE};
     return OK;
 }
 
 static void finish(struct request *req)
 {
     struct channels_state *state = req->state;
-    struct buf cursor_text = BUF_INIT;
-    if (state->scan.more) {
-        struct cursor cursor = {.scope = state->scope, .name = state->after.id};
-        cursor.numbers[CURSOR_SLOT] = state->scan.at;
-        cursor.numbers[CURSOR_TYPE] = state->after.type;
-        cursor_append(&cursor_text, &cursor);
-    }
-    if (req->accepts != MEDIA_JSON) {
-        if (state->scan.more)
-            reply_header(req, "Lethe-Next-Cursor",
-                         arena_string(&req->arena, buf_bytes(&cursor_text)));
-        reply_send(req, 200, req->accepts);
-    } else {
+    struct cursor next = {.scope = state->scope, .name = state->after.id};
+    next.numbers[CURSOR_SLOT] = state->scan.at;
+    next.numbers[CURSOR_TYPE] = state->after.type;
+    if (req->accepts == MEDIA_JSON)
         buf_put_u8(&req->out, ']');
-        jwrite_member_bool(&req->out, "more", state->scan.more);
-        if (state->scan.more)
-            jwrite_member_string(&req->out, "next_cursor", buf_bytes(&cursor_text));
-        else
-            jwrite_member_null(&req->out, "next_cursor");
-        buf_put_u8(&req->out, '}');
-        reply_send(req, 200, MEDIA_JSON);
-    }
-    buf_done(&cursor_text);
+    slot_scan_reply(req, &state->scan, &next);
 }
 
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
@@ -139,8 +122,7 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     enum err err = cursor_parse(text, state->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (cursor.numbers[CURSOR_SLOT] < state->scan.at ||
-        cursor.numbers[CURSOR_SLOT] >= state->scan.end)
+    if (cursor.numbers[CURSOR_SLOT] < state->scan.at || cursor.numbers[CURSOR_SLOT] >= state->scan.end)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
     state->scan.at = (uint32_t)cursor.numbers[CURSOR_SLOT];
     state->after = (struct channel){(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name};
@@ -163,6 +145,10 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     if (err != OK)
         return err;
     state->type = type == UINT64_MAX ? -1 : (int)type;
+    err = access_check_selection(
+        req, &(struct selection){.channel_types = (uint32_t)(state->type + 1), .channel_prefix = state->prefix}, why);
+    if (err != OK)
+        return err;
     state->scan.at = slot == UINT64_MAX ? 0 : (uint32_t)slot;
     state->scan.end = slot == UINT64_MAX ? slots : (uint32_t)slot + 1;
     state->scope = cursor_scope("channels", (struct channel){0, BYTES_NONE}, state->prefix) +

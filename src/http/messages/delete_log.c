@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The delete log: the state of one delete on each node, and lists of delete records. */
 #include <stdlib.h>
+#include <string.h>
 
+#include "http/cluster/jobs.h"
 #include "http/request/access.h"
+#include "http/request/confirmations.h"
 #include "http/request/cursor.h"
 #include "http/messages/certificate.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
-#include "http/http.h"
+#include "text/base64.h"
 #include "text/jwrite.h"
 #include "http/request/reply.h"
 #include "text/times.h"
@@ -16,7 +19,7 @@
 #include "text/number.h"
 
 /* ---- state of one delete --------------------------------------------------------------------- */
-enum status_wait { WAIT_NONE, WAIT_APPLIED, WAIT_PURGED };
+enum status_wait { WAIT_NONE, WAIT_APPLIED, WAIT_PURGED, WAIT_CONFIRMED };
 
 struct status_state {
     uint64_t log_index;
@@ -24,13 +27,16 @@ struct status_state {
     enum status_wait wait;
     uint64_t until_ms; /* monotonic time */
     struct msg_delete_record record;
+    struct msg_query consumers_query;
+    struct confirmations confirmations;
+    struct certificate_consumers attested; /* what the members must have signed */
 };
 
-enum { STATUS_POLL_MS = 50, STATUS_DEFAULT_WAIT_MS = 30000 };
+enum { STATUS_POLL_MS = 50 };
 
-enum replica_state { UNKNOWN, PENDING, APPLIED, PURGED };
+enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
-static enum replica_state state_of(const struct node_admin_item *item, uint64_t log_index)
+static enum delete_state state_of(const struct node_admin_item *item, uint64_t log_index)
 {
     return item->purged >= log_index    ? PURGED
            : item->applied >= log_index ? APPLIED
@@ -38,8 +44,7 @@ static enum replica_state state_of(const struct node_admin_item *item, uint64_t 
                                         : PENDING;
 }
 
-static void write_replica(struct buf *out, const struct node_admin_item *item,
-                          enum replica_state state)
+static void write_replica(struct buf *out, const struct node_admin_item *item, enum delete_state state)
 {
     static const char *const names[] = {"unknown", "pending", "applied", "purged"};
     jwrite_comma(out);
@@ -59,8 +64,7 @@ static void write_replica(struct buf *out, const struct node_admin_item *item,
 }
 
 /* Writes whether all replicas have reached the state; null: one of them may have, and has not answered. */
-static void write_everywhere(struct buf *out, const char *name, enum replica_state wanted,
-                             const uint32_t *counts)
+static void write_everywhere(struct buf *out, const char *name, enum delete_state wanted, const uint32_t *counts)
 {
     uint32_t lacking = 0;
     for (int state = PENDING; state < (int)wanted; state++)
@@ -72,14 +76,13 @@ static void write_everywhere(struct buf *out, const char *name, enum replica_sta
 }
 
 /* Writes the state of all replicas. Returns whether this is what the client waits for. Frees members. */
-static bool write_replicas(struct request *req, const struct status_state *state,
-                           struct node_admin *members)
+static bool write_replicas(struct request *req, const struct status_state *state, struct node_admin *members)
 {
     uint32_t counts[PURGED + 1] = {0};
     jwrite_key(&req->out, "replicas");
     buf_put_u8(&req->out, '[');
     for (uint32_t i = 0; i < members->items_count; i++) {
-        enum replica_state reached = state_of(&members->items[i], state->log_index);
+        enum delete_state reached = state_of(&members->items[i], state->log_index);
         write_replica(&req->out, &members->items[i], reached);
         counts[reached]++;
     }
@@ -87,21 +90,51 @@ static bool write_replicas(struct request *req, const struct status_state *state
     free(members);
     write_everywhere(&req->out, "applied_everywhere", APPLIED, counts);
     write_everywhere(&req->out, "purged_everywhere", PURGED, counts);
-    return counts[UNKNOWN] == 0 && counts[PENDING] == 0 &&
-           (counts[APPLIED] == 0 || state->wait != WAIT_PURGED);
+    return counts[UNKNOWN] == 0 && counts[PENDING] == 0 && (counts[APPLIED] == 0 || state->wait != WAIT_PURGED);
 }
 
 static void status_look(struct request *req);
 
-static void status_ask(struct request *req)
+static void replicas_ask(struct request *req)
 {
     const struct status_state *state = req->state;
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_REPLICAS;
-    req->call.through_index = state->is_certificate ? state->log_index : 0;
+    request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
+    req->call.replicas.delete_index = state->log_index;
+    req->call.replicas.attests = state->is_certificate;
     /* The wait may be longer than a request's timeout, so each call gets its own deadline. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     request_wait_calls(req, &req->call, 1, status_look);
+}
+
+static void consumers_look(struct request *req)
+{
+    struct status_state *state = req->state;
+    struct selection channel = selection_of_channel(state->record.channel);
+    struct why why = {.err = OK};
+    if (reply_calls_error(req))
+        return;
+    struct msg_answer answer;
+    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    state->confirmations = (struct confirmations){.count = 0};
+    if (err == OK && state->is_certificate) /* it has all, whatever the token may see */
+        certificate_add_slot_consumers(&state->attested, &answer.consumers, &channel, state->log_index, &req->arena);
+    else if (err == OK)
+        confirmations_add(req, &state->confirmations, &answer.consumers, &channel, state->log_index);
+    if (err == OK)
+        replicas_ask(req);
+    else
+        reply_problem(req, err, &why);
+}
+
+static void status_ask(struct request *req)
+{
+    struct status_state *state = req->state;
+    state->consumers_query = (struct msg_query){.kind = MSG_QUERY_CONSUMERS, .slot = req->slot};
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    req->call.read.queries = &state->consumers_query;
+    req->call.read.queries_count = 1;
+    req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+    request_wait_calls(req, &req->call, 1, consumers_look);
 }
 
 static void status_look(struct request *req)
@@ -111,7 +144,7 @@ static void status_look(struct request *req)
         return;
     const struct msg_delete_record *record = &state->record;
     if (state->is_certificate) {
-        certificate_reply(req, record, req->call.admin);
+        certificate_reply(req, record, &state->attested, req->call.admin);
         free(req->call.admin);
         return;
     }
@@ -126,10 +159,12 @@ static void status_look(struct request *req)
     jwrite_member_u64(out, "slot", req->slot);
     jwrite_member_u64(out, "log_index", state->log_index);
     bool is_reached = write_replicas(req, state, req->call.admin);
+    confirmations_write(out, &state->confirmations);
+    if (state->wait == WAIT_CONFIRMED)
+        is_reached = !state->confirmations.has_pending;
     buf_put_u8(out, '}');
     uint64_t now_ms = clock_mono_ms();
-    if (!is_reached && state->wait != WAIT_NONE && now_ms < state->until_ms &&
-        !http_is_stopping(req->http))
+    if (!is_reached && state->wait != WAIT_NONE && now_ms < state->until_ms && !http_is_stopping(req->http))
         request_wait_until(req, now_ms + STATUS_POLL_MS, status_ask);
     else
         reply_send(req, 200, MEDIA_JSON);
@@ -164,8 +199,7 @@ static enum err read_id(struct request *req, struct status_state *state, struct 
         return why_set(why, ERR_BAD_PARAMETER, "the delete id must have the form <slot>-<index>");
     size_t slot_len = (size_t)(dash - req->name.data);
     if (!number_parse(bytes_of(req->name.data, slot_len), HTTP_MAX_INTEGER, &slot) ||
-        !number_parse(bytes_of(dash + 1, req->name.len - slot_len - 1), HTTP_MAX_INTEGER,
-                      &state->log_index))
+        !number_parse(bytes_of(dash + 1, req->name.len - slot_len - 1), HTTP_MAX_INTEGER, &state->log_index))
         return why_set(why, ERR_BAD_PARAMETER, "the delete id must have the form <slot>-<index>");
     if (slot >= node_slot_count(http_node(req->http)) || state->log_index == 0)
         return why_set(why, ERR_NOT_FOUND, "unknown delete id");
@@ -175,25 +209,16 @@ static enum err read_id(struct request *req, struct status_state *state, struct 
 
 static enum err read_wait(struct request *req, struct status_state *state, struct why *why)
 {
+    static const char *const names[] = {
+        [WAIT_APPLIED] = "applied", [WAIT_PURGED] = "purged", [WAIT_CONFIRMED] = "confirmed"};
     struct bytes text;
-    uint64_t timeout_ms = STATUS_DEFAULT_WAIT_MS;
     bool has_wait = query_find(&req->query, "wait", &text);
-    if (has_wait && bytes_is_equal(text, bytes_of_string("purged")))
-        state->wait = WAIT_PURGED;
-    else if (has_wait && bytes_is_equal(text, bytes_of_string("applied")))
-        state->wait = WAIT_APPLIED;
-    else if (has_wait)
-        return why_set(why, ERR_BAD_PARAMETER, "'wait' must be 'applied' or 'purged'");
-    if (query_find(&req->query, "timeout", &text)) {
-        if (!has_wait)
-            return why_set(why, ERR_BAD_PARAMETER, "'timeout' is only allowed with 'wait'");
-        if (!times_parse_duration(text, HTTP_MAX_WAIT_MS, &timeout_ms))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "'timeout' must be a duration like 30s, at most %ds",
-                           HTTP_MAX_WAIT_MS / 1000);
-    }
-    state->until_ms = clock_mono_ms() + timeout_ms;
-    return OK;
+    for (int i = WAIT_APPLIED; has_wait && i <= WAIT_CONFIRMED; i++)
+        if (bytes_is_equal(text, bytes_of_string(names[i])))
+            state->wait = (enum status_wait)i;
+    if (has_wait && state->wait == WAIT_NONE)
+        return why_set(why, ERR_BAD_PARAMETER, "'wait' must be 'applied', 'purged' or 'confirmed'");
+    return confirmations_read_timeout(req, &state->until_ms, why);
 }
 
 static void start_status(struct request *req, bool is_certificate)
@@ -201,6 +226,7 @@ static void start_status(struct request *req, bool is_certificate)
     struct why why = {.err = OK};
     struct status_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->is_certificate = is_certificate;
+    req->queries_count = 0; /* a request for a certificate can begin again */
     enum err err = read_id(req, state, &why);
     if (err == OK)
         err = read_wait(req, state, &why);
@@ -227,12 +253,14 @@ void delete_certificate_run(struct request *req)
 struct list_state {
     struct slot_scan scan; /* must be the first member */
     struct msg_deletes_query query;
-    bool has_channel, is_one_slot, has_marks;
-    const char *cluster; /* with marks: identity of the cluster */
+    struct selection channels; /* only their records are listed */
+    bool has_channel, is_one_slot;
+    const char *cluster;   /* with marks: identity of the cluster */
+    uint64_t limits_index; /* with marks: the slot's first limits were read at this log index; 0: not yet */
     uint64_t floor, scope;
 };
 
-enum { CURSOR_SLOT, CURSOR_SINCE_INDEX };
+enum { CURSOR_SLOT, CURSOR_SINCE_INDEX, CURSOR_NEXT_KIND, CURSOR_LIMITS_INDEX, CURSOR_GENERATION, CURSOR_RETRY };
 
 static void write_record(struct buf *out, const struct msg_delete_record *record)
 {
@@ -243,6 +271,11 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     buf_printf(out, "\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
+    if (record->channel.id.len == 0) {
+        jwrite_member_u64(out, "channel_number", record->trace.number);
+        jwrite_member_u64(out, "channel_hash", record->trace.hash);
+        jwrite_member_bool(out, "forgets", record->trace.is_last);
+    }
     jwrite_member_u64(out, "start_seq", count == 0 ? 0 : ranges[0].start);
     jwrite_member_u64(out, "end_seq", count == 0 ? 0 : ranges[count - 1].end);
     delete_reply_write_ranges(out, "ranges", ranges, count);
@@ -252,9 +285,12 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "slot", record->slot);
     jwrite_member_u64(out, "log_index", record->log_index);
     jwrite_member_u64(out, "after_index", record->after_index);
-    jwrite_member_string(out, "operator", record->operator_name);
-    jwrite_member_string(out, "reason", record->reason);
-    jwrite_member_string(out, "request_id", record->request_id);
+    jwrite_texts(out, delete_origin_given(&record->origin));
+    jwrite_member_string(out, "request_id", record->origin.request_id);
+    if (record->origin.previous_index != 0)
+        jwrite_member_u64(out, "previous_index", record->origin.previous_index);
+    if (record->origin.first_index != 0)
+        jwrite_member_u64(out, "first_index", record->origin.first_index);
     buf_put_u8(out, '}');
 }
 
@@ -273,20 +309,28 @@ static void write_csv_text(struct buf *out, struct bytes text)
     buf_put_u8(out, '"');
 }
 
+static void write_csv_head(struct buf *out)
+{
+    struct fields given = delete_origin_given(NULL);
+    buf_append_string(out, "delete_id,channel_type,channel_id,ranges,deleted_count,deleted_at,log_index");
+    for (uint32_t i = 0; i < given.count; i++)
+        buf_printf(out, ",%s", given.table[i].name);
+    buf_append_string(out, "\r\n");
+}
+
 static void write_csv_record(struct buf *out, const struct msg_delete_record *record)
 {
-    buf_printf(out, "%u-%llu,%u", record->slot, (unsigned long long)record->log_index,
-               record->channel.type);
+    buf_printf(out, "%u-%llu,%u", record->slot, (unsigned long long)record->log_index, record->channel.type);
     write_csv_text(out, record->channel.id);
     buf_put_u8(out, ',');
     for (uint32_t i = 0; i < record->ranges_count; i++)
-        buf_printf(out, "%s%llu-%llu", i == 0 ? "" : " ",
-                   (unsigned long long)record->ranges[i].start,
+        buf_printf(out, "%s%llu-%llu", i == 0 ? "" : " ", (unsigned long long)record->ranges[i].start,
                    (unsigned long long)record->ranges[i].end);
     buf_printf(out, ",%llu,%llu,%llu", (unsigned long long)record->deleted_count,
                (unsigned long long)record->deleted_at_ms, (unsigned long long)record->log_index);
-    write_csv_text(out, record->operator_name);
-    write_csv_text(out, record->reason);
+    struct fields given = delete_origin_given(&record->origin);
+    for (uint32_t i = 0; i < given.count; i++)
+        write_csv_text(out, *fields_bytes(given, i));
     buf_append_string(out, "\r\n");
 }
 
@@ -303,17 +347,93 @@ static void write_item(struct request *req, const struct msg_delete_record *reco
     }
 }
 
-/* Written after the records of a slot. It states that the slot has no other records up to
- * through_index, so that a reader who stores the log elsewhere can detect gaps. */
-static void write_mark(struct buf *out, const char *cluster, uint32_t slot,
-                       const struct msg_deletes *found)
+static void write_limits(struct buf *out, uint32_t slot, const struct msg_limits *limits)
 {
     buf_put_u8(out, '{');
-    jwrite_member_text(out, "cluster", cluster);
     jwrite_member_u64(out, "slot", slot);
+    jwrite_member_u64(out, "channel_type", limits->channel.type);
+    jwrite_member_string(out, "channel_id", limits->channel.id);
+    jwrite_member_u64(out, "max_age_ms", limits->max_age_ms);
+    jwrite_member_u64(out, "max_messages", limits->max_messages);
+    jwrite_member_u64(out, "max_bytes", limits->max_bytes);
+    buf_append_string(out, "}\n");
+}
+
+static void write_retry(struct buf *out, uint32_t slot, const struct msg_retry *retry)
+{
+    char id[HASH128_HEX_SIZE];
+    hash128_hex(retry->id, id);
+    buf_put_u8(out, '{');
+    jwrite_member_text(out, "retry", id);
+    jwrite_member_u64(out, "slot", slot);
+    jwrite_member_u64(out, "message_seq", retry->seq);
+    jwrite_member_u64(out, "log_index", retry->log_index);
+    jwrite_member_u64(out, "position", retry->position);
+    jwrite_member_u64(out, "timestamp", retry->timestamp_ms);
+    buf_append_string(out, "}\n");
+}
+
+/* It has the names that the slot still has: those of a running job, and that of a blocked user. */
+static void write_job(struct buf *out, const struct msg_user_deletion *job)
+{
+    static const char *const states[] = {"running", "done", "cancelled"};
+    buf_put_u8(out, '{');
+    jwrite_member_string(out, "job_id", job->job);
+    jwrite_member_u64(out, "slot", job->slot);
+    jwrite_member_u64(out, "log_index", job->log_index);
+    jwrite_member_text(out, "state", states[job->state]);
+    jwrite_member_bool(out, "block", job->blocks);
+    jwrite_member_bool(out, "erase", job->erases);
+    jwrite_key(out, "selection");
+    jwrite_fields(out, selection_fields(&job->selection));
+    jwrite_texts(out, delete_origin_given(&job->origin));
+    jwrite_member_string(out, "request_id", job->origin.request_id);
+    jwrite_member_u64(out, "began_at", job->began_ms);
+    jwrite_member_u64(out, "ended_at", job->ended_ms);
+    jwrite_member_u64(out, "deletes", job->deletes);
+    jwrite_member_u64(out, "messages", job->messages);
+    jwrite_member_u64(out, "last_index", job->last_index);
+    jwrite_member_u64(out, "first_index", job->origin.first_index);
+    jwrite_member_u64(out, "changed_index", job->changed_index);
+    jwrite_key(out, "removed_rows");
+    buf_put_u8(out, '"');
+    base64_append(out, job->removed_rows);
+    buf_append_string(out, "\"}\n");
+}
+
+/* Written after the other lines of a slot. It states that the slot has no other records up to
+ * through_index, so that a reader who stores the log elsewhere can detect gaps. */
+static void write_mark(struct buf *out, const struct list_state *state, const struct msg_deletes *found)
+{
+    buf_put_u8(out, '{');
+    jwrite_member_text(out, "cluster", state->cluster);
+    jwrite_member_u64(out, "slot", state->scan.at);
     jwrite_member_u64(out, "after_index", found->last_index);
     jwrite_member_u64(out, "through_index", found->applied_index);
+    jwrite_member_u64(out, "erase_index", found->erase);
+    jwrite_member_u64(out, "limits_index", state->limits_index);
     buf_append_string(out, "}\n");
+}
+
+/* The lines that follow the deletes of a slot in a journal. */
+static void write_state(struct request *req, struct list_state *state, const struct msg_deletes *found)
+{
+    struct buf *out = &req->out;
+    bool has_begun = !found->more || found->next.id.len > 0 || found->retries_at.of != MSG_RETRIES_NONE;
+    if (has_begun && state->limits_index == 0)
+        state->limits_index = found->applied_index;
+    for (uint32_t i = 0; i < found->limits_count; i++)
+        write_limits(out, state->scan.at, &found->limits[i]);
+    for (uint32_t i = 0; i < found->retries_count; i++)
+        write_retry(out, state->scan.at, &found->retries[i]);
+    for (uint32_t i = 0; i < found->jobs_count; i++)
+        write_job(out, &found->jobs[i]);
+    if (!found->more)
+        write_mark(out, state, found);
+    state->query.next = found->more ? found->next : (struct channel){0};
+    state->query.next.id = arena_copy(&req->arena, state->query.next.id);
+    state->query.retries_at = found->retries_at;
+    state->limits_index = found->more ? state->limits_index : 0;
 }
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
@@ -322,30 +442,42 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETES, .deletes = state->query};
     ret->deletes.slot = slot;
     ret->deletes.limit = limit;
-    if (slot != scan->at)
+    if (slot != scan->at) {
         ret->deletes.since_index = 0;
+        ret->deletes.next = (struct channel){0};
+        ret->deletes.retries_at = (struct msg_retries_at){0};
+    }
 }
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct list_state *state = (struct list_state *)scan;
     struct msg_answer answer;
-    enum err err = slot_scan_answer(req, scan, &req->arena, &answer, why);
-    if (err != OK)
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    if (err != OK) {
+        arena_done(&arena);
         return err;
+    }
     struct msg_deletes found = answer.deletes;
-    if (found.count > scan->left) { /* another node ran the query with a larger limit */
+    bool is_cut = found.count > scan->left;
+    if (is_cut) { /* another node ran the query with a larger limit */
         found.count = (uint32_t)scan->left;
         found.more = true;
         found.next_index = found.records[found.count - 1].log_index;
     }
-    for (uint32_t i = 0; i < found.count; i++)
-        write_item(req, &found.records[i]);
-    if (state->has_marks && !found.more)
-        write_mark(&req->out, state->cluster, scan->at, &found);
+    for (uint32_t i = 0; i < found.count; i++) {
+        if (selection_has_channel(&state->channels, found.records[i].channel)) {
+            write_item(req, &found.records[i]);
+            scan->left--;
+        }
+    }
+    if (state->query.is_journal && !is_cut)
+        write_state(req, state, &found);
+    arena_done(&arena);
     state->floor = found.floor;
     state->query.since_index = found.more ? found.next_index : 0; /* 0: of the next slot */
-    scan->left -= found.count;
     scan->more = found.more;
     if (state->is_one_slot)
         reply_set_applied(req, found.applied_index);
@@ -355,42 +487,19 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
 static void finish(struct request *req)
 {
     struct list_state *state = req->state;
-    struct buf cursor_text = BUF_INIT;
-    if (state->scan.more) {
-        struct cursor cursor = {.scope = state->scope};
-        cursor.numbers[CURSOR_SLOT] = state->scan.at;
-        cursor.numbers[CURSOR_SINCE_INDEX] = state->query.since_index;
-        cursor_append(&cursor_text, &cursor);
-    }
+    struct cursor next = {.scope = state->scope};
+    next.numbers[CURSOR_SLOT] = state->scan.at;
+    next.numbers[CURSOR_SINCE_INDEX] = state->query.since_index;
+    next.numbers[CURSOR_NEXT_KIND] = (uint64_t)state->query.retries_at.of << 8 | state->query.next.type;
+    next.numbers[CURSOR_GENERATION] = state->query.retries_at.generation;
+    next.numbers[CURSOR_RETRY] = state->query.retries_at.id_high;
+    next.numbers[CURSOR_LIMITS_INDEX] = state->limits_index;
+    next.name = state->query.next.id;
     if (req->accepts == MEDIA_JSON) {
         buf_put_u8(&req->out, ']');
-        if (state->is_one_slot)
-            jwrite_member_u64(&req->out, "floor", state->floor);
-        else
-            jwrite_member_null(&req->out, "floor"); /* each slot has its own */
-        jwrite_member_bool(&req->out, "more", state->scan.more);
-        if (state->scan.more)
-            jwrite_member_string(&req->out, "next_cursor", buf_bytes(&cursor_text));
-        else
-            jwrite_member_null(&req->out, "next_cursor");
-        buf_put_u8(&req->out, '}');
-    } else if (state->scan.more) {
-        reply_header(req, "Lethe-Next-Cursor", arena_string(&req->arena, buf_bytes(&cursor_text)));
+        jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* each slot has its own */
     }
-    reply_send(req, 200, req->accepts);
-    buf_done(&cursor_text);
-}
-
-static enum err read_time(struct request *req, const char *name, uint64_t *ret_ms, struct why *why)
-{
-    struct bytes text;
-    if (query_find(&req->query, name, &text) &&
-        !times_parse(text, node_time_ms(http_node(req->http)), ret_ms))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' must be an RFC 3339 time, milliseconds since 1970, or a duration "
-                       "before now like -1h",
-                       name);
-    return OK;
+    slot_scan_reply(req, &state->scan, &next);
 }
 
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
@@ -398,34 +507,37 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     struct msg_deletes_query *query = &state->query;
     enum err err = slot_scan_parse(req, &state->scan, why);
     if (err == OK)
-        err =
-            query_number(&req->query, "since_index", 0, HTTP_MAX_INTEGER, &query->since_index, why);
+        err = query_number(&req->query, "since_index", 0, HTTP_MAX_INTEGER, &query->since_index, why);
     if (err == OK)
-        err = read_time(req, "since", &query->since_ms, why);
+        err = query_time(&req->query, "since", node_time_ms(http_node(req->http)), &query->since_ms, why);
     if (err == OK)
-        err = read_time(req, "until", &query->until_ms, why);
+        err = query_time(&req->query, "until", node_time_ms(http_node(req->http)), &query->until_ms, why);
     if (err == OK)
-        err = query_text(&req->query, "operator", HTTP_TEXT_MAX_BYTES, &query->operator_name, why);
+        err = query_text(&req->query, "operator", DELETE_TEXT_MAX_BYTES, &query->operator_name, why);
     if (err == OK)
-        err = query_text(&req->query, "reason", HTTP_TEXT_MAX_BYTES, &query->reason, why);
+        err = query_text(&req->query, "reason", DELETE_TEXT_MAX_BYTES, &query->reason, why);
     return err;
 }
 
 static enum err read_channel(struct request *req, struct list_state *state, struct why *why)
 {
-    struct bytes id = BYTES_NONE;
+    struct selection *channels = &state->channels;
     uint64_t type = 0;
     bool has_type = query_has(&req->query, "channel_type");
-    bool has_id = query_find(&req->query, "channel_id", &id);
-    if (has_type != has_id)
+    bool has_id = query_find(&req->query, "channel_id", &channels->channel_id);
+    if (has_type != has_id + query_has(&req->query, "channel_prefix"))
         return why_set(why, ERR_BAD_PARAMETER,
-                       "'channel_type' and 'channel_id' must be given together");
-    if (!has_id)
-        return OK;
+                       "'channel_type' and either 'channel_id' or 'channel_prefix' must be given together");
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
-    req->channel = (struct channel){(uint8_t)type, id};
     if (err == OK)
-        err = channel_check(req->channel, why);
+        err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &channels->channel_prefix, why);
+    channels->channel_types = has_type ? (uint32_t)type + 1 : 0;
+    if (err == OK)
+        err = access_check_selection(req, channels, why);
+    if (err != OK || !has_id)
+        return err;
+    req->channel = (struct channel){(uint8_t)type, channels->channel_id};
+    err = channel_check(req->channel, why);
     if (err == OK)
         req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
     state->has_channel = err == OK;
@@ -441,16 +553,15 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
         return err;
     if (state->has_channel) {
         if (slot != UINT64_MAX && slot != req->slot)
-            return why_set(why, ERR_BAD_PARAMETER, "the channel is in slot %u, but 'slot' is %u",
-                           req->slot, (unsigned)slot);
+            return why_set(why, ERR_BAD_PARAMETER, "the channel is in slot %u, but 'slot' is %u", req->slot,
+                           (unsigned)slot);
         slot = req->slot;
         state->query.channel = &req->channel;
     }
     state->is_one_slot = slot != UINT64_MAX;
     if (!state->is_one_slot && query_has(&req->query, "since_index"))
-        return why_set(
-            why, ERR_BAD_PARAMETER,
-            "'since_index' is only allowed with 'slot', because each slot has its own log");
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'since_index' is only allowed with 'slot', because each slot has its own log");
     state->scan.at = state->is_one_slot ? (uint32_t)slot : 0;
     state->scan.end = state->is_one_slot ? (uint32_t)slot + 1 : slots;
     return OK;
@@ -459,18 +570,15 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
 /* Marks are only possible without filters, because a filter hides records. */
 static enum err read_marks(struct request *req, struct list_state *state, struct why *why)
 {
-    static const char *const filters[] = {"operator", "reason", "since", "until", "channel_id"};
-    enum err err = query_bool(&req->query, "marks", &state->has_marks, why);
-    if (err != OK || !state->has_marks)
+    static const char *const filters[] = {"operator", "reason", "since", "until", "channel_type"};
+    enum err err = query_bool(&req->query, "marks", &state->query.is_journal, why);
+    if (err != OK || !state->query.is_journal)
         return err;
     if (req->accepts != MEDIA_NDJSON)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'marks' is only allowed with 'Accept: application/x-ndjson'");
-    for (size_t i = 0; i < ARRAY_LEN(filters); i++) {
+        return why_set(why, ERR_BAD_PARAMETER, "'marks' is only allowed with 'Accept: application/x-ndjson'");
+    for (size_t i = 0; i < ARRAY_LEN(filters); i++)
         if (query_has(&req->query, filters[i]))
-            return why_set(why, ERR_BAD_PARAMETER, "'marks' and '%s' cannot be combined",
-                           filters[i]);
-    }
+            return why_set(why, ERR_BAD_PARAMETER, "'marks' and '%s' cannot be combined", filters[i]);
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     state->cluster = cluster->identity;
@@ -481,8 +589,7 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
 {
     struct bytes text;
     struct cursor cursor;
-    state->scope = cursor_scope("deletes", req->channel, BYTES_NONE) +
-                   (state->is_one_slot ? state->scan.at + 1 : 0);
+    state->scope = cursor_scope("deletes", req->channel, BYTES_NONE) + (state->is_one_slot ? state->scan.at + 1 : 0);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
     if (query_has(&req->query, "since_index"))
@@ -490,12 +597,54 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
     enum err err = cursor_parse(text, state->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (cursor.numbers[CURSOR_SLOT] < state->scan.at ||
-        cursor.numbers[CURSOR_SLOT] >= state->scan.end)
+    if (cursor.numbers[CURSOR_SLOT] < state->scan.at || cursor.numbers[CURSOR_SLOT] >= state->scan.end)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
+    uint64_t retries_of = cursor.numbers[CURSOR_NEXT_KIND] >> 8;
+    state->query.next = (struct channel){(uint8_t)cursor.numbers[CURSOR_NEXT_KIND], cursor.name};
+    state->query.retries_at =
+        (struct msg_retries_at){(uint8_t)retries_of, cursor.numbers[CURSOR_GENERATION], cursor.numbers[CURSOR_RETRY]};
+    if (retries_of > MSG_RETRIES_FORGOTTEN || (cursor.name.len > 0 && channel_check(state->query.next, NULL) != OK))
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
+    state->limits_index = cursor.numbers[CURSOR_LIMITS_INDEX];
     state->scan.at = (uint32_t)cursor.numbers[CURSOR_SLOT];
     state->query.since_index = cursor.numbers[CURSOR_SINCE_INDEX];
     return OK;
+}
+
+/* The backups that the nodes know. A journal is needed most when a node is down, so that is no error. */
+static void write_catalogs(struct request *req)
+{
+    struct buf *out = &req->out;
+    for (uint32_t i = 0; i < req->calls_count; i++) {
+        struct node_call *call = &req->calls[i];
+        buf_put_u8(out, '{');
+        jwrite_member_u64(out, "node", call->job.node);
+        jwrite_member_u64(out, "listed_at", node_time_ms(http_node(req->http)));
+        jwrite_key(out, "backups");
+        buf_append_string(out, call->err == OK ? "\"" : "null");
+        if (call->err == OK)
+            base64_append(out, blob_bytes(call->answer));
+        buf_append_string(out, call->err == OK ? "\"}\n" : "}\n");
+        node_call_free_result(call);
+    }
+    slot_scan_start(req);
+}
+
+/* A node that does not answer must leave time for the slots. */
+static void ask_for_catalogs(struct request *req)
+{
+    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    node_get_cluster(http_node(req->http), cluster);
+    struct node_call *calls = arena_alloc(&req->arena, (cluster->peers_count + 1) * sizeof(*calls));
+    uint64_t deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms) / 4;
+    for (uint32_t i = 0; i < cluster->peers_count; i++) {
+        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_CATALOG, BYTES_NONE);
+        calls[i].deadline_ms = MIN(calls[i].deadline_ms, deadline_ms);
+    }
+    if (cluster->peers_count == 0)
+        slot_scan_start(req);
+    else
+        request_wait_calls(req, calls, cluster->peers_count, write_catalogs);
 }
 
 static void start_list(struct request *req, bool in_path)
@@ -522,9 +671,11 @@ static void start_list(struct request *req, bool in_path)
     if (req->accepts == MEDIA_JSON)
         buf_append_string(&req->out, "{\"deletes\":[");
     else if (req->accepts == MEDIA_CSV)
-        buf_append_string(&req->out, "delete_id,channel_type,channel_id,ranges,deleted_count,"
-                                     "deleted_at,log_index,operator,reason\r\n");
-    slot_scan_start(req);
+        write_csv_head(&req->out);
+    if (state->query.is_journal && !state->is_one_slot && !query_has(&req->query, "cursor"))
+        ask_for_catalogs(req);
+    else
+        slot_scan_start(req);
 }
 
 void channel_deletes_run(struct request *req)

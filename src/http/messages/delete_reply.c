@@ -3,8 +3,7 @@
 
 #include "text/jwrite.h"
 
-void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges,
-                               uint32_t count)
+void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count)
 {
     jwrite_key(buf, name);
     buf_put_u8(buf, '[');
@@ -20,29 +19,25 @@ void delete_reply_write_ranges(struct buf *buf, const char *name, const struct r
 
 /* Only the leader hears from the other replicas. Any other node knows its own, and the one that
  * carried out the command. */
-static bool has_applied(const struct request *req, const struct node_slot *slot, node_id node,
-                        uint64_t log_index)
+static bool has_applied(const struct request *req, const struct node_slot *slot, node_id node, uint64_t log_index)
 {
     if (node == req->call.served_by)
         return true;
     if (node == node_self(http_node(req->http)))
         return slot->holds && slot->digest_index >= log_index;
-    for (uint32_t i = 0; i < slot->replicas_count; i++) {
+    for (uint32_t i = 0; i < slot->replicas_count; i++)
         if (slot->replicas[i].node == node)
             return slot->replicas[i].applied_index >= log_index;
-    }
     return false;
 }
 
-static void write_nodes(struct request *req, const struct node_slot *slot, uint64_t log_index,
-                        bool applied)
+static void write_nodes(struct request *req, const struct node_slot *slot, uint64_t log_index, bool applied)
 {
     struct buf *out = &req->out;
     jwrite_key(out, applied ? "applied" : "pending");
     buf_put_u8(out, '[');
     for (uint32_t i = 0; i < slot->voters_count + slot->learners_count; i++) {
-        node_id node =
-            i < slot->voters_count ? slot->voters[i] : slot->learners[i - slot->voters_count];
+        node_id node = i < slot->voters_count ? slot->voters[i] : slot->learners[i - slot->voters_count];
         if (has_applied(req, slot, node, log_index) != applied)
             continue;
         jwrite_comma(out);

@@ -6,8 +6,7 @@
 #include "http/request/request.h"
 
 /* Writes the member "ranges": [[start,end],...] */
-void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges,
-                               uint32_t count);
+void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count);
 /* Writes the member "replicas": {"applied":[..],"pending":[..]}: the nodes with a replica of the
  * request's slot that are known to have applied log_index, and the others. req->call is the command
  * that did it. */

@@ -3,7 +3,6 @@
  * a linearizable read, and logs explicit ranges. Every replica therefore deletes the same messages.
  * A dry run stops before the log. */
 #include "base/ranges.h"
-#include "base/utf8.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/deletes.h"
 #include "http/messages/handlers.h"
@@ -19,22 +18,19 @@ struct delete_state {
     struct msg_delete_request request;
     struct etag if_match;
     struct delete_parts parts;
-    bool dry_run, erase;
+    bool dry_run;
 };
 
 /* ---- parsing --------------------------------------------------------------------------------- */
 static enum err read_parameters(struct request *req, struct delete_state *state, struct why *why)
 {
-    enum err err =
-        query_text(&req->query, "operator", HTTP_TEXT_MAX_BYTES, &state->parts.operator_name, why);
-    if (err == OK)
-        err = query_text(&req->query, "reason", HTTP_TEXT_MAX_BYTES, &state->parts.reason, why);
+    enum err err = query_texts(&req->query, delete_origin_given(&state->parts.origin), why);
     if (err == OK)
         err = query_bool(&req->query, "dry_run", &state->dry_run, why);
     if (err == OK)
         err = query_bool(&req->query, "clamp", &state->request.clamp, why);
     if (err == OK)
-        err = query_bool(&req->query, "erase", &state->erase, why);
+        err = query_bool(&req->query, "erase", &state->request.erase, why);
     return err;
 }
 
@@ -49,24 +45,21 @@ static void set_range(struct request *req, struct delete_state *state, uint64_t 
 
 static enum err bad_range(uint64_t start, uint64_t end, struct why *why)
 {
-    return why_set(why, ERR_BAD_RANGE,
-                   "'start_seq' is %llu, but must not be above 'end_seq', which is %llu",
+    return why_set(why, ERR_BAD_RANGE, "'start_seq' is %llu, but must not be above 'end_seq', which is %llu",
                    (unsigned long long)start, (unsigned long long)end);
 }
 
-static enum err read_seq(const struct jvalue *value, const char *name, uint64_t min, uint64_t *ret,
-                         struct why *why)
+static enum err read_seq(const struct jvalue *value, const char *name, uint64_t min, uint64_t *ret, struct why *why)
 {
-    if (value == NULL || value->kind != JVALUE_NUMBER || !value->is_integer ||
-        value->integer < (int64_t)min)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to 2^63-1",
-                       name, (unsigned long long)min);
+    if (value == NULL || value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < (int64_t)min)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to 2^63-1", name,
+                       (unsigned long long)min);
     *ret = (uint64_t)value->integer;
     return OK;
 }
 
-static enum err read_body_range(struct request *req, const struct jvalue *body,
-                                struct delete_state *state, struct why *why)
+static enum err read_body_range(struct request *req, const struct jvalue *body, struct delete_state *state,
+                                struct why *why)
 {
     uint64_t start = 0, end = 0;
     enum err err = read_seq(jvalue_find(body, "start_seq"), "start_seq", 1, &start, why);
@@ -80,11 +73,9 @@ static enum err read_body_range(struct request *req, const struct jvalue *body,
 }
 
 /* Stores the ranges in the arena, sorted and merged. */
-static void keep_ranges(struct request *req, struct delete_state *state,
-                        const struct ranges *ranges)
+static void keep_ranges(struct request *req, struct delete_state *state, const struct ranges *ranges)
 {
-    struct bytes copy =
-        arena_copy(&req->arena, bytes_of(ranges->items, ranges->count * sizeof(*ranges->items)));
+    struct bytes copy = arena_copy(&req->arena, bytes_of(ranges->items, ranges->count * sizeof(*ranges->items)));
     state->request.form = MSG_DELETE_RANGES;
     state->request.ranges = (const struct range *)(const void *)copy.data;
     state->request.ranges_count = (uint32_t)ranges->count;
@@ -105,15 +96,15 @@ static enum err add_pair(const struct jvalue *pair, struct ranges *ranges, struc
     return err;
 }
 
-static enum err read_list(struct request *req, const struct jvalue *list, bool are_pairs,
-                          struct delete_state *state, struct why *why)
+static enum err read_list(struct request *req, const struct jvalue *list, bool are_pairs, struct delete_state *state,
+                          struct why *why)
 {
     const char *name = are_pairs ? "ranges" : "seqs";
     if (list->kind != JVALUE_ARRAY || list->count == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a list with at least one item", name);
     if (list->count > DELETE_RANGES_MAX)
-        return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %u are allowed", name,
-                       list->count, DELETE_RANGES_MAX);
+        return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %u are allowed", name, list->count,
+                       DELETE_RANGES_MAX);
     struct ranges ranges;
     enum err err = OK;
     ranges_init(&ranges);
@@ -133,14 +124,20 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
     return err;
 }
 
-enum err deletes_read_before(const struct request *req, struct bytes text, uint64_t *ret_ms,
-                             struct why *why)
+/* Enough for a wrong clock or time zone. A later time is a typing error, which would delete everything. */
+enum { BEFORE_AHEAD_MAX_MS = 24 * 3600 * 1000 };
+
+enum err deletes_read_before(const struct request *req, struct bytes text, uint64_t *ret_ms, struct why *why)
 {
     const struct node *node = http_node(req->http);
     uint64_t now_ms = node_time_ms(node);
     if (times_parse(text, now_ms, ret_ms)) {
         if (text.data[0] == '-')
             *ret_ms = node_ago_ms(node, now_ms - *ret_ms);
+        else if (*ret_ms > now_ms + BEFORE_AHEAD_MAX_MS)
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'before' is more than a day in the future; a number must be "
+                           "milliseconds since 1970");
         return OK;
     }
     return why_set(why, ERR_BAD_PARAMETER,
@@ -148,8 +145,8 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
                    "before now like -1h");
 }
 
-static enum err read_before(struct request *req, const struct jvalue *value,
-                            struct delete_state *state, struct why *why)
+static enum err read_before(struct request *req, const struct jvalue *value, struct delete_state *state,
+                            struct why *why)
 {
     state->request.form = MSG_DELETE_BEFORE;
     struct bytes text = value->kind == JVALUE_STRING   ? value->string
@@ -159,8 +156,8 @@ static enum err read_before(struct request *req, const struct jvalue *value,
 }
 
 /* Reads a flag that may also be in the query, where *ret comes from. */
-static enum err read_flag(const struct request *req, const struct jvalue *body, const char *name,
-                          bool *ret, struct why *why)
+static enum err read_flag(const struct request *req, const struct jvalue *body, const char *name, bool *ret,
+                          struct why *why)
 {
     bool in_query = *ret;
     enum err err = json_fields_bool(body, name, ret, why);
@@ -170,34 +167,16 @@ static enum err read_flag(const struct request *req, const struct jvalue *body, 
     return err;
 }
 
-static enum err read_text(const struct jvalue *body, const char *name, struct bytes *ret,
-                          struct why *why)
-{
-    const struct jvalue *value = jvalue_find(body, name);
-    if (value == NULL)
-        return OK;
-    if (value->kind != JVALUE_STRING)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a string", name);
-    if (value->string.len > HTTP_TEXT_MAX_BYTES)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' has %zu bytes, but at most %d are allowed",
-                       name, value->string.len, HTTP_TEXT_MAX_BYTES);
-    if (utf8_has_control(value->string))
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must not have control characters", name);
-    *ret = value->string;
-    return OK;
-}
-
 static bool has(const struct jvalue *body, const char *name)
 {
     return jvalue_find(body, name) != NULL;
 }
 
-static enum err read_form(struct request *req, const struct jvalue *body,
-                          struct delete_state *state, struct why *why)
+static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
     bool range = has(body, "start_seq") || has(body, "end_seq");
-    int forms = range + has(body, "ranges") + has(body, "seqs") + has(body, "through_seq") +
-                has(body, "keep") + has(body, "before");
+    int forms = range + has(body, "ranges") + has(body, "seqs") + has(body, "through_seq") + has(body, "keep") +
+                has(body, "before");
     if (forms != 1)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
@@ -211,8 +190,7 @@ static enum err read_form(struct request *req, const struct jvalue *body,
         return read_list(req, jvalue_find(body, "seqs"), false, state, why);
     if (has(body, "through_seq")) {
         state->request.form = MSG_DELETE_THROUGH;
-        return read_seq(jvalue_find(body, "through_seq"), "through_seq", 1,
-                        &state->request.through_seq, why);
+        return read_seq(jvalue_find(body, "through_seq"), "through_seq", 1, &state->request.through_seq, why);
     }
     if (has(body, "keep")) {
         state->request.form = MSG_DELETE_KEEP;
@@ -230,14 +208,10 @@ static enum err read_body(struct request *req, struct delete_state *state, struc
     if (err == OK)
         err = read_flag(req, body, "dry_run", &state->dry_run, why);
     if (err == OK)
-        err = read_flag(req, body, "erase", &state->erase, why);
+        err = read_flag(req, body, "erase", &state->request.erase, why);
     if (err == OK)
         err = read_flag(req, body, "clamp", &state->request.clamp, why);
-    if (err == OK)
-        err = read_text(body, "operator", &state->parts.operator_name, why);
-    if (err == OK)
-        err = read_text(body, "reason", &state->parts.reason, why);
-    return err;
+    return err == OK ? json_fields_texts(body, delete_origin_given(&state->parts.origin), why) : err;
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
@@ -246,13 +220,12 @@ static void write_ids(struct request *req, const struct delete_parts *parts)
     jwrite_key(&req->out, "delete_ids");
     buf_put_u8(&req->out, '[');
     for (uint32_t i = 0; i < parts->count; i++)
-        buf_printf(&req->out, "%s\"%u-%llu\"", i == 0 ? "" : ",", req->slot,
-                   (unsigned long long)parts->log_indexes[i]);
+        buf_printf(&req->out, "%s\"%u-%llu\"", i == 0 ? "" : ",", req->slot, (unsigned long long)parts->log_indexes[i]);
     buf_put_u8(&req->out, ']');
 }
 
-static void write_result(struct request *req, const struct delete_state *state,
-                         const struct msg_delete_result *result, uint64_t log_index)
+static void write_result(struct request *req, const struct delete_state *state, const struct msg_delete_result *result,
+                         uint64_t log_index)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
@@ -305,8 +278,7 @@ static void delete_done(struct request *req)
     struct msg_result *result = req->call.result;
     enum err_kind kind = err_kind(req->call.err);
     reply_set_applied(req, req->call.applied_index);
-    if (kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN ||
-        (req->call.err != OK && state->parts.count > 0)) {
+    if (kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN || (req->call.err != OK && state->parts.count > 0)) {
         write_unfinished(req, state);
         return;
     }
@@ -341,8 +313,7 @@ static void delete_resolved(struct request *req)
         err = check_if_match(req, &state->if_match, &why);
     if (err == OK && preview->err == ERR_END_BEYOND_LAST)
         err =
-            why_set(&why, preview->err,
-                    "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
+            why_set(&why, preview->err, "a range ends above the last seq, which is %llu: to end it there, set 'clamp'",
                     (unsigned long long)preview->last_seq);
     reply_set_applied(req, answer.applied_index);
     if (err != OK) {
@@ -353,7 +324,8 @@ static void delete_resolved(struct request *req)
     } else if (state->dry_run || !preview->logged || preview->ranges_count == 0) {
         write_result(req, state, preview, 0);
     } else {
-        state->parts.flags = state->erase ? COMMAND_ERASE : 0;
+        state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;
+        state->parts.origin.first_index = preview->first_index;
         state->parts.ranges = preview->ranges;
         state->parts.ranges_count = preview->ranges_count;
         delete_parts_send(req, &state->parts, delete_done);
@@ -393,8 +365,7 @@ void delete_range_run(struct request *req)
     if (err == OK)
         err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &end_seq, &why);
     if (err == OK && (start_seq == 0 || end_seq == 0))
-        err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing",
-                      start_seq == 0 ? "start_seq" : "end_seq");
+        err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing", start_seq == 0 ? "start_seq" : "end_seq");
     if (err == OK && start_seq > end_seq)
         err = bad_range(start_seq, end_seq, &why);
     if (err == OK)

@@ -7,7 +7,6 @@
 
 /* Reads `before`: a time, or a duration before now. A duration is measured as retention measures ages: a wrong clock
  * deletes nothing. Errors: ERR_BAD_PARAMETER */
-MUST_USE enum err deletes_read_before(const struct request *req, struct bytes text,
-                                      uint64_t *ret_ms, struct why *why);
+MUST_USE enum err deletes_read_before(const struct request *req, struct bytes text, uint64_t *ret_ms, struct why *why);
 
 #endif

@@ -21,8 +21,7 @@ void etag_set_channel(struct request *req, const struct msg_channel *channel);
 /* Reads If-Match. Errors: ERR_BAD_PARAMETER  it is not a single ETag of a channel, nor "*" */
 MUST_USE enum err etag_read(const struct request *req, struct etag *ret, struct why *why);
 /* Compares the state of a channel with If-Match. Errors: ERR_SEQ_MISMATCH */
-MUST_USE enum err etag_check(const struct etag *etag, const struct msg_channel *channel,
-                             struct why *why);
+MUST_USE enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why);
 /* Sets why for a channel that is not in the state of the ETag. Returns ERR_SEQ_MISMATCH. */
 enum err etag_mismatch(uint64_t last_seq, struct why *why);
 

@@ -2,9 +2,7 @@
 /* GET .../messages:export sends a range of messages as NDJSON and reads one page at a time. Every
  * seq of the range appears once, as a message or in a deleted or damaged range. The last line has the total,
  * so that clients detect an incomplete export. */
-#include "base/alloc.h"
 #include "http/messages/handlers.h"
-#include "http/http.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
 #include "http/request/stream_query.h"
@@ -36,14 +34,12 @@ static void write_page(struct export *export, const struct msg_page *page, struc
     uint32_t holes_at = 0, damaged_at = 0;
     for (uint32_t i = 0; i <= page->messages_count; i++) {
         bool is_end = i == page->messages_count;
-        while (holes_at < page->deleted_count &&
-               (is_end || page->deleted[holes_at].start < page->messages[i].seq)) {
+        while (holes_at < page->deleted_count && (is_end || page->deleted[holes_at].start < page->messages[i].seq)) {
             struct range hole = page->deleted[holes_at++];
             export->deleted += hole.end - hole.start + 1;
             write_hole(out, "deleted", hole);
         }
-        for (; damaged_at < page->damaged_count &&
-               (is_end || page->damaged[damaged_at].start < page->messages[i].seq);
+        for (; damaged_at < page->damaged_count && (is_end || page->damaged[damaged_at].start < page->messages[i].seq);
              damaged_at++) {
             struct range hole = page->damaged[damaged_at];
             export->damaged += hole.end - hole.start + 1;
@@ -94,8 +90,8 @@ static enum stream_next export_more(struct request *req)
     if (waits)
         return STREAM_WAITS;
     if (err != OK) {
-        log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS,
-                  err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
+        log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
+                  LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
         return STREAM_BREAKS;
     }
     const struct msg_page *page = &export->reader.answers[0].page;

@@ -11,8 +11,8 @@ request_handler send_run, batch_channel_run, batch_run;
 request_handler stream_run;
 /* message_page.c */
 request_handler messages_run, message_run;
-/* tail.c, export.c */
-request_handler tail_run, export_run;
+/* sync.c, tail.c, feed.c, export.c */
+request_handler sync_run, tail_run, feed_run, export_run;
 /* retention.c */
 request_handler retention_get_run, retention_put_run, retention_delete_run;
 /* deletes.c */
@@ -25,5 +25,7 @@ request_handler job_certificate_run;
 request_handler channel_run, channels_run;
 /* users.c, user_export.c */
 request_handler user_run, user_delete_run, user_unblock_run, user_export_run;
+request_handler selector_count_run, selector_delete_run, selector_export_run;
+request_handler consumers_run, consumer_get_run, consumer_put_run, consumer_delete_run;
 
 #endif

@@ -1,27 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/messages/message_input.h"
 
+#include <string.h>
+
 #include "base/utf8.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/request/route.h"
 #include "text/base64.h"
-#include "http/http.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
 #include "sys/random.h"
 
-static enum err fault(struct request *req, struct message_input *item, enum err err,
-                      const char *format, const char *name, unsigned long long number,
-                      unsigned long long limit)
+static enum err fault(struct request *req, struct message_input *item, enum err err, const char *format,
+                      const char *name, unsigned long long number, unsigned long long limit)
 {
     item->why = arena_zero(&req->arena, sizeof(*item->why));
     item->err = err;
     return why_set(item->why, err, format, name, number, limit);
 }
 
-static enum err wrong_type(struct request *req, struct message_input *item, const char *name,
-                           const char *wanted)
+static enum err wrong_type(struct request *req, struct message_input *item, const char *name, const char *wanted)
 {
     item->why = arena_zero(&req->arena, sizeof(*item->why));
     item->err = ERR_BAD_PARAMETER;
@@ -36,20 +35,19 @@ static enum err keep_why(struct request *req, struct message_input *item, const 
     return why->err;
 }
 
-static enum err check_name(struct request *req, struct message_input *item, const char *name,
-                           struct bytes text, size_t max)
+static enum err check_name(struct request *req, struct message_input *item, const char *name, struct bytes text,
+                           size_t max)
 {
     if (text.len > max)
-        return fault(req, item, ERR_BAD_PARAMETER,
-                     "'%s' has %llu bytes, but at most %llu are allowed", name, text.len, max);
+        return fault(req, item, ERR_BAD_PARAMETER, "'%s' has %llu bytes, but at most %llu are allowed", name, text.len,
+                     max);
     if (utf8_has_control(text))
         return wrong_type(req, item, name, "a string without control characters");
     return OK;
 }
 
-static enum err read_name(struct request *req, struct message_input *item,
-                          const struct jvalue *object, const char *name, size_t max,
-                          struct bytes *ret)
+static enum err read_name(struct request *req, struct message_input *item, const struct jvalue *object,
+                          const char *name, size_t max, struct bytes *ret)
 {
     const struct jvalue *value = jvalue_find(object, name);
     if (value == NULL)
@@ -61,7 +59,7 @@ static enum err read_name(struct request *req, struct message_input *item,
 }
 
 /* No limit is checked after this one, and a command that is too large would end the process. */
-static_assert(HTTP_MESSAGE_MAX_BYTES + HTTP_FROM_UID_MAX_BYTES + HTTP_CLIENT_MSG_NO_MAX_BYTES +
+static_assert(HTTP_MESSAGE_MAX_BYTES + MESSAGE_FROM_UID_MAX_BYTES + MESSAGE_CLIENT_MSG_NO_MAX_BYTES +
                       CHANNEL_ID_MAX_BYTES + 2 * HTTP_MESSAGE_OVERHEAD_BYTES <=
                   HTTP_COMMAND_MAX_BYTES,
               "the largest message fits into a log entry");
@@ -70,42 +68,52 @@ static enum err check_payload_size(struct request *req, struct message_input *it
 {
     uint64_t max = HTTP_TUNED(req->http, max_message_bytes);
     if (item->message.payload.len > max)
-        return fault(req, item, ERR_TOO_LARGE,
-                     "'%s' has %llu bytes, but 'http.max_message_bytes' is %llu", "payload",
+        return fault(req, item, ERR_TOO_LARGE, "'%s' has %llu bytes, but 'http.max_message_bytes' is %llu", "payload",
                      item->message.payload.len, max);
     return OK;
 }
 
-static enum err read_payload(struct request *req, struct message_input *item,
-                             const struct jvalue *object)
+/* Without 'payload_encoding', the type of the payload decides. A number, a boolean or null is then refused: it is more
+ * often a missing pair of quotes or an unset variable than a message. */
+static enum err read_encoding(struct request *req, struct message_input *item, const struct jvalue *name,
+                              const struct jvalue *payload, uint8_t *ret)
 {
-    const struct jvalue *encoding = jvalue_find(object, "payload_encoding");
-    const struct jvalue *payload = jvalue_find(object, "payload");
-    item->message.payload_encoding = PAYLOAD_IS_BASE64;
-    if (encoding != NULL) {
-        if (encoding->kind != JVALUE_STRING ||
-            !payload_encoding_parse(encoding->string, &item->message.payload_encoding))
-            return wrong_type(req, item, "payload_encoding", "\"base64\", \"utf8\" or \"json\"");
+    if (name != NULL) {
+        if (name->kind != JVALUE_STRING || !payload_encoding_parse(name->string, ret))
+            return wrong_type(req, item, "payload_encoding", "\"utf8\", \"json\" or \"base64\"");
+        if (*ret != PAYLOAD_JSON && payload->kind != JVALUE_STRING)
+            return wrong_type(req, item, "payload", "a string with this 'payload_encoding'");
+    } else if (payload->kind == JVALUE_STRING) {
+        *ret = PAYLOAD_UTF8;
+    } else if (payload->kind == JVALUE_OBJECT || payload->kind == JVALUE_ARRAY) {
+        *ret = PAYLOAD_JSON;
+    } else {
+        return wrong_type(req, item, "payload",
+                          "a string, an object or an array. For other JSON values, set "
+                          "'payload_encoding' to \"json\"");
     }
+    return OK;
+}
+
+static enum err read_payload(struct request *req, struct message_input *item, const struct jvalue *object)
+{
+    const struct jvalue *payload = jvalue_find(object, "payload");
     if (payload == NULL)
         return fault(req, item, ERR_BAD_PARAMETER, "'%s' is missing", "payload", 0, 0);
-    if (item->message.payload_encoding == PAYLOAD_IS_JSON) {
+    uint8_t *encoding = &item->message.payload_encoding;
+    enum err err = read_encoding(req, item, jvalue_find(object, "payload_encoding"), payload, encoding);
+    if (err != OK)
+        return err;
+    if (*encoding == PAYLOAD_UTF8)
+        item->message.payload = payload->string;
+    else if (*encoding == PAYLOAD_JSON)
         item->message.payload = jvalue_compact(payload->raw, &req->arena);
-        return check_payload_size(req, item);
-    }
-    if (payload->kind != JVALUE_STRING)
-        return wrong_type(req, item, "payload", "a string with this 'payload_encoding'");
-    item->message.payload = payload->string;
-    if (item->message.payload_encoding == PAYLOAD_IS_BASE64 &&
-        !base64_decode(payload->string, &req->arena, &item->message.payload))
-        return wrong_type(
-            req, item, "payload",
-            "valid base64 (RFC 4648, padded). For text, set 'payload_encoding' to \"utf8\"");
+    else if (!base64_decode(payload->string, &req->arena, &item->message.payload))
+        return wrong_type(req, item, "payload", "valid base64 (RFC 4648, padded)");
     return check_payload_size(req, item);
 }
 
-static enum err read_expected(struct request *req, struct message_input *item,
-                              const struct jvalue *object)
+static enum err read_expected(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *value = jvalue_find(object, "expected_last_seq");
     if (value == NULL)
@@ -117,8 +125,7 @@ static enum err read_expected(struct request *req, struct message_input *item,
     return OK;
 }
 
-static enum err read_channel(struct request *req, struct message_input *item,
-                             const struct jvalue *object)
+static enum err read_channel(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *type = jvalue_find(object, "channel_type");
     const struct jvalue *id = jvalue_find(object, "channel_id");
@@ -154,19 +161,18 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         return wrong_type(req, item, "message", "a JSON object");
     const struct route *route = req->route;
     struct why why;
-    enum err err = json_fields_check(
-        req, value, route->message_members != NULL ? route->message_members : route->members, &why);
+    enum err err =
+        json_fields_check(req, value, route->message_members != NULL ? route->message_members : route->members, &why);
     if (err != OK)
         return keep_why(req, item, &why);
     err = with_channel ? read_channel(req, item, value) : OK;
     if (err == OK)
         err = read_payload(req, item, value);
     if (err == OK)
-        err = read_name(req, item, value, "from_uid", HTTP_FROM_UID_MAX_BYTES,
-                        &item->message.from_uid);
+        err = read_name(req, item, value, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid);
     if (err == OK)
-        err = read_name(req, item, value, "client_msg_no", HTTP_CLIENT_MSG_NO_MAX_BYTES,
-                        &item->message.client_msg_no);
+        err =
+            read_name(req, item, value, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &item->message.client_msg_no);
     if (err == OK) {
         const struct jvalue *no = jvalue_find(value, "client_msg_no");
         if (no != NULL && no->string.len == 0)
@@ -177,8 +183,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     return err;
 }
 
-enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel,
-                                 struct message_input *item)
+enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel, struct message_input *item)
 {
     const struct jvalue *value;
     struct why why;
@@ -193,41 +198,35 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     begin(req, item);
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
     item->message.payload = req->body;
-    item->message.payload_encoding =
-        req->body_is_text && utf8_is_valid(req->body) ? PAYLOAD_IS_UTF8 : PAYLOAD_IS_BASE64;
+    item->message.payload_encoding = req->body_is_text && utf8_is_valid(req->body) ? PAYLOAD_UTF8 : PAYLOAD_BASE64;
     enum err err = check_payload_size(req, item);
     if (err != OK)
         return err;
-    err =
-        query_text(&req->query, "from_uid", HTTP_FROM_UID_MAX_BYTES, &item->message.from_uid, why);
+    err = query_text(&req->query, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid, why);
     if (err == OK)
-        err = query_text(&req->query, "client_msg_no", HTTP_CLIENT_MSG_NO_MAX_BYTES,
-                         &item->message.client_msg_no, why);
-    if (err == OK && query_has(&req->query, "client_msg_no") &&
-        item->message.client_msg_no.len == 0)
+        err = query_text(&req->query, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &item->message.client_msg_no,
+                         why);
+    if (err == OK && query_has(&req->query, "client_msg_no") && item->message.client_msg_no.len == 0)
         err = why_set(why, ERR_BAD_PARAMETER, "'client_msg_no' must have 1 to 128 bytes");
     if (err == OK)
-        err = query_number(&req->query, "expected_last_seq", 0, HTTP_MAX_INTEGER,
-                           &item->expected_last_seq, why);
+        err = query_number(&req->query, "expected_last_seq", 0, HTTP_MAX_INTEGER, &item->expected_last_seq, why);
     item->has_expected_last_seq = query_has(&req->query, "expected_last_seq");
     item->err = err;
     return err;
 }
 
-void message_input_explain(const struct msg_append_result *result, bool in_batch,
-                           struct why *ret_why)
+void message_input_explain(const struct msg_append_result *result, bool in_batch, struct why *ret_why)
 {
     *ret_why = (struct why){.err = OK};
     if (result->err == ERR_SEQ_MISMATCH)
         why_set(ret_why, result->err, "'expected_last_seq' does not match: %s is %llu",
-                in_batch ? "the last seq after this batch" : "the last seq",
-                (unsigned long long)result->last_seq);
+                in_batch ? "the last seq after this batch" : "the last seq", (unsigned long long)result->last_seq);
 }
 
 enum { RESULT_MAX_BYTES = 256 }; /* maximum size of a result without its strings */
 
-void message_input_write_result(struct buf *buf, const struct message_input *item,
-                                bool with_channel, const struct msg_append_result *result)
+void message_input_write_result(struct buf *buf, const struct message_input *item, bool with_channel,
+                                const struct msg_append_result *result)
 {
     if (with_channel) {
         jwrite_member_u64(buf, "channel_type", item->channel.type);
@@ -248,8 +247,7 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
     at = buf->data + buf->len;
     at = LITERAL_PUT(at, ",\"timestamp\":");
     at = digits_put(at, result->timestamp_ms);
-    at = result->duplicate ? LITERAL_PUT(at, ",\"duplicate\":true")
-                           : LITERAL_PUT(at, ",\"duplicate\":false");
+    at = result->duplicate ? LITERAL_PUT(at, ",\"duplicate\":true") : LITERAL_PUT(at, ",\"duplicate\":false");
     if (result->deleted)
         at = LITERAL_PUT(at, ",\"deleted\":true");
     at = LITERAL_PUT(at, ",\"slot\":");

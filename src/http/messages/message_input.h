@@ -11,7 +11,7 @@ struct message_input {
     enum err err; /* if not OK, the message is invalid and is not sent */
     struct why *why;
     struct channel channel;
-    struct command_message message;
+    struct message_body message;
     bool has_expected_last_seq;
     uint64_t expected_last_seq;
     uint32_t slot, part, position; /* position in the commands of a batch */
@@ -22,18 +22,16 @@ struct message_input {
 enum err message_input_read_json(struct request *req, const struct jvalue *value, bool with_channel,
                                  struct message_input *item);
 /* The same for a line of JSON, which may be invalid. */
-enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel,
-                                 struct message_input *item);
+enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel, struct message_input *item);
 /* Parses a message from a raw body and the query. */
 enum err message_input_read_raw(struct request *req, struct message_input *item);
 
 /* Sets *ret_why to the reason why an append was refused, if there is more to say than the title of
  * its error. result->last_seq is the last seq after the whole command, so it may include later
  * messages of the same batch. */
-void message_input_explain(const struct msg_append_result *result, bool in_batch,
-                           struct why *ret_why);
+void message_input_explain(const struct msg_append_result *result, bool in_batch, struct why *ret_why);
 /* Writes the members of a result into the object that is open in buf. */
-void message_input_write_result(struct buf *buf, const struct message_input *item,
-                                bool with_channel, const struct msg_append_result *result);
+void message_input_write_result(struct buf *buf, const struct message_input *item, bool with_channel,
+                                const struct msg_append_result *result);
 
 #endif

@@ -1,11 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET .../messages and .../messages/{seq}: waits until a read with the requested consistency is
- * possible, then reads one state of the channel and writes the page. */
+ * possible, then reads one state of the channel and writes the page.
+ *
+ * Each page has a position (msg/changes.h). A cursor carries it to the next page, which keeps its log index: a message of
+ * an earlier page may have been deleted since. */
+#include <stdio.h>
+#include <string.h>
+
 #include "base/hash.h"
 #include "http/request/cursor.h"
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
+#include "http/request/position.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
 #include "text/times.h"
@@ -20,12 +27,16 @@ struct page_state {
     uint32_t seqs_count;
     bool has_client_msg_no;
     struct bytes client_msg_no, from_uid;
-    uint64_t
-        next_seq; /* where a request with seqs or client_msg_no continues; 0: at the beginning */
+    uint64_t next_seq; /* where a request with seqs or client_msg_no continues; 0: at the beginning */
     uint32_t searched; /* pieces of the search by client_msg_no */
     uint64_t wait_ms;  /* long poll; 0: none */
     uint64_t wait_end_ms;
     bool must_answer; /* reply now, even if the page is empty */
+    /* With the parameter `position`, the page has the changes since then. Otherwise this has the position of the page
+     * before; history 0: none */
+    bool has_position;
+    struct msg_reader reader;
+    struct msg_position position; /* of this page */
 };
 
 enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_FLAGS };
@@ -35,19 +46,6 @@ enum { CURSOR_DESCENDING = 1, CURSOR_NEWEST = 2 };
 #define TAG_KEY 0x4c50414745000001ull
 
 /* ---- parameters ------------------------------------------------------------------------------ */
-static enum err read_time(struct request *req, const char *name, uint64_t *ret_ms, struct why *why)
-{
-    struct bytes text;
-    if (!query_find(&req->query, name, &text))
-        return OK;
-    if (!times_parse(text, node_time_ms(http_node(req->http)), ret_ms))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' must be an RFC 3339 time, milliseconds since 1970, or a duration "
-                       "before now like -1h",
-                       name);
-    return OK;
-}
-
 static enum err read_order(struct request *req, bool *ret_descending, struct why *why)
 {
     struct bytes text;
@@ -59,8 +57,7 @@ static enum err read_order(struct request *req, bool *ret_descending, struct why
     return OK;
 }
 
-static enum err refuse_both(const struct query *query, const char *a, const char *b,
-                            struct why *why)
+static enum err refuse_both(const struct query *query, const char *a, const char *b, struct why *why)
 {
     if (query_has(query, a) && query_has(query, b))
         return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%s' cannot be combined", a, b);
@@ -91,8 +88,8 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     if (from > to) {
         /* Exclusive bounds next to each other select nothing. Any other reversed range is an error. */
         if ((!has_after && !has_before) || from != to + 1)
-            return why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
-                           (unsigned long long)from, (unsigned long long)to);
+            return why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu", (unsigned long long)from,
+                           (unsigned long long)to);
         state->is_empty_window = true;
     }
     if (has_after)
@@ -115,13 +112,10 @@ static enum err read_seqs(struct request *req, struct page_state *state, struct 
         while (end < text.len && text.data[end] != ',')
             end++;
         uint64_t seq;
-        if (!number_parse(bytes_of(text.data + start, end - start), HTTP_MAX_INTEGER, &seq) ||
-            seq == 0)
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "'seqs' must be a list of whole numbers from 1 to 2^63-1");
+        if (!number_parse(bytes_of(text.data + start, end - start), HTTP_MAX_INTEGER, &seq) || seq == 0)
+            return why_set(why, ERR_BAD_PARAMETER, "'seqs' must be a list of whole numbers from 1 to 2^63-1");
         if (count == HTTP_PAGE_MAX_SEQS)
-            return why_set(why, ERR_TOO_LARGE, "'seqs' must have at most %d numbers",
-                           HTTP_PAGE_MAX_SEQS);
+            return why_set(why, ERR_TOO_LARGE, "'seqs' must have at most %d numbers", HTTP_PAGE_MAX_SEQS);
         state->seqs[count++] = seq;
         start = end + 1;
     }
@@ -132,10 +126,10 @@ static enum err read_seqs(struct request *req, struct page_state *state, struct 
 static enum err read_client_msg_no(struct request *req, struct page_state *state, struct why *why)
 {
     state->has_client_msg_no = query_has(&req->query, "client_msg_no");
-    enum err err = query_text(&req->query, "client_msg_no", HTTP_CLIENT_MSG_NO_MAX_BYTES,
-                              &state->client_msg_no, why);
+    enum err err =
+        query_text(&req->query, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &state->client_msg_no, why);
     if (err == OK)
-        err = query_text(&req->query, "from_uid", HTTP_FROM_UID_MAX_BYTES, &state->from_uid, why);
+        err = query_text(&req->query, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->from_uid, why);
     if (err != OK)
         return err;
     if (state->has_client_msg_no && state->client_msg_no.len == 0)
@@ -174,8 +168,7 @@ static uint64_t scope_of(const struct request *req, const struct page_state *sta
     struct bytes seqs = BYTES_NONE;
     if (query_find(&req->query, "seqs", &seqs))
         return cursor_scope("seqs", req->channel, seqs);
-    return cursor_scope(state->has_client_msg_no ? "client_msg_no" : "messages", req->channel,
-                        state->client_msg_no);
+    return cursor_scope(state->has_client_msg_no ? "client_msg_no" : "messages", req->channel, state->client_msg_no);
 }
 
 static enum err read_cursor(struct request *req, struct page_state *state, struct why *why)
@@ -187,6 +180,8 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     enum err err = cursor_parse(text, scope_of(req, state), &req->arena, &cursor, why);
     if (err != OK)
         return err;
+    if (position_parse(cursor.name, req->channel, &state->reader.position, NULL) != OK)
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     state->next_seq = cursor.numbers[CURSOR_NEXT];
     struct msg_page_query *query = &state->query;
     bool goes_down = cursor.numbers[CURSOR_FLAGS] != 0;
@@ -197,6 +192,26 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     query->since_ms = cursor.numbers[CURSOR_SINCE];
     query->until_ms = cursor.numbers[CURSOR_UNTIL];
     return OK;
+}
+
+/* A position replaces all other ways to select messages. NDJSON has no place for all the deleted ranges. */
+static enum err read_position(struct request *req, struct page_state *state, struct why *why)
+{
+    static const char *const others[] = {"from_seq", "to_seq", "after_seq", "before_seq",    "since",
+                                         "until",    "order",  "seqs",      "client_msg_no", "cursor"};
+    struct bytes text;
+    state->has_position = query_find(&req->query, "position", &text);
+    if (!state->has_position)
+        return OK;
+    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
+        enum err err = refuse_both(&req->query, others[i], "position", why);
+        if (err != OK)
+            return err;
+    }
+    if (req->accepts == MEDIA_NDJSON)
+        return why_set(why, ERR_NOT_ACCEPTABLE, "a page after a 'position' is only available as application/json");
+    state->reader.channel = req->channel;
+    return position_parse(text, req->channel, &state->reader.position, why);
 }
 
 /* A long poll waits for messages after a seq. It makes no sense for a range with an upper bound. */
@@ -210,8 +225,8 @@ static enum err read_wait(struct request *req, struct page_state *state, struct 
     if (!times_parse_duration(text, HTTP_MAX_WAIT_MS, &state->wait_ms))
         return why_set(why, ERR_BAD_PARAMETER, "'wait' must be a duration like 25s, at most %ds",
                        HTTP_MAX_WAIT_MS / 1000);
-    if (!query_has(&req->query, "after_seq"))
-        return why_set(why, ERR_BAD_PARAMETER, "'wait' is only allowed with 'after_seq'");
+    if (!query_has(&req->query, "after_seq") && !state->has_position)
+        return why_set(why, ERR_BAD_PARAMETER, "'wait' is only allowed with 'after_seq' or 'position'");
     for (size_t i = 0; i < ARRAY_LEN(others); i++) {
         enum err err = refuse_both(&req->query, others[i], "wait", why);
         if (err != OK)
@@ -228,6 +243,8 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     query->channel = req->channel;
     enum err err = check_forms(&req->query, why);
     if (err == OK)
+        err = read_position(req, state, why);
+    if (err == OK)
         err = read_wait(req, state, why);
     if (err == OK)
         err = query_number(&req->query, "limit", 1, MSG_PAGE_MAX_MESSAGES, &limit, why);
@@ -236,9 +253,9 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     if (err == OK)
         err = read_bounds(req, state, why);
     if (err == OK)
-        err = read_time(req, "since", &query->since_ms, why);
+        err = query_time(&req->query, "since", node_time_ms(http_node(req->http)), &query->since_ms, why);
     if (err == OK)
-        err = read_time(req, "until", &query->until_ms, why);
+        err = query_time(&req->query, "until", node_time_ms(http_node(req->http)), &query->until_ms, why);
     if (err == OK)
         err = read_seqs(req, state, why);
     if (err == OK)
@@ -247,14 +264,13 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
         err = read_cursor(req, state, why);
     query->limit = (uint32_t)limit;
     if (!query_has(&req->query, "cursor"))
-        query->newest = query->from_seq == 0 && query->to_seq == 0 && query->since_ms == 0 &&
-                        query->until_ms == 0 && !query->descending;
+        query->newest = query->from_seq == 0 && query->to_seq == 0 && query->since_ms == 0 && query->until_ms == 0 &&
+                        !query->descending;
     return err;
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-static void write_ranges(struct buf *buf, const char *name, const struct range *ranges,
-                         uint32_t count)
+static void write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count)
 {
     jwrite_key(buf, name);
     buf_put_u8(buf, '[');
@@ -279,25 +295,32 @@ static void set_tag(struct request *req, const struct msg_page *page)
     }
     uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), TAG_KEY);
     if (page->deleted_count > 0)
-        hash =
-            hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
+        hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
     for (uint32_t i = 0; i < page->messages_count && page->deleted_count > 0; i++)
         hash = hash * 31 + page->messages[i].seq;
     snprintf(req->etag, sizeof(req->etag), "W/\"%016llx\"", (unsigned long long)hash);
 }
 
-static void write_cursor(struct request *req, const struct page_state *state,
-                         const struct msg_page *page, struct buf *buf)
+static const char *position_text(struct request *req, const struct page_state *state)
+{
+    struct buf text = BUF_INIT;
+    position_append(&text, req->channel, &state->position);
+    const char *ret = arena_string(&req->arena, buf_bytes(&text));
+    buf_done(&text);
+    return ret;
+}
+
+static void write_cursor(struct request *req, const struct page_state *state, const struct msg_page *page,
+                         struct buf *buf)
 {
     const struct msg_page_query *query = &state->query;
-    struct cursor cursor = {.scope = scope_of(req, state)};
+    struct cursor cursor = {.scope = scope_of(req, state), .name = bytes_of_string(position_text(req, state))};
     cursor.numbers[CURSOR_NEXT] = page->next_seq;
     cursor.numbers[CURSOR_FROM] = query->from_seq;
     cursor.numbers[CURSOR_TO] = query->to_seq;
     cursor.numbers[CURSOR_SINCE] = query->since_ms;
     cursor.numbers[CURSOR_UNTIL] = query->until_ms;
-    cursor.numbers[CURSOR_FLAGS] =
-        (query->descending ? CURSOR_DESCENDING : 0) | (query->newest ? CURSOR_NEWEST : 0);
+    cursor.numbers[CURSOR_FLAGS] = (query->descending ? CURSOR_DESCENDING : 0) | (query->newest ? CURSOR_NEWEST : 0);
     cursor_append(buf, &cursor);
 }
 
@@ -306,8 +329,7 @@ static bool has_next(const struct msg_page *page)
     return page->more && page->next_seq != 0;
 }
 
-static void write_json(struct request *req, const struct page_state *state,
-                       const struct msg_page *page)
+static void write_json(struct request *req, const struct page_state *state, const struct msg_page *page)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
@@ -334,6 +356,7 @@ static void write_json(struct request *req, const struct page_state *state,
     } else {
         jwrite_member_null(out, "next_cursor");
     }
+    jwrite_member_text(out, "position", position_text(req, state));
     read_options_write(req, &state->options, page->applied_index);
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
@@ -341,8 +364,7 @@ static void write_json(struct request *req, const struct page_state *state,
 
 /* NDJSON has no place for other members. The cursor and the deleted ranges are sent in headers, the
  * latter as "42-57,90-90" and as many as fit. */
-static void write_lines(struct request *req, const struct page_state *state,
-                        const struct msg_page *page)
+static void write_lines(struct request *req, const struct page_state *state, const struct msg_page *page)
 {
     enum { HOLES_BYTES = 1024 };
     for (uint32_t i = 0; i < page->messages_count; i++) {
@@ -353,9 +375,9 @@ static void write_lines(struct request *req, const struct page_state *state,
         char *text = arena_alloc(&req->arena, HOLES_BYTES);
         size_t len = 0;
         for (uint32_t i = 0; i < page->deleted_count && len < HOLES_BYTES - 64; i++)
-            len += (size_t)snprintf(text + len, HOLES_BYTES - len, "%s%llu-%llu", i == 0 ? "" : ",",
-                                    (unsigned long long)page->deleted[i].start,
-                                    (unsigned long long)page->deleted[i].end);
+            len +=
+                (size_t)snprintf(text + len, HOLES_BYTES - len, "%s%llu-%llu", i == 0 ? "" : ",",
+                                 (unsigned long long)page->deleted[i].start, (unsigned long long)page->deleted[i].end);
         if (len >= HOLES_BYTES - 64)
             snprintf(text + len, HOLES_BYTES - len, ",...");
         reply_header(req, "Lethe-Deleted", text);
@@ -363,6 +385,7 @@ static void write_lines(struct request *req, const struct page_state *state,
     char *last = arena_alloc(&req->arena, 24);
     snprintf(last, 24, "%llu", (unsigned long long)page->last_seq);
     reply_header(req, "Lethe-Last-Seq", last);
+    reply_header(req, "Lethe-Position", position_text(req, state));
     if (has_next(page)) {
         struct buf cursor = BUF_INIT;
         write_cursor(req, state, page, &cursor);
@@ -372,8 +395,19 @@ static void write_lines(struct request *req, const struct page_state *state,
     reply_send(req, 200, MEDIA_NDJSON);
 }
 
+static struct msg_changes_query changes_query(const struct request *req, const struct page_state *state)
+{
+    return (struct msg_changes_query){
+        .slot = req->slot, .readers = &state->reader, .readers_count = 1, .limit = state->query.limit};
+}
+
 static void ask_page(struct request *req, const struct page_state *state)
 {
+    if (state->has_position) {
+        request_ask(req, MSG_QUERY_CHANNEL); /* for first_seq and last_seq, if nothing has changed */
+        request_ask(req, MSG_QUERY_CHANGES)->changes = changes_query(req, state);
+        return;
+    }
     struct msg_query *query = request_ask(req, state->seqs != NULL        ? MSG_QUERY_SEQS
                                                : state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO
                                                                           : MSG_QUERY_PAGE);
@@ -392,18 +426,87 @@ static void ask_page(struct request *req, const struct page_state *state)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
 }
 
-static enum err get_page(struct request *req, const struct page_state *state, struct msg_page *page,
-                         struct why *why)
+/* The highest seq that the page covers. */
+static uint64_t covered_seq(const struct page_state *state, const struct msg_page *page)
+{
+    const struct msg_page_query *query = &state->query;
+    bool is_range = state->seqs == NULL && !state->has_client_msg_no;
+    uint64_t ret = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
+    if (is_range && has_next(page) && !query->descending && !query->newest)
+        return page->next_seq - 1;
+    if (is_range && query->until_ms == 0)
+        return query->to_seq == 0 ? page->last_seq : MIN(query->to_seq, page->last_seq);
+    for (uint32_t i = 0; i < page->messages_count; i++)
+        ret = MAX(ret, page->messages[i].seq);
+    return ret;
+}
+
+static enum err get_changes(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
+{
+    struct msg_answer bounds, answer;
+    enum err err = request_answer(req, &req->call, 0, &bounds, why);
+    if (err == OK)
+        err = request_answer(req, &req->call, 1, &answer, why);
+    if (err == OK)
+        err = position_check(answer.changes.items, why);
+    if (err != OK)
+        return err;
+    const struct msg_change *change = answer.changes.items;
+    *page = (struct msg_page){.messages = change->messages,
+                              .messages_count = change->messages_count,
+                              .deleted = change->deleted,
+                              .deleted_count = change->deleted_count,
+                              .first_seq = change->is_changed ? change->first_seq : bounds.channel.first_seq,
+                              .last_seq = change->is_changed ? change->last_seq : bounds.channel.last_seq,
+                              .more = change->more,
+                              .applied_index = answer.applied_index};
+    state->position = change->next;
+    state->must_answer |= change->is_changed;
+    return OK;
+}
+
+static enum err get_page(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
 {
     struct msg_answer answer;
+    if (state->has_position)
+        return get_changes(req, state, page, why);
     enum err err = request_answer(req, &req->call, 0, &answer, why);
+    if (err != OK)
+        return err;
     *page = answer.page;
-    if (err == OK && state->is_empty_window) {
+    if (state->is_empty_window) {
         page->messages_count = page->deleted_count = 0;
         page->more = false;
         page->next_seq = 0;
     }
-    return err;
+    state->position = state->reader.position;
+    if (state->position.history == 0)
+        state->position = (struct msg_position){node_history(http_node(req->http)), .index = page->applied_index};
+    else if (state->position.history == node_history(http_node(req->http)))
+        state->position.index = MIN(state->position.index, page->applied_index); /* another replica may be behind */
+    state->position.seq = MAX(state->position.seq, covered_seq(state, page));
+    state->must_answer |= page->last_seq >= state->query.from_seq;
+    return OK;
+}
+
+/* Whether this node's own state shows that a long poll has nothing to return. */
+static bool is_quiet(struct request *req, const struct page_state *state, uint64_t *ret_applied_index)
+{
+    struct msg_query query = {.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
+    struct why why = {.err = OK};
+    struct msg_answer answer;
+    struct arena arena;
+    if (state->has_position) {
+        query = (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = changes_query(req, state)};
+        query.changes.limit = 1;
+    }
+    arena_init(&arena);
+    bool ret =
+        node_try_ask(http_node(req->http), &query, &arena, &answer, &why) == OK &&
+        (state->has_position ? !answer.changes.items->is_changed : answer.channel.last_seq < state->query.from_seq);
+    arena_done(&arena);
+    *ret_applied_index = answer.applied_index;
+    return ret;
 }
 
 static void messages_read(struct request *req);
@@ -420,16 +523,9 @@ static void messages_look(struct request *req)
         reply_problem(req, ERR_DRAINING, &why);
         return;
     }
-    uint64_t now_ms = clock_mono_ms();
-    struct msg_query query = {.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
-    struct msg_answer answer;
-    struct arena arena;
-    arena_init(&arena);
-    enum err err = node_ask(http_node(req->http), &query, &arena, &answer, &why);
-    arena_done(&arena);
-    if (err == OK && answer.channel.last_seq < state->query.from_seq &&
-        now_ms < state->wait_end_ms) {
-        request_wait_applied(req, answer.applied_index, state->wait_end_ms, messages_look);
+    uint64_t now_ms = clock_mono_ms(), applied_index;
+    if (now_ms < state->wait_end_ms && is_quiet(req, state, &applied_index)) {
+        request_wait_applied(req, applied_index, state->wait_end_ms, messages_look);
         return;
     }
     state->must_answer = now_ms >= state->wait_end_ms;
@@ -441,7 +537,7 @@ static void messages_look(struct request *req)
 static bool long_poll(struct request *req, struct page_state *state, const struct msg_page *page)
 {
     struct why why = {.err = OK};
-    if (state->wait_ms == 0 || state->must_answer || page->last_seq >= state->query.from_seq)
+    if (state->wait_ms == 0 || state->must_answer)
         return false;
     if (!req->is_reader) {
         enum err err = request_become_reader(req, &why);
@@ -461,13 +557,13 @@ static bool long_poll(struct request *req, struct page_state *state, const struc
 /* Searches further if nothing was found yet. */
 static bool search_on(struct request *req, struct page_state *state, const struct msg_page *page)
 {
-    if (!state->has_client_msg_no || !page->more || page->messages_count > 0 ||
-        req->call.answer != NULL || ++state->searched == HTTP_SEARCH_PIECES)
+    if (!state->has_client_msg_no || !page->more || page->messages_count > 0 || req->call.answer != NULL ||
+        ++state->searched == HTTP_SEARCH_PIECES)
         return false;
     state->next_seq = page->next_seq;
     req->queries_count = 0;
     ask_page(req, state);
-    req->call.queries = req->queries;
+    req->call.read.queries = req->queries;
     request_yield(req, messages_read);
     return true;
 }
@@ -507,8 +603,13 @@ void messages_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    req->is_long = state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS ||
-                   state->has_client_msg_no;
+    /* A replica that is behind the position could return a message that the client has dropped. */
+    const struct msg_position *position = &state->reader.position;
+    if (state->has_position && state->options.consistency != NODE_LINEARIZABLE &&
+        position->history == node_history(http_node(req->http)))
+        state->options.min_index = MAX(state->options.min_index, MAX(position->index, position->scan_index));
+    req->is_long =
+        state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
     ask_page(req, state);
     read_options_start(req, &state->options, messages_read);
 }
@@ -521,12 +622,11 @@ static void write_raw(struct request *req, const struct msg_message *message)
     snprintf(numbers + 24, 24, "%llu", (unsigned long long)message->timestamp_ms);
     reply_header(req, "Lethe-Message-Id", numbers);
     reply_header(req, "Lethe-Timestamp", numbers + 24);
-    buf_append_bytes(&req->out, message->payload);
+    buf_append_bytes(&req->out, message->body.payload);
     reply_send(req, 200, MEDIA_RAW);
 }
 
-static void refuse_message(struct request *req, enum err err, const struct why *why,
-                           uint64_t delete_index)
+static void refuse_message(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
 {
     reply_problem_begin(req, err, why);
     if (err == ERR_SEQ_DELETED) {
@@ -546,8 +646,7 @@ static void message_read(struct request *req)
     if (reply_calls_error(req))
         return;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
-    reply_set_applied(req,
-                      answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
+    reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         refuse_message(req, err, &why, answer.delete_index);
         return;

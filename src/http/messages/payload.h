@@ -6,10 +6,6 @@
 #include "base/buf.h"
 #include "msg/types.h"
 
-/* The encoding is stored with each message. The values are those of enum payload_encoding in
- * store/rows.h, which this module cannot include. A unit test compares them. */
-enum { PAYLOAD_IS_BASE64 = 0, PAYLOAD_IS_UTF8 = 1, PAYLOAD_IS_JSON = 2 };
-
 bool payload_encoding_parse(struct bytes name, uint8_t *ret);
 /* Writes a message as a JSON object. */
 void payload_write_message(struct buf *buf, const struct msg_message *message);

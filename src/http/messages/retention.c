@@ -106,10 +106,8 @@ static enum err read_age(const struct jvalue *body, uint64_t *ret_ms, struct why
     const struct jvalue *value = jvalue_find(body, "max_age");
     if (value == NULL || value->kind == JVALUE_NULL)
         return OK;
-    if (value->kind != JVALUE_STRING || !times_parse_duration(value->string, AGE_MAX_MS, ret_ms) ||
-        *ret_ms == 0)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'max_age' must be a duration like \"30d\" or \"12h\"");
+    if (value->kind != JVALUE_STRING || !times_parse_duration(value->string, AGE_MAX_MS, ret_ms) || *ret_ms == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'max_age' must be a duration like \"30d\" or \"12h\"");
     return OK;
 }
 
@@ -122,11 +120,9 @@ void retention_put_run(struct request *req)
     if (err == OK)
         err = read_age(body, &limits->max_age_ms, &why);
     if (err == OK)
-        err = json_fields_number(body, "max_messages", 1, HTTP_MAX_INTEGER, &limits->max_messages,
-                                 NULL, &why);
+        err = json_fields_number(body, "max_messages", 1, HTTP_MAX_INTEGER, &limits->max_messages, NULL, &why);
     if (err == OK)
-        err = json_fields_number(body, "max_bytes", 1, HTTP_MAX_INTEGER, &limits->max_bytes, NULL,
-                                 &why);
+        err = json_fields_number(body, "max_bytes", 1, HTTP_MAX_INTEGER, &limits->max_bytes, NULL, &why);
     if (err == OK && limits->max_age_ms == 0 && limits->max_messages == 0 && limits->max_bytes == 0)
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "at least one of 'max_age', 'max_messages' and 'max_bytes' is needed; use "
@@ -144,8 +140,7 @@ static void limits_end(struct request *req)
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return;
-    if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 &&
-        channel.retention_max_bytes == 0)
+    if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
         write_limits(req, limits);
     else
         set_limits(req, limits);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command. */
+#include <string.h>
+
 #include "http/messages/handlers.h"
 #include "http/messages/message_input.h"
 #include "text/jwrite.h"
 #include "http/request/reply.h"
 #include "http/messages/etag.h"
-#include "http/http.h"
 
 static void send_done(struct request *req);
 
@@ -77,9 +78,8 @@ static enum err read_item(struct request *req, struct message_input *item, struc
             *why = *item->why;
         return err;
     }
-    if (req->query.count > 0 &&
-        (query_has(&req->query, "from_uid") || query_has(&req->query, "client_msg_no") ||
-         query_has(&req->query, "expected_last_seq")))
+    if (req->query.count > 0 && (query_has(&req->query, "from_uid") || query_has(&req->query, "client_msg_no") ||
+                                 query_has(&req->query, "expected_last_seq")))
         return why_set(why, ERR_BAD_PARAMETER,
                        "'from_uid', 'client_msg_no' and 'expected_last_seq' are only allowed in "
                        "the query if the body is not JSON");
@@ -95,17 +95,14 @@ static enum err read_item(struct request *req, struct message_input *item, struc
 
 /* The log entry has the condition, so that no other write can come in between, and so that a retry with a
  * known client_msg_no gets its first result. */
-static enum err read_if_match(struct request *req, struct message_input *item, struct etag *etag,
-                              struct why *why)
+static enum err read_if_match(struct request *req, struct message_input *item, struct etag *etag, struct why *why)
 {
     enum err err = etag_read(req, etag, why);
     if (err != OK || etag->kind != ETAG_EXACT)
         return err;
     if (item->has_expected_last_seq && item->expected_last_seq != etag->last_seq)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'expected_last_seq' is %llu, but 'If-Match' is the ETag for %llu",
-                       (unsigned long long)item->expected_last_seq,
-                       (unsigned long long)etag->last_seq);
+        return why_set(why, ERR_BAD_PARAMETER, "'expected_last_seq' is %llu, but 'If-Match' is the ETag for %llu",
+                       (unsigned long long)item->expected_last_seq, (unsigned long long)etag->last_seq);
     item->has_expected_last_seq = true;
     item->expected_last_seq = etag->last_seq;
     return OK;

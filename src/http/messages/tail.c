@@ -1,286 +1,160 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET .../messages:tail sends new messages and deletes of a channel, as Server-Sent Events or
- * NDJSON.
+/* GET .../messages:tail sends new messages and deletes of a channel, as Server-Sent Events or NDJSON.
  *
- * Nothing is queued for a client. The server only keeps the client's position: the last seq and the
- * log index up to which events were sent. When the client can take more data, the next part is read
- * from this node's store: a page of messages, and the delete records after that index. Both are
- * merged by log index, which is part of the message id, so that events are sent in log order. A
- * slow client needs the memory of one part. A client that reads nothing is disconnected at its
- * deadline.
+ * Nothing is queued for a client. The server only keeps its position (msg/changes.h). When the client can take more
+ * data, the changes since then are read from this node's store. So a slow client needs the memory of one part. A client
+ * that reads nothing is disconnected at its deadline.
  *
- * The id of an event is its position. Any node can continue from it as soon as it has applied that
- * index (min_index), also after a change of leader or a restart, because all replicas have the same
- * log.
- *
- * A delete must not be sent before a message with a lower log index. Records are read after the
- * page, so records beyond the page's applied index wait for the next part. If there are more
- * records than their limit, messages after the last record wait as well. If records that the client
- * has not seen were collected, it receives `reset`: messages that it has may have been deleted.
- *
- * If this node cannot read its own store, another one runs the reads (stream_query.h). It is then
- * polled four times per second. */
-#include <stdlib.h>
-
-#include "base/alloc.h"
+ * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
+ * index. If this node cannot read its own store, another one runs the reads (stream_query.h). It is then polled four
+ * times per second. */
 #include "http/messages/delete_reply.h"
+#include "http/messages/events.h"
 #include "http/messages/handlers.h"
-#include "http/http.h"
-#include "text/jwrite.h"
 #include "http/messages/payload.h"
-#include "http/request/stream_query.h"
+#include "http/request/position.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
+#include "http/request/stream_query.h"
 #include "sys/clock.h"
-#include "sys/log.h"
-#include "text/number.h"
+#include "text/jwrite.h"
 
-enum {
-    HEAD_EVERY_MS = 15000,
-    PART_MAX_MESSAGES = 256,
-    PART_MAX_BYTES = 64 * 1024,
-    PART_MAX_DELETES = 256
-};
+enum { PART_MAX_MESSAGES = 256, PART_MAX_BYTES = 64 * 1024 };
 
 struct tail {
     struct read_options options; /* of the first read */
-    bool has_after, has_id;
-    bool may_forward; /* false if the client asked for this node's own state */
-    uint64_t seq;     /* all messages up to this seq were sent */
-    uint64_t index;   /* all deletes up to this log index were sent */
-    uint64_t head_ms;
-    struct stream_query reader; /* queries: PAGE, DELETES */
-};
-
-/* The part that is being sent. */
-struct part {
-    struct tail *tail;
-    struct request *req;
-    struct msg_page page; /* borrowed from the reader's answers, like deletes */
-    struct msg_deletes deletes;
-    uint32_t records_at, holes_at;
+    bool has_after;
+    uint64_t after_seq;
+    struct msg_reader reader;
+    uint64_t head_ms;           /* when the next `head` is due; 0: at once */
+    struct stream_query source; /* queries: CHANGES, and CHANNEL for a `head` */
 };
 
 /* ---- writing events -------------------------------------------------------------------------- */
-static struct buf *begin_event(struct part *part, const char *name)
+static struct buf *begin_event(struct request *req, const char *name, struct msg_position after)
 {
-    struct buf *out = &part->req->out;
-    unsigned long long seq = part->tail->seq, index = part->tail->index;
-    if (part->req->accepts == MEDIA_EVENTS)
-        buf_printf(out, "id: %llu-%llu\nevent: %s\ndata: ", seq, index, name);
-    else
-        buf_printf(out, "{\"event\":\"%s\",\"id\":\"%llu-%llu\",\"data\":", name, seq, index);
+    struct buf id = BUF_INIT;
+    position_append(&id, req->channel, &after);
+    struct buf *out = event_begin(req, name, buf_bytes(&id));
+    buf_done(&id);
     return out;
 }
 
-static void end_event(struct part *part)
+static void write_ranges(struct buf *out, const struct range *ranges, uint32_t count)
 {
-    buf_append_string(&part->req->out, part->req->accepts == MEDIA_EVENTS ? "\n\n" : "}\n");
+    jwrite_member_u64(out, "start_seq", ranges[0].start);
+    jwrite_member_u64(out, "end_seq", ranges[count - 1].end);
+    delete_reply_write_ranges(out, "ranges", ranges, count);
 }
 
-static void send_message(struct part *part, const struct msg_message *message)
+static void send_range(struct request *req, struct range range, struct msg_position after)
 {
-    uint64_t before = message_id_log_index(message->message_id) - 1;
-    part->tail->seq = message->seq;
-    if (before > part->tail->index)
-        part->tail->index = before;
-    payload_write_message(begin_event(part, "message"), message);
-    end_event(part);
+    struct buf *out = begin_event(req, "delete", after);
+    buf_append_string(out, "{\"delete_id\":null");
+    write_ranges(out, &range, 1);
+    buf_put_u8(out, '}');
+    event_end(req);
 }
 
-static void send_record(struct part *part, const struct msg_delete_record *record)
+static void send_record(struct request *req, const struct msg_delete_record *record, struct msg_position before)
 {
-    part->tail->index = record->log_index;
-    struct buf *out = begin_event(part, "delete");
-    buf_printf(out, "{\"delete_id\":\"%u-%llu\"", record->slot,
-               (unsigned long long)record->log_index);
-    jwrite_member_u64(out, "start_seq", record->ranges[0].start);
-    jwrite_member_u64(out, "end_seq", record->ranges[record->ranges_count - 1].end);
-    delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
+    before.index = record->log_index;
+    struct buf *out = begin_event(req, "delete", before);
+    buf_printf(out, "{\"delete_id\":\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
+    write_ranges(out, record->ranges, record->ranges_count);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
-    jwrite_member_string(out, "operator", record->operator_name);
-    jwrite_member_string(out, "reason", record->reason);
+    jwrite_texts(out, delete_origin_given(&record->origin));
     buf_put_u8(out, '}');
-    end_event(part);
+    event_end(req);
 }
 
-/* Sends a range that was deleted before the client connected. No record of this part covers it. */
-static void send_hole(struct part *part, struct range hole)
+static void send_change(struct request *req, struct tail *tail, const struct msg_change *change)
 {
-    if (hole.end > part->tail->seq)
-        part->tail->seq = hole.end;
-    struct buf *out = begin_event(part, "delete");
-    buf_append_string(out, "{\"delete_id\":null");
-    jwrite_member_u64(out, "start_seq", hole.start);
-    jwrite_member_u64(out, "end_seq", hole.end);
-    delete_reply_write_ranges(out, "ranges", &hole, 1);
-    buf_put_u8(out, '}');
-    end_event(part);
+    for (uint32_t i = 0; i < change->deleted_count; i++)
+        send_range(req, change->deleted[i], i + 1 < change->deleted_count ? tail->reader.position : change->start);
+    for (uint32_t i = 0; i < change->records_count; i++)
+        send_record(req, &change->records[i], change->start);
+    for (uint32_t i = 0; i < change->messages_count; i++) {
+        const struct msg_message *message = &change->messages[i];
+        payload_write_message(begin_event(req, "message", msg_change_after(change, message->seq)), message);
+        event_end(req);
+    }
+    tail->reader.position = change->next;
 }
 
-static void send_state(struct part *part, const char *name, const char *reason)
+static void send_head(struct request *req, const struct tail *tail, const struct msg_channel *channel)
 {
-    struct buf *out = begin_event(part, name);
+    struct buf *out = begin_event(req, "head", tail->reader.position);
     buf_put_u8(out, '{');
-    if (reason != NULL)
-        jwrite_member_text(out, "reason", reason);
-    jwrite_member_u64(out, "first_seq", part->page.first_seq);
-    jwrite_member_u64(out, "last_seq", part->page.last_seq);
-    jwrite_member_u64(out, "applied_index", part->page.applied_index);
-    jwrite_member_u64(out, "served_by", part->tail->reader.served_by);
+    jwrite_member_u64(out, "first_seq", channel->first_seq);
+    jwrite_member_u64(out, "last_seq", channel->last_seq);
+    jwrite_member_u64(out, "applied_index", channel->applied_index);
+    jwrite_member_u64(out, "served_by", tail->source.served_by);
+    jwrite_member_bool(out, "has_leader", tail->source.by_call || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
-    end_event(part);
-}
-
-/* ---- merging --------------------------------------------------------------------------------- */
-static void send_records_below(struct part *part, uint64_t log_index)
-{
-    const struct msg_deletes *deletes = &part->deletes;
-    while (part->records_at < deletes->count &&
-           deletes->records[part->records_at].log_index < log_index)
-        send_record(part, &deletes->records[part->records_at++]);
-}
-
-/* Returns the end of the part of [from, to] before the first seq covered by a record of this part.
- * *ret_next is where the search continues. */
-static uint64_t uncovered_end(const struct part *part, uint64_t from, uint64_t to,
-                              uint64_t *ret_next)
-{
-    uint64_t end = to;
-    *ret_next = to + 1;
-    for (uint32_t i = 0; i < part->deletes.count; i++) {
-        const struct msg_delete_record *record = &part->deletes.records[i];
-        for (uint32_t j = 0; j < record->ranges_count; j++) {
-            struct range range = record->ranges[j];
-            if (range.end < from || range.start > end)
-                continue;
-            if (range.start <= from) {
-                *ret_next = range.end + 1;
-                return from - 1; /* covered from the start */
-            }
-            end = range.start - 1;
-            *ret_next = range.start;
-        }
-    }
-    return end;
-}
-
-static void send_holes_below(struct part *part, uint64_t seq)
-{
-    const struct msg_page *page = &part->page;
-    while (part->holes_at < page->deleted_count && page->deleted[part->holes_at].start < seq) {
-        struct range hole = page->deleted[part->holes_at++];
-        for (uint64_t at = hole.start, next; at <= hole.end; at = next) {
-            uint64_t end = uncovered_end(part, at, hole.end, &next);
-            if (end >= at)
-                send_hole(part, (struct range){at, end});
-        }
-    }
-}
-
-static void send_part(struct part *part)
-{
-    struct tail *tail = part->tail;
-    const struct msg_page *page = &part->page;
-    /* If records are missing, events after the last record must wait. */
-    uint64_t most = part->deletes.more ? part->deletes.next_index : page->applied_index;
-    if (most > page->applied_index)
-        most = page->applied_index;
-    for (uint32_t i = 0; i < page->messages_count; i++) {
-        const struct msg_message *message = &page->messages[i];
-        uint64_t log_index = message_id_log_index(message->message_id);
-        if (log_index > most) {
-            send_records_below(part, most + 1);
-            return;
-        }
-        send_records_below(part, log_index);
-        send_holes_below(part, message->seq);
-        send_message(part, message);
-    }
-    send_holes_below(part, UINT64_MAX);
-    uint64_t covered = page->more && page->next_seq != 0 ? page->next_seq - 1 : page->last_seq;
-    if (covered > tail->seq)
-        tail->seq = covered;
-    if (page->more)
-        return; /* messages older than the next record may follow */
-    send_records_below(part, most + 1);
-    if (most > tail->index)
-        tail->index = most;
+    event_end(req);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
-static enum err read_part(struct part *part, bool *ret_waits, struct why *why)
+static struct msg_changes_query query_of(struct request *req, const struct tail *tail, uint32_t limit)
 {
-    struct tail *tail = part->tail;
-    struct stream_query *reader = &tail->reader;
-    reader->queries_count = 2;
-    reader->queries[0] = (struct msg_query){.kind = MSG_QUERY_PAGE,
-                                            .page = {.channel = part->req->channel,
-                                                     .from_seq = tail->seq + 1,
-                                                     .limit = PART_MAX_MESSAGES,
-                                                     .max_bytes = PART_MAX_BYTES}};
-    reader->queries[1] = (struct msg_query){.kind = MSG_QUERY_DELETES,
-                                            .deletes = {.slot = part->req->slot,
-                                                        .channel = &part->req->channel,
-                                                        .since_index = tail->index,
-                                                        .limit = PART_MAX_DELETES}};
-    enum err err = stream_query_read(part->req, reader, ret_waits, why);
-    if (err == OK && !*ret_waits) {
-        part->page = reader->answers[0].page;
-        if (part->page.applied_index > tail->index)
-            part->deletes = reader->answers[1].deletes;
-    }
-    return err;
-}
-
-static enum stream_next tail_fault(struct request *req, enum err err, const struct why *why)
-{
-    if (err_kind(err) ==
-        ERR_KIND_REFUSED) /* the client can continue on another node, or here later */
-        return STREAM_ENDS;
-    log_every(100, LOG_LEVEL_ERROR, "http", "a tail failed", "code=%s why=%s " ORIGIN_FIELDS,
-              err_slug(err), LOG_QUOTED(why->text), ORIGIN_ARGS(req->id, req->trace));
-    return STREAM_BREAKS;
+    return (struct msg_changes_query){.slot = req->slot,
+                                      .readers = &tail->reader,
+                                      .readers_count = 1,
+                                      .limit = limit,
+                                      .wants_records = true,
+                                      .max_bytes = PART_MAX_BYTES};
 }
 
 static enum stream_next tail_more(struct request *req)
 {
     struct tail *tail = req->stream_state;
-    struct part part = {.tail = tail, .req = req};
+    struct stream_query *source = &tail->source;
     struct why why = {.err = OK};
+    uint64_t now_ms = clock_mono_ms();
+    bool waits;
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
-    bool waits;
-    enum err err = read_part(&part, &waits, &why);
+    if (!source->is_asked)
+        source->queries_count = now_ms >= tail->head_ms ? 2 : 1;
+    enum err err = stream_query_read(req, source, &waits, &why);
     if (waits)
         return STREAM_WAITS;
     if (err != OK)
-        return tail_fault(req, err, &why);
-    if (tail->head_ms == 0 && req->accepts == MEDIA_EVENTS)
-        buf_append_string(&req->out, "retry: 1000\n\n");
-    if (part.deletes.floor > tail->index) {
-        tail->index = part.deletes.floor;
-        send_state(&part, "reset", "deletes_collected");
+        return events_fail(req, err, &why);
+    const struct msg_changes *changes = &source->answers[0].changes;
+    if (changes->items[0].err != OK)
+        return STREAM_ENDS; /* the next request gets this error */
+    if (tail->head_ms == 0)
+        events_write_retry(req);
+    send_change(req, tail, &changes->items[0]);
+    if (source->queries_count == 2) {
+        tail->head_ms = now_ms + EVENTS_ALIVE_MS;
+        send_head(req, tail, &source->answers[1].channel);
     }
-    send_part(&part);
-    uint64_t now_ms = clock_mono_ms();
-    if (now_ms >= tail->head_ms) {
-        tail->head_ms = now_ms + HEAD_EVERY_MS;
-        send_state(&part, "head", NULL);
-    }
-    req->is_long = part.deletes.more || part.page.more;
+    req->is_long = changes->items[0].more;
     if (req->out.len > 0 || req->is_long)
         return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
-    /* Another node ran the read, so this node's applied index cannot show when to look again. */
-    uint64_t wake_ms = now_ms + HTTP_FORWARDED_POLL_MS;
-    if (!tail->reader.by_call || wake_ms > tail->head_ms)
-        wake_ms = tail->head_ms;
-    request_wait_applied(req, part.page.applied_index, wake_ms, NULL);
+    /* If another node ran the read, this node's applied index cannot show when to look again. */
+    uint64_t wake_ms = source->by_call ? MIN(now_ms + HTTP_FORWARDED_POLL_MS, tail->head_ms) : tail->head_ms;
+    request_wait_applied(req, changes->applied_index, wake_ms, NULL);
     return STREAM_WAITS;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
+/* Checks the client's position, or gives it one. */
+static enum err take_position(struct request *req, struct tail *tail, const struct msg_answer *answer, struct why *why)
+{
+    if (tail->reader.position.history != 0)
+        return position_check(&answer->changes.items[0], why);
+    tail->reader.position = (struct msg_position){.history = node_history(http_node(req->http)),
+                                                  .index = answer->applied_index,
+                                                  .seq = tail->has_after ? tail->after_seq : answer->channel.last_seq};
+    return tail->reader.position.history != 0 ? OK
+                                              : why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
+}
+
 static void tail_begin(struct request *req)
 {
     struct tail *tail = req->state;
@@ -289,56 +163,59 @@ static void tail_begin(struct request *req)
     if (reply_calls_error(req))
         return;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
-    struct msg_channel channel = answer.channel;
+    if (err == OK)
+        err = take_position(req, tail, &answer, &why);
     if (err == OK)
         err = request_become_reader(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
-    if (!tail->has_after && !tail->has_id)
-        tail->seq = channel.last_seq;
-    if (!tail->has_id)
-        tail->index = channel.applied_index;
-    reply_set_applied(req, channel.applied_index);
-    reply_header(req, "Cache-Control", "no-store");
-    reply_header(req, "X-Accel-Buffering", "no");
-    tail->reader.may_forward = tail->may_forward;
-    request_stream(req, req->accepts, tail_more, tail);
+    reply_set_applied(req, answer.applied_index);
+    tail->source.queries[0] =
+        (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query_of(req, tail, PART_MAX_MESSAGES)};
+    tail->source.queries[1] = (struct msg_query){.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
+    events_start(req, tail_more, tail);
 }
 
-/* "<seq>-<log index>" */
-static enum err read_event_id(struct request *req, struct tail *tail, struct why *why)
+/* An EventSource repeats its query when it connects again, so Last-Event-ID takes precedence. */
+static enum err read_position(struct request *req, struct tail *tail, struct why *why)
 {
-    const char *text = req->headers.last_event_id;
-    if (text == NULL || text[0] == '\0')
+    const char *last_id = req->headers.last_event_id;
+    struct msg_position *position = &tail->reader.position;
+    struct bytes text;
+    bool has_position = query_find(&req->query, "position", &text);
+    if (has_position && tail->has_after)
+        return why_set(why, ERR_BAD_PARAMETER, "'position' and 'after_seq' cannot be used together");
+    if (last_id != NULL && last_id[0] != '\0')
+        text = bytes_of_string(last_id);
+    else if (!has_position)
         return OK;
-    const char *dash = strchr(text, '-');
-    if (dash == NULL ||
-        !number_parse(bytes_of(text, (size_t)(dash - text)), HTTP_MAX_INTEGER - 1, &tail->seq) ||
-        !number_parse(bytes_of_string(dash + 1), HTTP_MAX_INTEGER, &tail->index))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'Last-Event-ID' must be the id of an event of this route: <seq>-<index>");
-    tail->has_id = true;
-    if (tail->index > tail->options.min_index)
-        tail->options.min_index = tail->index;
-    return OK;
+    enum err err = position_parse(text, req->channel, position, why);
+    if (err == OK && position->history == node_history(http_node(req->http)))
+        tail->options.min_index = MAX(tail->options.min_index, MAX(position->index, position->scan_index));
+    return err;
 }
 
 void tail_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct tail *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
-    request_ask(req, MSG_QUERY_CHANNEL);
+    tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
     tail->has_after = query_has(&req->query, "after_seq");
     enum err err = read_options_parse(req, &tail->options, &why);
-    tail->may_forward = tail->options.consistency != NODE_LOCAL;
+    tail->source.may_forward = tail->options.consistency != NODE_LOCAL;
     if (err == OK)
-        err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER - 1, &tail->seq, &why);
+        err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER - 1, &tail->after_seq, &why);
     if (err == OK)
-        err = read_event_id(req, tail, &why);
-    if (err != OK)
+        err = read_position(req, tail, &why);
+    if (err != OK) {
         reply_problem(req, err, &why);
+        return;
+    }
+    if (tail->reader.position.history != 0)
+        request_ask(req, MSG_QUERY_CHANGES)->changes = query_of(req, tail, 1);
     else
-        read_options_start(req, &tail->options, tail_begin);
+        request_ask(req, MSG_QUERY_CHANNEL);
+    read_options_start(req, &tail->options, tail_begin);
 }

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/users/{from_uid}/messages:export sends everything that a user wrote as NDJSON: slot by slot, and there by
+/* Sends the messages of a user or of a selector as NDJSON: slot by slot, and there by
  * channel. Each line has a cursor, which continues the export after that line. The last line has the totals of the
  * whole export, so that clients detect an incomplete one. */
-#include "http/http.h"
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
+#include "http/messages/selector.h"
 #include "http/messages/user_walk.h"
+#include "http/request/access.h"
 #include "http/request/cursor.h"
 #include "http/request/reply.h"
 #include "http/request/stream_query.h"
@@ -45,15 +46,14 @@ static void confirm(struct request *req, struct user_export *export, request_han
 static const struct node_call *confirmed(struct user_export *export)
 {
     export->is_confirming = false;
-    for (uint32_t i = 0; i < export->confirmed_end - export->at; i++) {
+    for (uint32_t i = 0; i < export->confirmed_end - export->at; i++)
         if (export->calls[i].err != OK && export->calls[i].err != ERR_UNREADY)
             return &export->calls[i];
-    }
     return NULL;
 }
 
-static void write_message(struct user_export *export, struct channel channel,
-                          const struct msg_message *message, struct buf *out)
+static void write_message(struct user_export *export, struct channel channel, const struct msg_message *message,
+                          struct buf *out)
 {
     struct cursor cursor = {.scope = export->scope, .name = channel.id};
     export->walk.messages++;
@@ -79,14 +79,12 @@ static void write_end(const struct user_export *export, struct buf *out)
 }
 
 /* Reads the next messages of slot `at`. */
-static enum err read_part(struct request *req, struct user_export *export, bool *ret_waits,
-                          struct why *why)
+static enum err read_part(struct request *req, struct user_export *export, bool *ret_waits, struct why *why)
 {
     struct stream_query *reader = &export->reader;
     req->slot = export->at;
     reader->queries_count = 1;
-    reader->queries[0] =
-        (struct msg_query){.kind = MSG_QUERY_USER, .slot = export->at, .user = export->walk.query};
+    reader->queries[0] = (struct msg_query){.kind = MSG_QUERY_USER, .slot = export->at, .user = export->walk.query};
     reader->queries[0].user.slot = export->at;
     enum err err = stream_query_read(req, reader, ret_waits, why);
     if (err != OK || *ret_waits)
@@ -108,8 +106,8 @@ static enum err read_part(struct request *req, struct user_export *export, bool 
 
 static enum stream_next export_breaks(const struct request *req, enum err err, const char *why)
 {
-    log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS,
-              err_slug(err), LOG_QUOTED(why), ORIGIN_ARGS(req->id, req->trace));
+    log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
+              LOG_QUOTED(why), ORIGIN_ARGS(req->id, req->trace));
     return STREAM_BREAKS;
 }
 
@@ -122,6 +120,8 @@ static enum stream_next export_more(struct request *req)
         return STREAM_ENDS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
+    if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens can be replaced */
+        return export_breaks(req, why.err, why.text);
     if (export->is_confirming) {
         const struct node_call *failed = confirmed(export);
         if (failed != NULL)
@@ -163,7 +163,10 @@ static enum err read_cursor(struct request *req, struct user_export *export, str
 {
     struct bytes text;
     struct cursor cursor;
-    export->scope = cursor_scope("user", (struct channel){0}, req->name);
+    const struct selection *selection = &export->walk.query.selection;
+    struct channel channels = {(uint8_t)selection->channel_types,
+                               selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix};
+    export->scope = cursor_scope("user", channels, selection->from_uid);
     if (!query_find(&req->query, "cursor", &text))
         return OK;
     enum err err = cursor_parse(text, export->scope, &req->arena, &cursor, why);
@@ -179,7 +182,7 @@ static enum err read_cursor(struct request *req, struct user_export *export, str
     return OK;
 }
 
-void user_export_run(struct request *req)
+static void start(struct request *req, const struct selection *selection)
 {
     struct why why = {.err = OK};
     struct user_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
@@ -187,8 +190,8 @@ void user_export_run(struct request *req)
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
     export->reader.may_forward = true;
     export->reader.confirms = true;
+    export->walk.query.selection = *selection;
     enum err err = read_cursor(req, export, &why);
-    export->walk.query.from_uid = req->name;
     export->walk.query.wants = MSG_USER_MESSAGES;
     export->walk.query.rows_max = PART_ROWS;
     export->walk.query.max_bytes = PART_MAX_BYTES;
@@ -196,4 +199,23 @@ void user_export_run(struct request *req)
         reply_problem(req, err, &why);
     else
         confirm(req, export, export_begin);
+}
+
+void user_export_run(struct request *req)
+{
+    start(req, &(struct selection){.from_uid = req->name});
+}
+
+void selector_export_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct selection selection = {0};
+    const struct jvalue *body;
+    enum err err = selector_of_body(req, &body, &selection, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    fields_keep(&req->arena, selection_fields(&selection)); /* the stream outlives the body */
+    start(req, &selection);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/messages/user_walk.h"
 
+#include <string.h>
+
 static struct channel copy(struct channel channel, uint8_t id[CHANNEL_ID_MAX_BYTES])
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
@@ -9,12 +11,13 @@ static struct channel copy(struct channel channel, uint8_t id[CHANNEL_ID_MAX_BYT
     return (struct channel){channel.type, bytes_of(id, channel.id.len)};
 }
 
-void user_walk_enter(struct user_walk *walk, struct channel channel)
+bool user_walk_enter(struct user_walk *walk, struct channel channel)
 {
     if (channel_is_equal(walk->last, channel))
-        return;
+        return false;
     walk->last = copy(channel, walk->last_id);
     walk->channels++;
+    return true;
 }
 
 void user_walk_pass(struct user_walk *walk, const struct msg_user *found)

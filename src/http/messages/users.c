@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A user (`from_uid`): what it wrote, the job that deletes this in all channels, and the end of its block. The job is
- * one command in every slot. The slots' leaders then delete the messages (src/node/upkeep), and any node can report
- * the job (http/cluster/user_jobs.c). */
+/* Counts the messages of a user (`from_uid`) or of a selector, begins the job that deletes them, and ends the block of a
+ * user. The job is one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and any node
+ * can report the job (http/cluster/user_jobs.c). */
+#include <string.h>
+
+#include "certificate/certificate.h"
 #include "http/cluster/jobs.h"
 #include "http/cluster/user_jobs.h"
-#include "http/http.h"
-#include "http/messages/deletes.h"
 #include "http/messages/handlers.h"
+#include "http/messages/selector.h"
 #include "http/messages/user_walk.h"
+#include "http/request/access.h"
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
@@ -15,11 +18,14 @@
 #include "text/jwrite.h"
 
 /* ---- counts ----------------------------------------------------------------------------------- */
+enum { EXAMPLES_MAX = 10 };
+
 struct count_state {
     struct slot_scan scan; /* must be the first member */
     struct user_walk walk;
     uint64_t bytes;
     bool is_blocked, dry_run;
+    struct channel examples[EXAMPLES_MAX]; /* the first channels; in the arena */
 };
 
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
@@ -46,7 +52,10 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     if (err == OK) {
         const struct msg_user *found = &answer.user;
         for (uint32_t i = 0; i < found->channels_count; i++) {
-            user_walk_enter(&state->walk, found->channels[i].channel);
+            struct channel channel = found->channels[i].channel;
+            if (user_walk_enter(&state->walk, channel) && state->walk.channels <= EXAMPLES_MAX)
+                state->examples[state->walk.channels - 1] =
+                    (struct channel){channel.type, arena_copy(&req->arena, channel.id)};
             state->walk.messages += found->channels[i].count;
             state->bytes += found->channels[i].bytes;
         }
@@ -60,26 +69,41 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err;
 }
 
+static void write_examples(const struct count_state *state, struct buf *out)
+{
+    jwrite_key(out, "example_channels");
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; i < MIN(state->walk.channels, EXAMPLES_MAX); i++) {
+        buf_append_string(out, i == 0 ? "{" : ",{");
+        jwrite_member_u64(out, "channel_type", state->examples[i].type);
+        jwrite_member_string(out, "channel_id", state->examples[i].id);
+        buf_put_u8(out, '}');
+    }
+    buf_put_u8(out, ']');
+}
+
 static void write_counts(struct request *req)
 {
     const struct count_state *state = req->state;
     struct buf *out = &req->out;
+    bool is_of_user = req->name.len > 0;
     buf_put_u8(out, '{');
     if (state->dry_run)
         jwrite_member_bool(out, "dry_run", true);
-    else
+    else if (is_of_user)
         jwrite_member_string(out, "from_uid", req->name);
     jwrite_member_u64(out, "messages", state->walk.messages);
     jwrite_member_u64(out, "channels", state->walk.channels);
     jwrite_member_u64(out, "bytes", state->bytes);
-    if (!state->dry_run)
+    if (!is_of_user)
+        write_examples(state, out);
+    else if (!state->dry_run)
         jwrite_member_bool(out, "blocked", state->is_blocked);
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* filters: of a dry run; NULL: all messages */
-static void count(struct request *req, const struct command_user_deletion *filters)
+static void count(struct request *req, const struct selection *selection, bool dry_run)
 {
     struct count_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
@@ -88,90 +112,114 @@ static void count(struct request *req, const struct command_user_deletion *filte
                                      .ask = ask,
                                      .visit = visit,
                                      .finish = write_counts};
-    state->walk.query = (struct msg_user_query){.from_uid = req->name, .wants = MSG_USER_COUNTS};
-    if (filters != NULL) {
-        state->dry_run = true;
-        state->walk.query.before_ms = filters->before_ms;
-        state->walk.query.channel_types = filters->channel_types;
-        state->walk.query.channel_prefix = filters->channel_prefix;
-    }
+    state->walk.query = (struct msg_user_query){.selection = *selection, .wants = MSG_USER_COUNTS};
+    state->dry_run = dry_run;
     req->is_long = true; /* all messages of these channels are read */
     slot_scan_start(req);
 }
 
 void user_run(struct request *req)
 {
-    count(req, NULL);
+    count(req, &(struct selection){.from_uid = req->name}, false);
+}
+
+void selector_count_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct selection selection = {0};
+    const struct jvalue *body;
+    enum err err = selector_of_body(req, &body, &selection, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        count(req, &selection, false);
 }
 
 /* ---- deletes ---------------------------------------------------------------------------------- */
-static enum err read_filters(struct request *req, struct command_user_deletion *deletion,
-                             struct why *why)
-{
-    struct bytes text;
-    uint64_t type = UINT64_MAX;
-    enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
-    if (err == OK)
-        err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES,
-                         &deletion->channel_prefix, why);
-    if (err == OK && query_find(&req->query, "channel_prefix", &text) && text.len == 0)
-        err = why_set(why, ERR_BAD_PARAMETER,
-                      "'channel_prefix' is empty: leave it out to select all channels");
-    if (err == OK && query_find(&req->query, "before", &text)) {
-        err = deletes_read_before(req, text, &deletion->before_ms, why);
-        if (deletion->before_ms == 0)
-            deletion->before_ms = 1; /* nothing is that old, and 0 would select all messages */
-    }
-    deletion->channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
-    return err;
-}
+typedef enum err job_reader(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why);
 
-static enum err read_options(struct request *req, struct command_user_deletion *deletion,
-                             bool *ret_dry_run, struct why *why)
+static enum err read_query(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why)
 {
-    enum err err =
-        query_text(&req->query, "operator", HTTP_TEXT_MAX_BYTES, &deletion->operator_name, why);
-    if (err == OK)
-        err = query_text(&req->query, "reason", HTTP_TEXT_MAX_BYTES, &deletion->reason, why);
+    enum err err = query_texts(&req->query, delete_origin_given(&ret->origin), why);
     if (err == OK)
         err = query_bool(&req->query, "dry_run", ret_dry_run, why);
     if (err == OK)
-        err = query_bool(&req->query, "erase", &deletion->erases, why);
+        err = query_bool(&req->query, "erase", &ret->erases, why);
     if (err == OK)
-        err = query_bool(&req->query, "block", &deletion->blocks, why);
-    if (err == OK && req->caller.name != NULL) /* as for other deletes (delete_parts.c) */
-        deletion->operator_name = bytes_of_string(req->caller.name);
+        err = query_bool(&req->query, "block", &ret->blocks, why);
+    return err == OK ? selector_of_user(req, &ret->selection, why) : err;
+}
+
+static enum err read_body(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why)
+{
+    const struct jvalue *body;
+    enum err err = selector_of_body(req, &body, &ret->selection, why);
+    if (err == OK)
+        err = json_fields_texts(body, delete_origin_given(&ret->origin), why);
+    if (err == OK)
+        err = json_fields_bool(body, "dry_run", ret_dry_run, why);
+    if (err == OK)
+        err = json_fields_bool(body, "erase", &ret->erases, why);
+    if (err == OK)
+        err = json_fields_bool(body, "block", &ret->blocks, why);
+    if (err == OK)
+        err = json_fields_bool(body, "forget_channels", &ret->selection.forget_channels, why);
     return err;
 }
 
+/* The salt is in this reply, and nowhere else. */
 static void begun(struct request *req)
 {
-    jobs_accept(req, req->job);
+    jobs_set_location(req, req->job);
+    buf_put_u8(&req->out, '{');
+    jwrite_member_text(&req->out, "id", req->job);
+    jwrite_member_text(&req->out, "salt", req->salt);
+    buf_put_u8(&req->out, '}');
+    reply_send(req, 202, MEDIA_JSON);
+}
+
+static void begin_job(struct request *req, job_reader *read)
+{
+    struct why why = {.err = OK};
+    bool dry_run = false;
+    char id[NODE_JOB_ID_BYTES];
+    struct command *command = arena_zero(&req->arena, sizeof(*command));
+    struct command_user_deletion *deletion = &command->user_deletion;
+    user_jobs_name(id);
+    command->kind = COMMAND_USER_DELETION;
+    deletion->step = USER_DELETION_BEGIN;
+    deletion->job = arena_copy(&req->arena, bytes_of_string(id));
+    enum err err = read(req, deletion, &dry_run, &why);
+    if (req->caller.name != NULL) /* as for other deletes (delete_parts.c) */
+        deletion->origin.operator_name = bytes_of_string(req->caller.name);
+    if (err == OK && deletion->blocks && !access_is_unlimited(req))
+        err =
+            why_set(&why, ERR_FORBIDDEN,
+                    "the token '%s' is limited to some channels, but 'block' concerns all channels", req->caller.name);
+    if (err == OK)
+        err = command_check(command, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+    } else if (dry_run) {
+        count(req, &deletion->selection, true);
+    } else {
+        char *salt = arena_alloc(&req->arena, CERTIFICATE_SALT_DIGITS + 1);
+        certificate_make_salt(salt);
+        deletion->selection.names_hash = certificate_hash_names(salt, &deletion->selection, &req->arena);
+        req->salt = salt;
+        memcpy(req->job, id, sizeof(id));
+        slot_commands_send(req, command, begun);
+    }
 }
 
 void user_delete_run(struct request *req)
 {
-    struct why why = {.err = OK};
-    bool dry_run = false;
-    struct command *command = arena_zero(&req->arena, sizeof(*command));
-    struct command_user_deletion *deletion = &command->user_deletion;
-    enum err err = read_options(req, deletion, &dry_run, &why);
-    if (err == OK)
-        err = read_filters(req, deletion, &why);
-    if (err != OK) {
-        reply_problem(req, err, &why);
-        return;
-    }
-    if (dry_run) {
-        count(req, deletion);
-        return;
-    }
-    user_jobs_name(req->job);
-    command->kind = COMMAND_USER_DELETION;
-    deletion->step = USER_DELETION_BEGIN;
-    deletion->job = bytes_of_string(req->job);
-    deletion->from_uid = req->name;
-    slot_commands_send(req, command, begun);
+    begin_job(req, read_query);
+}
+
+void selector_delete_run(struct request *req)
+{
+    begin_job(req, read_body);
 }
 
 /* ---- blocks ----------------------------------------------------------------------------------- */
@@ -189,6 +237,6 @@ void user_unblock_run(struct request *req)
     struct command *command = arena_zero(&req->arena, sizeof(*command));
     command->kind = COMMAND_USER_DELETION;
     command->user_deletion.step = USER_DELETION_UNBLOCK;
-    command->user_deletion.from_uid = req->name;
+    command->user_deletion.selection.from_uid = req->name;
     slot_commands_send(req, command, unblocked);
 }

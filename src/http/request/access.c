@@ -2,11 +2,12 @@
 #include "http/request/access.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
+#include "http/request/internal/exchange.h"
 #include "http/request/reply.h"
 #include "http/request/route.h"
-#include "http/http.h"
 #include "sys/log.h"
 
 enum err access_init(struct access *access, const char *path, struct why *why)
@@ -60,13 +61,13 @@ static void keep_caller(struct request *req, const struct token *token)
 
 static bool find_caller(struct request *req, struct bytes token)
 {
-    struct access *access = http_access(req->http);
+    struct access *access = req->http->access;
     uint8_t hash[TOKEN_HASH_BYTES];
     if (token.len < TOKEN_MIN_BYTES || token.len > TOKEN_MAX_BYTES)
         return false;
     token_hash(token, hash);
     mutex_lock(&access->lock);
-    req->tokens_version = atomic_load(&access->version);
+    exchange_of(req)->tokens_version = atomic_load(&access->version);
     const struct token *found = tokens_find(access->tokens, hash);
     if (found != NULL)
         keep_caller(req, found);
@@ -77,17 +78,15 @@ static bool find_caller(struct request *req, struct bytes token)
 static enum err no_token(struct request *req, unsigned access, const char *header, struct why *why)
 {
     const char *roles = token_role_names(access & ROLES_ALL, &req->arena);
-    req->wants_token = true;
+    exchange_of(req)->wants_token = true;
     if (header == NULL)
-        return why_set(
-            why, ERR_UNAUTHORIZED,
-            "this route needs a token with the role %s; send 'Authorization: Bearer TOKEN'", roles);
-    req->has_bad_token = true;
+        return why_set(why, ERR_UNAUTHORIZED,
+                       "this route needs a token with the role %s; send 'Authorization: Bearer TOKEN'", roles);
+    exchange_of(req)->has_bad_token = true;
     if (req->headers.has_two_authorizations)
         return why_set(why, ERR_UNAUTHORIZED, "'Authorization' must not be repeated");
     if (token_of_header(header).len == 0)
-        return why_set(why, ERR_UNAUTHORIZED,
-                       "'Authorization' must be 'Bearer' followed by a token");
+        return why_set(why, ERR_UNAUTHORIZED, "'Authorization' must be 'Bearer' followed by a token");
     return why_set(why, ERR_UNAUTHORIZED, "unknown token");
 }
 
@@ -104,8 +103,7 @@ static bool fits_route(const struct route *route, unsigned access, const struct 
 {
     if ((grant->role & access) == 0)
         return false;
-    return !grant->is_limited || names_channel(route) ||
-           (access & (ACCESS_NO_CHANNEL | ACCESS_IN_BODY)) != 0;
+    return !grant->is_limited || names_channel(route) || (access & (ACCESS_NO_CHANNEL | ACCESS_IN_BODY)) != 0;
 }
 
 /* If there is an admin listener, admin routes are served only there. */
@@ -113,7 +111,7 @@ static bool is_on_wrong_listener(const struct request *req, unsigned access)
 {
     if (MUTANT(any_door))
         return false;
-    return http_admin_address(req->http)[0] != '\0' && !request_is_on_admin_listener(req) &&
+    return req->http->options.admin_listen[0] != '\0' && exchange_of(req)->listener != LISTENER_ADMIN &&
            (access & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
 }
 
@@ -122,10 +120,10 @@ static enum err check(struct request *req, unsigned access, struct why *why)
     if (is_on_wrong_listener(req, access))
         return why_set(why, ERR_FORBIDDEN, "this route is served only at 'http.admin_listen'");
     const char *header = req->headers.authorization;
-    if (http_access(req->http)->path == NULL || (access & ACCESS_OPEN) != 0)
+    if (req->http->access->path == NULL || (access & ACCESS_OPEN) != 0)
         return OK;
-    if (!MUTANT(strangers_welcome) && (header == NULL || req->headers.has_two_authorizations ||
-                                       !find_caller(req, token_of_header(header))))
+    if (!MUTANT(strangers_welcome) &&
+        (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header))))
         return no_token(req, access, header, why);
     if (MUTANT(any_role))
         return OK;
@@ -136,10 +134,9 @@ static enum err check(struct request *req, unsigned access, struct why *why)
         has_role = has_role || (req->caller.grants[i].role & access) != 0;
     }
     if (has_role)
-        return why_set(
-            why, ERR_FORBIDDEN,
-            "the token '%s' is limited to some channels, but this route concerns all channels",
-            req->caller.name);
+        return why_set(why, ERR_FORBIDDEN,
+                       "the token '%s' is limited to some channels, but this route concerns all channels",
+                       req->caller.name);
     return why_set(why, ERR_FORBIDDEN, "the token '%s' does not have the role %s", req->caller.name,
                    token_role_names(access & ROLES_ALL, &req->arena));
 }
@@ -154,28 +151,45 @@ enum err access_check_role(struct request *req, unsigned role, struct why *why)
     return check(req, role, why);
 }
 
-enum err access_check_channel(struct request *req, struct channel channel, struct why *why)
+/* Whether the caller may use the route for all channels whose ids begin with prefix. type -1: of all types. */
+static bool covers(const struct request *req, int type, struct bytes prefix)
 {
-    if (http_access(req->http)->path == NULL)
-        return OK;
-    if (MUTANT(any_channel))
-        return OK;
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
         const struct token_grant *grant = &req->caller.grants[i];
         if ((grant->role & req->route->access) == 0)
             continue;
-        if (!grant->is_limited ||
-            (grant->type == channel.type && bytes_has_prefix(channel.id, grant->prefix)))
-            return OK;
+        if (!grant->is_limited || (grant->type == type && bytes_has_prefix(prefix, grant->prefix)))
+            return true;
     }
+    return req->http->access->path == NULL || MUTANT(any_channel);
+}
+
+enum err access_check_channel(struct request *req, struct channel channel, struct why *why)
+{
+    if (covers(req, channel.type, channel.id))
+        return OK;
     return why_set(why, ERR_FORBIDDEN, "the token '%s' does not allow access to this channel",
                    req->caller.name == NULL ? "" : req->caller.name);
 }
 
+enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
+{
+    struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
+    if (covers(req, (int)selection->channel_types - 1, prefix))
+        return OK;
+    return why_set(why, ERR_FORBIDDEN,
+                   "the token '%s' is limited to some channels: name their type, and a prefix or an id among them",
+                   req->caller.name == NULL ? "" : req->caller.name);
+}
+
+bool access_is_unlimited(const struct request *req)
+{
+    return covers(req, -1, BYTES_NONE);
+}
+
 bool access_is_outdated(const struct request *req)
 {
-    return req->caller.name != NULL &&
-           req->tokens_version != atomic_load(&http_access(req->http)->version);
+    return req->caller.name != NULL && exchange_of(req)->tokens_version != atomic_load(&req->http->access->version);
 }
 
 enum err access_check_again(struct request *req, struct why *why)
@@ -183,8 +197,7 @@ enum err access_check_again(struct request *req, struct why *why)
     if (MUTANT(revoked_reads_on) || !access_is_outdated(req))
         return OK;
     enum err err = access_check(req, why);
-    return err == OK && req->channel.id.len > 0 ? access_check_channel(req, req->channel, why)
-                                                : err;
+    return err == OK && req->channel.id.len > 0 ? access_check_channel(req, req->channel, why) : err;
 }
 
 /* ---- audit log ------------------------------------------------------------------------------- */
@@ -199,8 +212,7 @@ static bool is_audited(const struct request *req)
     if (MUTANT(denied_is_silent) && (req->status == 401 || req->status == 403))
         return false;
     bool is_denied = req->status == 401 || req->status == 403;
-    return is_denied || strcmp(req->route->method, "GET") != 0 ||
-           HTTP_TUNED(req->http, audit_reads);
+    return is_denied || strcmp(req->route->method, "GET") != 0 || HTTP_TUNED(req->http, audit_reads);
 }
 
 /* Copies the target without its query, which may hold private data. The logs must not keep the name of a user who was
@@ -209,8 +221,7 @@ static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SI
 {
     if (req->route != NULL && strstr(req->route->path, "{from_uid}") != NULL)
         return req->route->path;
-    const uint8_t *query =
-        req->target.len == 0 ? NULL : memchr(req->target.data, '?', req->target.len);
+    const uint8_t *query = req->target.len == 0 ? NULL : memchr(req->target.data, '?', req->target.len);
     size_t len = query == NULL ? req->target.len : (size_t)(query - req->target.data);
     if (len >= LOG_QUOTE_SIZE)
         len = LOG_QUOTE_SIZE - 1;
@@ -225,9 +236,8 @@ static void log_refusal(const struct request *req, const char *remote)
     if (req->status == 401 || req->status == 403)
         log_every(1000, LOG_LEVEL_WARN, "http", "refused a request",
                   "token=%s route=%s code=%s " ORIGIN_FIELDS " client=%s",
-                  req->caller.name == NULL ? "-" : req->caller.name,
-                  req->route == NULL ? "-" : req->route->name, err_slug(req->err),
-                  ORIGIN_ARGS(req->id, req->trace), remote);
+                  req->caller.name == NULL ? "-" : req->caller.name, req->route == NULL ? "-" : req->route->name,
+                  err_slug(req->err), ORIGIN_ARGS(req->id, req->trace), remote);
 }
 
 void access_audit(const struct request *req, const char *remote)
@@ -240,9 +250,9 @@ void access_audit(const struct request *req, const char *remote)
     const char *result = req->status == 0 ? "unknown" : err_slug(req->err);
     log_info("audit", "delete or admin request",
              "operator=%s method=%s path=%s%s%s status=%d result=%s " ORIGIN_FIELDS " client=%s",
-             req->caller.name == NULL ? "-" : req->caller.name, req->route->method,
-             LOG_QUOTED(path_of(req, path)), req->job[0] == '\0' ? "" : " job=", req->job,
-             req->status, result, ORIGIN_ARGS(req->id, req->trace), remote);
+             req->caller.name == NULL ? "-" : req->caller.name, req->route->method, LOG_QUOTED(path_of(req, path)),
+             req->job[0] == '\0' ? "" : " job=", req->job, req->status, result, ORIGIN_ARGS(req->id, req->trace),
+             remote);
 }
 
 /* ---- access log ------------------------------------------------------------------------------ */
@@ -268,14 +278,12 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
     char path[LOG_QUOTE_SIZE];
     uint64_t left_out = 0;
     if (!HTTP_TUNED(req->http, log_access) || !log_is_on(LOG_LEVEL_INFO, "access") ||
-        !may_write_line(http_access(req->http), now_us, &left_out))
+        !may_write_line(req->http->access, now_us, &left_out))
         return;
-    const char *method = req->route == NULL ? "-" : req->is_head ? "HEAD" : req->route->method;
+    const char *method = req->route == NULL ? "-" : exchange_of(req)->is_head ? "HEAD" : req->route->method;
     log_write(LOG_LEVEL_INFO, "access", left_out, "request",
-              " token=%s method=%s path=%s status=%d code=%s bytes=%llu us=%llu " ORIGIN_FIELDS
-              " client=%s",
-              req->caller.name == NULL ? "-" : req->caller.name, method,
-              LOG_QUOTED(path_of(req, path)), req->status, err_slug(req->err),
-              (unsigned long long)req->sent_bytes, (unsigned long long)(now_us - req->started_us),
-              ORIGIN_ARGS(req->id, req->trace), remote);
+              " token=%s method=%s path=%s status=%d code=%s bytes=%llu us=%llu " ORIGIN_FIELDS " client=%s",
+              req->caller.name == NULL ? "-" : req->caller.name, method, LOG_QUOTED(path_of(req, path)), req->status,
+              err_slug(req->err), (unsigned long long)exchange_of(req)->sent_bytes,
+              (unsigned long long)(now_us - req->started_us), ORIGIN_ARGS(req->id, req->trace), remote);
 }

@@ -7,6 +7,7 @@
 
 #include <stdatomic.h>
 
+#include "base/selection.h"
 #include "http/request/request.h"
 #include "http/request/tokens.h"
 #include "sys/thread.h"
@@ -17,9 +18,8 @@
 enum {
     ACCESS_OPEN = 32,       /* allowed without a token: health and public information */
     ACCESS_NO_CHANNEL = 64, /* the reply does not depend on channels */
-    ACCESS_IN_BODY = 128,   /* the handler calls access_check_channel for each channel */
-    ACCESS_ANY_HOST =
-        256 /* allowed with any host name: health checks, and files without data of the node */
+    ACCESS_IN_BODY = 128,   /* the handler checks the channels, with the functions below */
+    ACCESS_ANY_HOST = 256   /* allowed with any host name: health checks, and files without data of the node */
 };
 
 /* The tokens in use. */
@@ -45,8 +45,11 @@ MUST_USE enum err access_check(struct request *req, struct why *why);
 /* The same for a part of the route that needs this role alone. */
 MUST_USE enum err access_check_role(struct request *req, unsigned role, struct why *why);
 /* Checks that the caller's role covers this channel. Errors: ERR_FORBIDDEN */
-MUST_USE enum err access_check_channel(struct request *req, struct channel channel,
-                                       struct why *why);
+MUST_USE enum err access_check_channel(struct request *req, struct channel channel, struct why *why);
+/* Checks that one grant of the caller covers all channels that the selection can match. Errors: ERR_FORBIDDEN */
+MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
+/* Returns whether the caller has a role of the route for all channels. */
+bool access_is_unlimited(const struct request *req);
 /* Checks a long poll or stream again if the tokens were replaced since. Errors: as access_check */
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */

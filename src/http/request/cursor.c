@@ -30,8 +30,7 @@ void cursor_append(struct buf *buf, const struct cursor *cursor)
     buf_done(&raw);
 }
 
-enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, struct cursor *ret,
-                      struct why *why)
+enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, struct cursor *ret, struct why *why)
 {
     struct bytes raw;
     if (!base64url_decode(text, arena, &raw) || raw.len < 5)
@@ -42,8 +41,7 @@ enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, st
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     struct reader reader = reader_of(raw);
     if (reader_u8(&reader) != CURSOR_VERSION)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'cursor' was made by another version; start the list again");
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made by another version; start the list again");
     struct cursor cursor = {.scope = reader_le64(&reader)};
     for (int i = 0; i < CURSOR_NUMBERS; i++)
         cursor.numbers[i] = reader_varint(&reader);

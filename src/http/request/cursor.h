@@ -22,7 +22,7 @@ uint64_t cursor_scope(const char *list, struct channel channel, struct bytes mor
 /* Appends the encoded cursor. It needs no escapes in JSON or in a query. */
 void cursor_append(struct buf *buf, const struct cursor *cursor);
 /* Errors: ERR_BAD_PARAMETER  damaged, from another version, or made for another list */
-MUST_USE enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena,
-                               struct cursor *ret, struct why *why);
+MUST_USE enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, struct cursor *ret,
+                               struct why *why);
 
 #endif

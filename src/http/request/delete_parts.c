@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request/delete_parts.h"
 
+#include <string.h>
+
 #include "base/ranges.h"
 #include "http/request/limits.h"
 #include "sys/clock.h"
@@ -39,14 +41,14 @@ static void part_done(struct request *req)
     }
     struct msg_delete_result *deleted = &result->deleted;
     add_log_index(req, parts, result->log_index);
+    parts->origin.previous_index = result->log_index;
     forget_ranges(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
     if (parts->left_count > 0) {
         msg_result_free(result);
         uint64_t now_ms = clock_mono_ms(), pause_ms = PAUSES * (now_ms - parts->sent_ms);
-        request_wait_until(req, now_ms + (pause_ms < PAUSE_MOST_MS ? pause_ms : PAUSE_MOST_MS),
-                           send);
+        request_wait_until(req, now_ms + (MIN(pause_ms, PAUSE_MOST_MS)), send);
         return;
     }
     deleted->ranges = parts->ranges;
@@ -60,19 +62,11 @@ static void part_done(struct request *req)
 static void send(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
-    uint32_t count =
-        parts->left_count < HTTP_DELETED_AT_ONCE ? parts->left_count : HTTP_DELETED_AT_ONCE;
-    /* With tokens, the operator is the token's name. A name in the request cannot be trusted. */
-    struct bytes operator_name =
-        req->caller.name == NULL ? parts->operator_name : bytes_of_string(req->caller.name);
-    struct command command = {.kind = COMMAND_DELETE,
-                              .flags = parts->flags,
-                              .delete_ = {.channel = req->channel,
-                                          .ranges = parts->left,
-                                          .ranges_count = count,
-                                          .operator_name = operator_name,
-                                          .reason = parts->reason,
-                                          .request_id = bytes_of_string(req->id)}};
+    uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
+    struct command command = {
+        .kind = COMMAND_DELETE,
+        .flags = parts->flags,
+        .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
     parts->sent_ms = clock_mono_ms();
     if (!http_is_stopping(req->http)) /* each command has the whole time */
         req->timed_from_ms = parts->sent_ms;
@@ -95,6 +89,10 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     parts->left = arena_alloc(&req->arena, size);
     parts->left_count = parts->ranges_count;
     memcpy(parts->left, parts->ranges, size);
+    parts->origin.request_id = bytes_of_string(req->id);
+    /* With tokens, the operator is the token's name. A name in the request cannot be trusted. */
+    if (req->caller.name != NULL)
+        parts->origin.operator_name = bytes_of_string(req->caller.name);
     req->delete_parts = parts;
     send(req);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deletes ranges of a request's channel. A long delete is split into several commands, with pauses between them, so that
  * other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The state machine may delete only the first
- * of them (src/msg/delete.c); the next command then has the others. */
+ * of them (src/msg/apply/delete.c); the next command then has the others. */
 #ifndef HTTP_DELETE_PARTS_H
 #define HTTP_DELETE_PARTS_H
 
@@ -11,8 +11,8 @@ struct delete_parts {
     /* set by the caller; all in the request's arena */
     const struct range *ranges; /* ascending */
     uint32_t ranges_count;
-    uint16_t flags;                     /* enum command_flag */
-    struct bytes operator_name, reason; /* the name is replaced by that of the caller's token */
+    uint16_t flags;              /* enum command_flag */
+    struct delete_origin origin; /* gets the id of the request, and the name of the caller's token */
 
     struct range *left; /* ranges that are not known to be deleted */
     uint32_t left_count;

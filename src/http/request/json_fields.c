@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request/json_fields.h"
 
+#include <string.h>
+
 #include "base/utf8.h"
 #include "http/request/route.h"
 #include "text/words.h"
 
-enum err json_fields_check(const struct request *req, const struct jvalue *object,
-                           const char *allowed, struct why *why)
+enum err json_fields_check(const struct request *req, const struct jvalue *object, const char *allowed, struct why *why)
 {
     const char *parameters = req->route->parameters;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next) {
@@ -14,12 +15,12 @@ enum err json_fields_check(const struct request *req, const struct jvalue *objec
             if (member->kind != JVALUE_NULL || req->route->takes_null ||
                 bytes_is_equal(member->key, bytes_of_string("payload")))
                 continue;
-            return why_set(why, ERR_BAD_PARAMETER, "'%.*s' must not be null: leave it out",
-                           (int)member->key.len, (const char *)member->key.data);
+            return why_set(why, ERR_BAD_PARAMETER, "'%.*s' must not be null: leave it out", (int)member->key.len,
+                           (const char *)member->key.data);
         }
         if (parameters != NULL && words_has(parameters, member->key))
-            return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the query, not in the body",
-                           (int)member->key.len, (const char *)member->key.data);
+            return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the query, not in the body", (int)member->key.len,
+                           (const char *)member->key.data);
         return query_unknown("member", member->key, allowed == NULL ? "" : allowed, why);
     }
     return OK;
@@ -47,32 +48,29 @@ static const struct jvalue *find(const struct jvalue *object, const char *name)
     return value != NULL && value->kind == JVALUE_NULL ? NULL : value; /* allowed by the route */
 }
 
-enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min,
-                            uint64_t max, uint64_t *ret, bool *ret_has, struct why *why)
+enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
+                            bool *ret_has, struct why *why)
 {
     const struct jvalue *value = find(object, name);
     if (value == NULL)
         return OK;
-    if (value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < 0 ||
-        (uint64_t)value->integer < min || (uint64_t)value->integer > max)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to %llu",
-                       name, (unsigned long long)min, (unsigned long long)max);
+    if (value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < 0 || (uint64_t)value->integer < min ||
+        (uint64_t)value->integer > max)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %llu to %llu", name,
+                       (unsigned long long)min, (unsigned long long)max);
     *ret = (uint64_t)value->integer;
     if (ret_has != NULL)
         *ret_has = true;
     return OK;
 }
 
-enum err json_fields_text(const struct jvalue *object, const char *name, char *ret, size_t size,
-                          struct why *why)
+enum err json_fields_text(const struct jvalue *object, const char *name, char *ret, size_t size, struct why *why)
 {
     const struct jvalue *value = find(object, name);
     if (value == NULL)
         return OK;
-    if (value->kind != JVALUE_STRING || value->string.len >= size ||
-        utf8_has_control(value->string))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' must be a string of at most %zu bytes without control characters",
+    if (value->kind != JVALUE_STRING || value->string.len >= size || utf8_has_control(value->string))
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a string of at most %zu bytes without control characters",
                        name, size - 1);
     if (value->string.len > 0)
         memcpy(ret, value->string.data, value->string.len);
@@ -91,16 +89,39 @@ enum err json_fields_bool(const struct jvalue *object, const char *name, bool *r
     return OK;
 }
 
-enum err json_fields_name(const struct jvalue *object, const char *name, struct bytes *ret,
-                          struct why *why)
+enum err json_fields_name(const struct jvalue *object, const char *name, struct bytes *ret, struct why *why)
 {
     const struct jvalue *value = find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING || value->string.len == 0 || utf8_has_control(value->string))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' must be a string that is not empty and has no control characters",
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a string that is not empty and has no control characters",
                        name);
     *ret = value->string;
     return OK;
+}
+
+enum err json_fields_string(const struct jvalue *object, const char *name, size_t max, struct bytes *ret,
+                            struct why *why)
+{
+    const struct jvalue *value = find(object, name);
+    if (value == NULL)
+        return OK;
+    if (value->kind != JVALUE_STRING)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a string", name);
+    if (value->string.len > max)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' has %zu bytes, but at most %zu are allowed", name,
+                       value->string.len, max);
+    if (utf8_has_control(value->string))
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must not have control characters", name);
+    *ret = value->string;
+    return OK;
+}
+
+enum err json_fields_texts(const struct jvalue *object, struct fields ret, struct why *why)
+{
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < ret.count; i++)
+        err = json_fields_string(object, ret.table[i].name, ret.table[i].max, fields_bytes(ret, i), why);
+    return err;
 }

@@ -7,11 +7,12 @@
 
 enum {
     HTTP_MAX_THREADS = 128,
-    HTTP_DEFAULT_THREADS = 2,
-    HTTP_MAX_CONNECTIONS = 16384,
+    HTTP_READ_THREADS = 8, /* for each event loop: so many of its reads can wait for the disk at the same time */
+    HTTP_MAX_CONNECTIONS = 65536,
+    HTTP_DAEMON_CONNECTIONS = 128, /* of one instance of the library, which needs up to three descriptors */
     HTTP_OTHER_DESCRIPTORS = 1024, /* file descriptors that the process needs for other purposes */
     HTTP_STARTED_TOGETHER = 32,    /* requests whose calls are started together */
-    HTTP_ACCEPTS_PER_TURN = 64, /* new connections accepted before existing ones are served again */
+    HTTP_ACCEPTS_PER_TURN = 64,    /* new connections accepted before existing ones are served again */
     /* Memory for the request line, the headers and one read of the body. The library clears it
      * after every request. */
     HTTP_CONNECTION_MEMORY_BYTES = 24 * 1024,
@@ -32,13 +33,9 @@ enum {
      * that an export can be imported again. */
     HTTP_MESSAGE_MAX_BYTES = 4 * 1024 * 1024,
     HTTP_MESSAGE_OVERHEAD_BYTES = 64, /* added to a command per message, besides its strings */
-    HTTP_FROM_UID_MAX_BYTES = 255,
-    HTTP_CLIENT_MSG_NO_MAX_BYTES = 128,
-    HTTP_TEXT_MAX_BYTES = 256, /* `operator` and `reason` of a delete */
 
-    /* Long polls and streams that are open at the same time. They also never take more than
-     * half of the connections. */
-    HTTP_MAX_READERS = 4096,
+    /* Long polls and streams leave this many connections for other requests, or half of them if that is less. */
+    HTTP_OTHER_CONNECTIONS = 2000,
     /* How long a client can ask to wait. With `http.request_timeout`, the reply still starts before proxies
      * give up, usually after 60 s. */
     HTTP_MAX_WAIT_MS = 45 * 1000,
@@ -49,7 +46,7 @@ enum {
     HTTP_AWAY_MS = 50,                /* likewise on a worker,  so that others have their turn */
     HTTP_LONG_BODY_BYTES = 64 * 1024, /* work on a larger body leaves the event loop */
     HTTP_PIECE_ITEMS = 100,           /* items of a list that are read at once */
-    HTTP_SEARCH_PIECES = 5, /* of a search by client_msg_no; each one reads up to 2,000 messages */
+    HTTP_SEARCH_PIECES = 5,           /* of a search by client_msg_no; each one reads up to 2,000 messages */
 
     HTTP_PAGE_DEFAULT_MESSAGES = 50,
     HTTP_PAGE_MAX_SEQS = 1000,    /* in the parameter `seqs` */
@@ -71,13 +68,12 @@ enum {
     /* For health, metrics and administration alone, when clients have taken all connections and all memory. */
     HTTP_OPERATOR_CONNECTIONS = 64,
     HTTP_OPERATOR_BYTES = 64 * 1024 * 1024,
-    HTTP_IDLE_LEAST_MS =
-        1000, /* a connection does not make room for others before it was idle for this time */
+    HTTP_IDLE_LEAST_MS = 1000, /* a connection does not make room for others before it was idle for this time */
     /* Clients that send a body or read a reply more slowly than this are disconnected, after the timeout of
      * that step. */
     HTTP_MIN_BYTES_PER_S = 1024,
     HTTP_MIN_BYTES_PER_S_FULL = 16 * 1024, /* the same while all connections are in use */
-    HTTP_MEMORY_PAUSE_MS = 20, /* how long a stream waits for memory before it looks again */
+    HTTP_MEMORY_PAUSE_MS = 20,             /* how long a stream waits for memory before it looks again */
 };
 
 /* The name of the protocol after an upgrade: lines of JSON in both directions. IANA has none for this. */
@@ -85,5 +81,7 @@ enum {
 
 /* Largest sequence number, and largest integer in requests and replies. */
 #define HTTP_MAX_INTEGER ((uint64_t)INT64_MAX)
+
+#define USER_JOBS_PREFIX "user-" /* and 16 hex digits: the id of a job that deletes */
 
 #endif

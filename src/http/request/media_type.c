@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request/media_type.h"
 
+#include <string.h>
 #include <strings.h>
 
 struct slice {
@@ -50,6 +51,7 @@ static int fit(struct slice range, enum media media)
         [MEDIA_TEXT] = {"text/plain", "text/plain"},
         [MEDIA_CSV] = {"text/csv", "text/csv"},
         [MEDIA_RAW] = {"application/octet-stream", "application/octet-stream"},
+        [MEDIA_TAR] = {"application/x-tar", "application/octet-stream"},
         [MEDIA_EVENTS] = {"text/event-stream", "text/event-stream"},
         [MEDIA_HTML] = {"text/html", "text/html"},
         [MEDIA_CSS] = {"text/css", "text/css"},
@@ -63,10 +65,7 @@ static int fit(struct slice range, enum media media)
     if (is_text(range, name) || is_text(range, names[media][1]))
         return 3;
     size_t type_len = (size_t)(strchr(name, '/') - name) + 1;
-    return range.len == type_len + 1 && range.at[type_len] == '*' &&
-                   strncasecmp(range.at, name, type_len) == 0
-               ? 2
-               : 0;
+    return range.len == type_len + 1 && range.at[type_len] == '*' && strncasecmp(range.at, name, type_len) == 0 ? 2 : 0;
 }
 
 /* Reads "q=0.5" in thousandths. An invalid value counts as 1. Returns -1 for other parameters. */
@@ -84,7 +83,7 @@ static int quality(struct slice parameter)
         value += (c - '0') * scale;
         scale /= 10;
     }
-    return value > 1000 ? 1000 : value;
+    return MIN(value, 1000);
 }
 
 static int quality_of(const char *accept, enum media media)
@@ -150,9 +149,8 @@ bool media_type_of_body(const char *content_type, enum body_form *ret, bool *ret
         *ret = BODY_IS_JSON;
     else if (is_text(type, "application/x-ndjson") || is_text(type, "application/ndjson"))
         *ret = BODY_IS_NDJSON;
-    else if (has_prefix(type, "text/") || has_prefix(type, "image/") ||
-             has_prefix(type, "audio/") || has_prefix(type, "video/") ||
-             is_text(type, "application/octet-stream"))
+    else if (has_prefix(type, "text/") || has_prefix(type, "image/") || has_prefix(type, "audio/") ||
+             has_prefix(type, "video/") || is_text(type, "application/octet-stream"))
         *ret = BODY_IS_RAW;
     else
         return false;

@@ -1,22 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request/path.h"
+#include "text/number.h"
 
+#include <string.h>
 #include <strings.h>
-
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
 
 static bool needs_decoding(struct bytes raw, bool plus_is_space)
 {
-    for (size_t i = 0; i < raw.len; i++) {
+    for (size_t i = 0; i < raw.len; i++)
         if (raw.data[i] == '%' || (plus_is_space && raw.data[i] == '+'))
             return true;
-    }
     return false;
 }
 
@@ -33,7 +26,7 @@ bool path_decode(struct bytes raw, bool plus_is_space, struct arena *arena, stru
         if (c == '%') {
             if (raw.len - i < 3)
                 return false;
-            int high = hex_digit(raw.data[i + 1]), low = hex_digit(raw.data[i + 2]);
+            int high = number_hex_digit(raw.data[i + 1]), low = number_hex_digit(raw.data[i + 2]);
             if (high < 0 || low < 0)
                 return false;
             c = (uint8_t)(high << 4 | low);
@@ -94,10 +87,8 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
             end++;
         if (path.count == HTTP_MAX_SEGMENTS)
             return why_set(why, ERR_NO_ROUTE, "unknown path: too many segments");
-        if (!path_decode(bytes_of(path.raw.data + start, end - start), false, arena,
-                         &path.segments[path.count]))
-            return why_set(why, ERR_BAD_REQUEST, "invalid percent escape in path segment %u",
-                           path.count + 1);
+        if (!path_decode(bytes_of(path.raw.data + start, end - start), false, arena, &path.segments[path.count]))
+            return why_set(why, ERR_BAD_REQUEST, "invalid percent escape in path segment %u", path.count + 1);
         path.count++;
         start = end + 1;
     }

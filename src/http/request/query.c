@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request/query.h"
 
+#include <string.h>
+
 #include "base/utf8.h"
 #include "http/request/path.h"
 #include "text/number.h"
+#include "text/times.h"
 #include "text/words.h"
 
 enum { SHOWN_BYTES = 60 };
@@ -11,18 +14,16 @@ enum { SHOWN_BYTES = 60 };
 /* Limits how much of a client's text is quoted in an error. */
 static int shown(struct bytes text)
 {
-    return (int)(text.len < SHOWN_BYTES ? text.len : SHOWN_BYTES);
+    return (int)(MIN(text.len, SHOWN_BYTES));
 }
 
 enum err query_unknown(const char *kind, struct bytes name, const char *allowed, struct why *why)
 {
     struct bytes nearest = words_nearest(allowed, name);
     if (nearest.len == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'", kind, shown(name),
-                       (const char *)name.data);
-    return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'; did you mean '%.*s'?", kind,
-                   shown(name), (const char *)name.data, (int)nearest.len,
-                   (const char *)nearest.data);
+        return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'", kind, shown(name), (const char *)name.data);
+    return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'; did you mean '%.*s'?", kind, shown(name),
+                   (const char *)name.data, (int)nearest.len, (const char *)nearest.data);
 }
 
 static bool bytes_is_text(struct bytes bytes, const char *text)
@@ -30,28 +31,24 @@ static bool bytes_is_text(struct bytes bytes, const char *text)
     return bytes_is_equal(bytes, bytes_of_string(text));
 }
 
-static enum err add(struct query *query, struct bytes name, struct bytes value, const char *allowed,
-                    struct why *why)
+static enum err add(struct query *query, struct bytes name, struct bytes value, const char *allowed, struct why *why)
 {
     if (!utf8_is_valid(name) || !utf8_is_valid(value) || utf8_has_control(name))
         return why_set(why, ERR_BAD_PARAMETER, "the query must be valid UTF-8");
     if (!words_has(allowed, name))
         return query_unknown("parameter", name, allowed, why);
-    for (uint32_t i = 0; i < query->count; i++) {
+    for (uint32_t i = 0; i < query->count; i++)
         if (bytes_is_equal(query->items[i].name, name))
-            return why_set(why, ERR_BAD_PARAMETER, "parameter '%.*s' must not be repeated",
-                           shown(name), (const char *)name.data);
-    }
+            return why_set(why, ERR_BAD_PARAMETER, "parameter '%.*s' must not be repeated", shown(name),
+                           (const char *)name.data);
     if (query->count == HTTP_MAX_PARAMETERS)
-        return why_set(why, ERR_BAD_PARAMETER, "at most %d parameters are allowed",
-                       HTTP_MAX_PARAMETERS);
+        return why_set(why, ERR_BAD_PARAMETER, "at most %d parameters are allowed", HTTP_MAX_PARAMETERS);
     query->items[query->count].name = name;
     query->items[query->count++].value = value;
     return OK;
 }
 
-enum err query_parse(struct bytes text, const char *allowed, struct arena *arena, struct query *ret,
-                     struct why *why)
+enum err query_parse(struct bytes text, const char *allowed, struct arena *arena, struct query *ret, struct why *why)
 {
     ret->count = 0;
     size_t start = 0;
@@ -94,18 +91,16 @@ bool query_has(const struct query *query, const char *name)
     return query_find(query, name, &ignored);
 }
 
-enum err query_number(const struct query *query, const char *name, uint64_t min, uint64_t max,
-                      uint64_t *ret, struct why *why)
+enum err query_number(const struct query *query, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
+                      struct why *why)
 {
     struct bytes text;
     uint64_t value;
     if (!query_find(query, name, &text))
         return OK;
     if (!number_parse(text, max, &value) || value < min)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' is '%.*s', but must be a whole number from %llu to %llu", name,
-                       shown(text), (const char *)text.data, (unsigned long long)min,
-                       (unsigned long long)max);
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' is '%.*s', but must be a whole number from %llu to %llu", name,
+                       shown(text), (const char *)text.data, (unsigned long long)min, (unsigned long long)max);
     *ret = value;
     return OK;
 }
@@ -120,22 +115,37 @@ enum err query_bool(const struct query *query, const char *name, bool *ret, stru
     else if (bytes_is_text(text, "0") || bytes_is_text(text, "false"))
         *ret = false;
     else
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' is '%.*s', but must be 1, 0, true or false",
-                       name, shown(text), (const char *)text.data);
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' is '%.*s', but must be 1, 0, true or false", name, shown(text),
+                       (const char *)text.data);
     return OK;
 }
 
-enum err query_text(const struct query *query, const char *name, size_t max, struct bytes *ret,
-                    struct why *why)
+enum err query_text(const struct query *query, const char *name, size_t max, struct bytes *ret, struct why *why)
 {
     struct bytes text;
     if (!query_find(query, name, &text))
         return OK;
     if (text.len > max)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' has %zu bytes, but at most %zu are allowed",
-                       name, text.len, max);
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' has %zu bytes, but at most %zu are allowed", name, text.len, max);
     if (utf8_has_control(text))
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must not have control characters", name);
     *ret = text;
     return OK;
+}
+
+enum err query_texts(const struct query *query, struct fields ret, struct why *why)
+{
+    enum err err = OK;
+    for (uint32_t i = 0; i < ret.count && err == OK; i++)
+        err = query_text(query, ret.table[i].name, ret.table[i].max, fields_bytes(ret, i), why);
+    return err;
+}
+
+enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms, struct why *why)
+{
+    struct bytes text;
+    if (!query_find(query, name, &text) || times_parse(text, now_ms, ret_ms))
+        return OK;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "'%s' must be an RFC 3339 time, milliseconds since 1970, or a duration before now like -1h", name);
 }

@@ -5,6 +5,7 @@
 #define HTTP_QUERY_H
 
 #include "base/arena.h"
+#include "base/fields.h"
 #include "base/why.h"
 #include "http/request/limits.h"
 
@@ -18,8 +19,8 @@ struct query {
 /* allowed: names separated by spaces.
  * Errors: ERR_BAD_PARAMETER  an unknown or repeated parameter, too many, an invalid escape, not
  *          UTF-8 */
-MUST_USE enum err query_parse(struct bytes text, const char *allowed, struct arena *arena,
-                              struct query *ret, struct why *why);
+MUST_USE enum err query_parse(struct bytes text, const char *allowed, struct arena *arena, struct query *ret,
+                              struct why *why);
 /* Sets why to "unknown <kind> '<name>'", with the allowed name that was probably meant. Returns
  * ERR_BAD_PARAMETER. */
 enum err query_unknown(const char *kind, struct bytes name, const char *allowed, struct why *why);
@@ -28,13 +29,17 @@ bool query_find(const struct query *query, const char *name, struct bytes *ret);
 bool query_has(const struct query *query, const char *name);
 /* The functions below leave *ret unchanged if the parameter is absent.
  * Errors: ERR_BAD_PARAMETER; why names the parameter and what is allowed */
-MUST_USE enum err query_number(const struct query *query, const char *name, uint64_t min,
-                               uint64_t max, uint64_t *ret, struct why *why);
+MUST_USE enum err query_number(const struct query *query, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
+                               struct why *why);
 /* "1", "true" and "" (the name alone) mean true; "0" and "false" mean false. */
-MUST_USE enum err query_bool(const struct query *query, const char *name, bool *ret,
-                             struct why *why);
+MUST_USE enum err query_bool(const struct query *query, const char *name, bool *ret, struct why *why);
 /* Accepts at most max bytes without control characters. */
-MUST_USE enum err query_text(const struct query *query, const char *name, size_t max,
-                             struct bytes *ret, struct why *why);
+MUST_USE enum err query_text(const struct query *query, const char *name, size_t max, struct bytes *ret,
+                             struct why *why);
+/* Likewise for each field of a record that has only texts. */
+MUST_USE enum err query_texts(const struct query *query, struct fields ret, struct why *why);
+/* Accepts what times_parse does. Durations like -1h count from now_ms. */
+MUST_USE enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms,
+                             struct why *why);
 
 #endif

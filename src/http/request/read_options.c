@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request/read_options.h"
 
-#include "http/http.h"
 #include "text/jwrite.h"
 #include "http/request/reply.h"
 #include "text/times.h"
@@ -21,16 +20,13 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
         while (i < ARRAY_LEN(names) && !bytes_is_equal(text, bytes_of_string(names[i])))
             i++;
         if (i == ARRAY_LEN(names))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "'consistency' must be 'linearizable', 'leader' or 'local'");
+            return why_set(why, ERR_BAD_PARAMETER, "'consistency' must be 'linearizable', 'leader' or 'local'");
         ret->consistency = (enum node_consistency)i;
     }
     if (query_find(&req->query, "max_staleness", &text)) {
         if (ret->consistency != NODE_LOCAL)
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "'max_staleness' is only allowed with 'consistency=local'");
-        if (!times_parse_duration(text, DAY_MS, &ret->max_staleness_ms) ||
-            ret->max_staleness_ms == 0)
+            return why_set(why, ERR_BAD_PARAMETER, "'max_staleness' is only allowed with 'consistency=local'");
+        if (!times_parse_duration(text, DAY_MS, &ret->max_staleness_ms) || ret->max_staleness_ms == 0)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'max_staleness' must be a duration like 500ms or 2s, at most one day");
     }
@@ -45,8 +41,8 @@ static void start_slice(struct request *req, struct read_options *options)
 {
     struct node_call *call = &req->call;
     request_prepare_read(req, call, req->slot, options->consistency);
-    call->min_index = options->min_index;
-    call->max_staleness_ms = options->max_staleness_ms;
+    call->read.min_index = options->min_index;
+    call->read.max_staleness_ms = options->max_staleness_ms;
     uint64_t end_ms = clock_mono_ms() + SLICE_MS;
     if (end_ms + SLICE_MS > call->deadline_ms)
         options->is_whole = true; /* no time for another slice */
@@ -84,8 +80,7 @@ void read_options_start(struct request *req, struct read_options *options, reque
     start_slice(req, options);
 }
 
-void read_options_write(struct request *req, const struct read_options *options,
-                        uint64_t applied_index)
+void read_options_write(struct request *req, const struct read_options *options, uint64_t applied_index)
 {
     struct buf *out = &req->out;
     jwrite_key(out, "read");
@@ -95,8 +90,7 @@ void read_options_write(struct request *req, const struct read_options *options,
     jwrite_member_u64(out, "applied_index", applied_index);
     jwrite_member_u64(out, "leader", req->call.leader);
     jwrite_member_u64(out, "served_by", req->call.served_by);
-    jwrite_member_known(out, "staleness_ms", req->call.staleness_ms != NODE_UNKNOWN,
-                        req->call.staleness_ms);
+    jwrite_member_known(out, "staleness_ms", req->call.read.staleness_ms != NODE_UNKNOWN, req->call.read.staleness_ms);
     buf_put_u8(out, '}');
 }
 

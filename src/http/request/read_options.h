@@ -13,8 +13,7 @@ struct read_options {
 };
 
 /* Reads consistency, max_staleness and min_index. Errors: ERR_BAD_PARAMETER */
-MUST_USE enum err read_options_parse(struct request *req, struct read_options *ret,
-                                     struct why *why);
+MUST_USE enum err read_options_parse(struct request *req, struct read_options *ret, struct why *why);
 /* Starts a READ of the request's slot and runs next when it is done. req->state must be options, or
  * a struct that begins with it. */
 void read_options_start(struct request *req, struct read_options *options, request_handler *next);
@@ -22,7 +21,6 @@ void read_options_start(struct request *req, struct read_options *options, reque
  * index. Returns false if the read failed; the reply is then a problem. */
 bool read_options_channel(struct request *req, struct msg_channel *ret);
 /* Writes the member "read" of a reply. */
-void read_options_write(struct request *req, const struct read_options *options,
-                        uint64_t applied_index);
+void read_options_write(struct request *req, const struct read_options *options, uint64_t applied_index);
 
 #endif

@@ -2,7 +2,9 @@
 #include "http/request/reply.h"
 
 #include <stdio.h>
+#include <string.h>
 
+#include "text/jtree.h"
 #include "text/jwrite.h"
 #include "http/request/route.h"
 #include "sys/log.h"
@@ -17,6 +19,7 @@ int reply_status_of(enum err err)
     case ERR_BAD_JSON:
     case ERR_BAD_PARAMETER:
     case ERR_BAD_CHANNEL:
+    case ERR_BAD_POSITION:
     case ERR_BAD_CONFIG:
     case ERR_BAD_FORMAT:
         return 400;
@@ -37,6 +40,7 @@ int reply_status_of(enum err err)
     case ERR_CONFLICT:
         return 409;
     case ERR_SEQ_DELETED:
+    case ERR_UNKNOWN_HISTORY:
         return 410;
     case ERR_SEQ_MISMATCH:
     case ERR_NEEDS_MAINTENANCE:
@@ -67,6 +71,7 @@ int reply_status_of(enum err err)
     case ERR_IO:
     case ERR_CLOSED:
     case ERR_TIMEOUT:
+    case ERR_WOULD_WAIT:
         return 500;
     case ERR_NOT_SUPPORTED:
         return 501;
@@ -111,6 +116,7 @@ const char *reply_media_type(enum media media)
         [MEDIA_TEXT] = "text/plain; charset=utf-8",
         [MEDIA_CSV] = "text/csv; charset=utf-8",
         [MEDIA_RAW] = "application/octet-stream",
+        [MEDIA_TAR] = "application/x-tar",
         [MEDIA_EVENTS] = "text/event-stream",
         [MEDIA_HTML] = "text/html; charset=utf-8",
         [MEDIA_CSS] = "text/css; charset=utf-8",
@@ -127,6 +133,12 @@ void reply_send(struct request *req, int status, enum media media)
     assert(req->status == 0);
     req->status = status;
     req->media = media;
+}
+
+void reply_json_take(struct request *req, int status, json_t *body)
+{
+    jtree_append_take(&req->out, body);
+    reply_send(req, status, MEDIA_JSON);
 }
 
 void reply_header(struct request *req, const char *name, const char *value)
@@ -162,6 +174,21 @@ void reply_problem_members(struct buf *buf, enum err err, const struct why *why)
     jwrite_member_text(buf, "code", err_slug(shown));
 }
 
+/* Parses what reply_problem_members writes, so that only that function names the members. */
+json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
+{
+    struct buf text = BUF_INIT;
+    json_t *problem = NULL;
+    buf_put_u8(&text, '{');
+    reply_problem_members(&text, err, why);
+    buf_put_u8(&text, '}');
+    enum err parsed = jtree_parse(buf_bytes(&text), &problem, NULL);
+    assert(parsed == OK);
+    json_object_update_new(object, problem);
+    buf_done(&text);
+    return object;
+}
+
 /* Whether errors of this route have their own format. */
 static bool has_own_form(const struct request *req)
 {
@@ -172,10 +199,9 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 {
     assert(err != OK);
     if (err_kind(err) == ERR_KIND_BROKEN)
-        log_every(100, LOG_LEVEL_ERROR, "http", "internal error in a request",
-                  "route=%s code=%s why=%s " ORIGIN_FIELDS,
-                  req->route == NULL ? "-" : req->route->name, err_slug(err),
-                  LOG_QUOTED(why == NULL ? "" : why->text), ORIGIN_ARGS(req->id, req->trace));
+        log_every(100, LOG_LEVEL_ERROR, "http", "internal error in a request", "route=%s code=%s why=%s " ORIGIN_FIELDS,
+                  req->route == NULL ? "-" : req->route->name, err_slug(err), LOG_QUOTED(why == NULL ? "" : why->text),
+                  ORIGIN_ARGS(req->id, req->trace));
     buf_clear(&req->out);
     buf_put_u8(&req->out, '{');
     int status = reply_status_of(err);
@@ -228,8 +254,8 @@ static bool redirect(struct request *req, node_id leader)
             continue;
         size_t size = strlen(peer->http_address) + req->target.len + 9;
         char *location = arena_alloc(&req->arena, size);
-        snprintf(location, size, "%s://%s%.*s", http_has_tls(req->http) ? "https" : "http",
-                 peer->http_address, (int)req->target.len, (const char *)req->target.data);
+        snprintf(location, size, "%s://%s%.*s", req->http->has_tls ? "https" : "http", peer->http_address,
+                 (int)req->target.len, (const char *)req->target.data);
         req->location = location;
         buf_clear(&req->out);
         reply_send(req, 307, MEDIA_NONE);
@@ -241,8 +267,7 @@ static bool redirect(struct request *req, node_id leader)
 void reply_call_error(struct request *req, const struct node_call *call)
 {
     assert(call->err != OK);
-    if (req->wants_redirect && call->err == ERR_NOT_LEADER && call->leader != 0 &&
-        redirect(req, call->leader))
+    if (req->wants_redirect && call->err == ERR_NOT_LEADER && call->leader != 0 && redirect(req, call->leader))
         return;
     if (call->retry_after_ms > 0) {
         char *text = arena_alloc(&req->arena, 16);

@@ -6,6 +6,8 @@
 
 #include "http/request/request.h"
 
+struct json_t;
+
 /* Returns the HTTP status of an error. */
 int reply_status_of(enum err err);
 /* Returns the error that clients see: ERR_INTERNAL for all errors of the machine and the software. */
@@ -17,6 +19,8 @@ const char *reply_detail(enum err err, const struct why *why);
 
 /* Finishes a handler with the body in req->out. */
 void reply_send(struct request *req, int status, enum media media);
+/* Finishes a handler with a tree of text/jtree.h as the body. */
+void reply_json_take(struct request *req, int status, struct json_t *body);
 /* Finishes a handler with a problem. Discards the contents of req->out. */
 void reply_problem(struct request *req, enum err err, const struct why *why);
 /* Replaces a finished reply, with its headers, by a problem. */
@@ -26,6 +30,8 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 void reply_problem_end(struct request *req);
 /* Writes all members of a problem except request_id into the object that is open in buf. */
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why);
+/* Adds the same members to a tree, and returns it. */
+struct json_t *reply_add_problem(struct json_t *object, enum err err, const struct why *why);
 /* Finishes a handler whose call failed: with a redirect if the client asked for one and the leader
  * is known, otherwise with a problem. */
 void reply_call_error(struct request *req, const struct node_call *call);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One HTTP request, from its first line to its reply. It is part of its connection and is reused
- * for the next request, with its arena and buffers, so that a request needs no allocation of its
- * own.
+/* One HTTP request, from its first line to its reply. It is part of its connection and is reused for the next
+ * request, with its arena and buffers, so that a request needs no allocation of its own.
  *
  * A handler runs on the connection's event loop, or on a worker thread. It either sets a reply (reply.h), or calls one of
  * the request_wait functions, which name the next function to run, and returns. Thread: the
@@ -14,12 +13,8 @@
 #include "base/origin.h"
 #include "http/request/path.h"
 #include "http/request/query.h"
-#include "node/node.h"
+#include "http/request/shared.h"
 
-struct MHD_Connection;
-struct access;
-struct http;
-struct http_stats;
 struct token_grant;
 struct request;
 struct route;
@@ -32,22 +27,13 @@ typedef void request_starter(struct request *first);
 enum stream_next {
     STREAM_WROTE, /* req->out has data */
     STREAM_AGAIN, /* nothing was written, but there is more to read */
-    STREAM_WAITS, /* no data now; request_wait_applied or request_wait_calls was called */
+    STREAM_WAITS, /* no data now; request_wait_changes or request_wait_calls was called */
     STREAM_ENDS,
     STREAM_BREAKS /* cuts the connection, so that the client notices missing data */
 };
 typedef enum stream_next request_stream_more(struct request *req);
 
-enum { REQUEST_MAGIC = 0x52455121, REQUEST_EXTRA_HEADERS_MAX = 8 };
-
-enum request_stage {
-    REQUEST_NEW,
-    REQUEST_BODY,
-    REQUEST_DISCARD,
-    REQUEST_WAITING,
-    REQUEST_AWAY, /* its handler runs, or has run, on another thread than the event loop */
-    REQUEST_REPLIED
-};
+enum { REQUEST_EXTRA_HEADERS_MAX = 8 };
 
 /* Media types of replies. A route offers some of them; the Accept header chooses one. */
 enum media {
@@ -57,6 +43,7 @@ enum media {
     MEDIA_TEXT,
     MEDIA_CSV,
     MEDIA_RAW,
+    MEDIA_TAR,
     MEDIA_EVENTS,
     MEDIA_HTML,
     MEDIA_CSS,
@@ -85,27 +72,22 @@ struct request_headers {
 };
 
 struct request {
-    unsigned magic;
-    enum request_stage stage;
-    struct http *http;                 /* borrowed */
-    struct MHD_Connection *connection; /* borrowed */
-    uint64_t started_us;
-
     /* the request */
-    const char *target_at; /* the library's copy of the target; only its address is used */
-    struct bytes target;   /* in arena; undecoded, and without an authority once the head is read */
+    uint64_t started_us;
+    struct bytes target;       /* in arena; undecoded, and without an authority once the head is read */
     const struct route *route; /* NULL: none found */
-    const char *allow;         /* methods of the path, for 405 and OPTIONS; otherwise NULL */
     struct path path;
     struct query query;
-    struct request_headers headers;
+    struct request_headers headers; /* its strings are valid until the reply is complete */
     char id[ORIGIN_ID_MAX_BYTES + 1];
     char trace[ORIGIN_TRACE_BYTES + 1]; /* the valid traceparent of the request, or "" */
-    bool is_head, is_pretty, wants_redirect;
+    bool wants_redirect;
     enum media accepts; /* chosen from the route's offers */
     enum body_form body_form;
     bool body_is_text; /* RAW: the Content-Type is a text type */
-    struct bytes body; /* complete body, borrowed from body_buf */
+    struct bytes body; /* complete body; borrowed */
+    enum err early;    /* why the server refuses the request, or ends its stream */
+    struct why early_why;
 
     /* the caller, set by access.h */
     struct {
@@ -113,8 +95,6 @@ struct request {
         const struct token_grant *grants;
         uint32_t grants_count;
     } caller;
-    bool wants_token, has_bad_token; /* for the header WWW-Authenticate */
-    unsigned tokens_version;         /* of the tokens that were checked */
 
     /* names in the path, as far as the route has them */
     struct channel channel;
@@ -125,32 +105,22 @@ struct request {
     /* what READ calls will read, in case another node has to do it; NULL: nothing */
     const struct msg_query *queries;
     uint32_t queries_count;
-    struct kept *kept; /* in arena; answers of other nodes, kept until the request ends */
-    uint64_t kept_bytes;
 
     /* waiting */
     struct node_call call;   /* used by handlers that need a single call */
     struct node_call *calls; /* borrowed: &call, or an array in arena */
     uint32_t calls_count;
-    atomic_uint open_calls;
-    uint64_t wake_ms;   /* or waiting until this time */
-    uint64_t unseen_ms; /* request_wait_seen: when it was called first; 0: it was not */
-    bool waits;   /* set by the request_wait functions, cleared before the next function runs */
-    bool watches; /* also resume when the slot has passed watched_index */
-    uint64_t watched_index;
-    bool is_long; /* set by a handler: the next ones may work for long, and leave the event loop */
-    uint64_t
-        away_ms; /* when the request was given to a worker, then when the current handler began there */
+    bool is_long;   /* set by a handler: the next ones may work for long, and leave the event loop */
     bool is_reader; /* counted as a long poll or a stream */
-    uint64_t
-        timed_from_ms; /* `http.request_timeout` counts from here: the end of the body or of a wait */
-    struct list wake_link;
-    request_handler *next;
-    void *state;                       /* defined by the handler, in arena */
+    /* `http.request_timeout` counts from here: the end of the body or of a wait */
+    uint64_t timed_from_ms;
+    void *state, *stream_state;        /* defined by the handler, in arena; see request_stream */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
-    char job[NODE_JOB_ID_BYTES]; /* the job that the request began, for the audit log; or "" */
+    struct request *together;          /* the next stream of this turn; see request_wait_together */
+    char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
+    const char *salt;                  /* of the job that deletes a selection; in the arena */
 
-    /* the reply */
+    /* the reply, set by reply.h */
     int status;   /* 0: not set yet */
     enum err err; /* of a problem */
     enum media media;
@@ -162,70 +132,33 @@ struct request {
         const char *name, *value;
     } extra[REQUEST_EXTRA_HEADERS_MAX];
     uint32_t extra_count;
-    bool must_close;
-    size_t envelope_len; /* length of an error in the route's own format, without its end */
-    /* a reply of unknown length: see request_stream */
-    request_stream_more *stream_more; /* NULL: the reply is req->out */
-    bool has_part;                    /* a worker has called stream_more, which returned: */
-    enum stream_next part_next;
-    void *stream_state;
-    request_handler *on_lines; /* not NULL: see request_upgrade */
-    request_starter *start_together;
-    struct request *together; /* the next one of this turn */
-    struct blob *part_answer; /* owned; memory of the current part, like `part` */
-    size_t streamed;          /* bytes of out that were passed to the library */
+    uint64_t stream_bytes; /* length of a stream, if it is known; the client then notices an early end. 0: unknown */
+    size_t envelope_len;   /* length of an error in the route's own format, without its end */
 
-    uint64_t sent_bytes; /* of the reply's body */
-    uint64_t received_bytes, max_discarded_bytes;
-    uint64_t held_bytes; /* see inflight.h */
-    enum err early;      /* error found before the body was read */
-    struct why early_why;
+    /* these stay for the next request of the connection */
     struct arena arena;
-    struct arena part; /* what `more` of a stream read; released when it returns */
-    struct buf body_buf, out;
+    struct buf out;
+    struct http_shared *http; /* borrowed */
 };
 
-void request_init(struct request *req, struct http *http);
-void request_done(struct request *req);
-/* Prepares for a new request on this connection. */
-void request_begin(struct request *req, struct MHD_Connection *connection, const char *target);
-/* Frees memory that an idle connection should not keep. */
-void request_end(struct request *req);
-/* Returns the bytes in use for the body, the handler and the reply. */
-uint64_t request_memory(const struct request *req);
-/* Frees everything except the reply and what the logs need. Call it when the reply is complete. */
-void request_forget(struct request *req);
-/* Frees what a stream needed to write its current part. */
-void request_end_part(struct request *req);
-/* Takes the ids of the request from its headers, or makes one. */
-void request_set_id(struct request *req);
-/* Reads target, method and headers: finds the route, checks access, and parses the path and the
- * query. Everything that can be checked without the body is checked here. After an error, the
- * fields read so far are set. */
-MUST_USE enum err request_read_head(struct request *req, const char *method, struct why *why);
-/* Checks the form of the body against what the route accepts. */
-MUST_USE enum err request_read_body(struct request *req, struct why *why);
-
 /* ---- waiting: call one of these, then return from the handler -------------------------------- */
-/* Initialises call as a READ of slot with the request's deadline. A request that wants a redirect
- * is never forwarded. */
+/* Initialises call with the request's deadline. A request that wants a redirect is never forwarded. */
+void request_prepare_call(struct request *req, struct node_call *call, enum node_call_kind kind, uint32_t slot);
+/* The same for a READ, with the queries of the request. */
 void request_prepare_read(struct request *req, struct node_call *call, uint32_t slot,
                           enum node_consistency consistency);
 /* Adds a query to the request's READ calls, so that another node can run it if necessary. The
  * caller fills in the remaining fields. All queries of a request are sent together. */
 struct msg_query *request_ask(struct request *req, enum msg_query_kind kind);
 /* Reads the answer to query number `at` of a call that ended with OK, from this node's store or
- * from the node that ran the call. It is valid as long as the request. Returns ret->err. */
-MUST_USE enum err request_answer(struct request *req, const struct node_call *call, uint32_t at,
-                                 struct msg_answer *ret, struct why *why);
-/* Makes the request own the answers of other nodes. */
-void request_keep_answers(struct request *req);
+ * from the node that ran the call. It is valid as long as the request. Returns ret->err. An event loop must not wait
+ * for the disk: call this in the handler that follows the call, or else set is_long. */
+MUST_USE enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
+                                 struct why *why);
 /* Initialises call as a COMMAND. Takes ownership of command. */
-void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot,
-                             struct blob *command);
+void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command);
 /* Runs next when all calls have ended. calls must be in arena or &req->call. */
-void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count,
-                        request_handler *next);
+void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next);
 /* Runs next in the next turn of the event loop, so that other requests run before. Long work is done in pieces, and
  * calls this before a piece if request_is_late. Answers of earlier calls stay valid, but req->calls_count is 0. */
 void request_yield(struct request *req, request_handler *next);
@@ -236,12 +169,19 @@ void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *
  * shortly. Returns false after two seconds, or if the server stops; then the handler continues. */
 bool request_wait_seen(struct request *req, request_handler *next);
 
-/* Runs next when this node has applied more of req->slot than index, at wake_ms, or when the server
- * stops, whichever is first. In a stream next is NULL: its `more` function is called again. */
-void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
-                          request_handler *next);
-/* The same for a stream that waits for memory. It keeps the answers that it has not read yet. */
-void request_wait_memory(struct request *req, uint64_t wake_ms);
+/* Something that a reader waits for. */
+struct request_interest {
+    uint32_t slot;
+    uint64_t channel; /* channel_hash; 0: any entry of the slot */
+    uint64_t index;   /* the reader knows the slot up to this log index */
+};
+/* Runs next when this node has applied a message or a delete of one of the channels, or has forgotten it, at wake_ms,
+ * or when the server stops, whichever is first. It can also run without a change. interests must stay valid until
+ * then. In a stream next is NULL: its `more` function is called again. */
+void request_wait_changes(struct request *req, const struct request_interest *interests, uint32_t count,
+                          uint64_t wake_ms, request_handler *next);
+/* The same for req->channel alone. */
+void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms, request_handler *next);
 /* Counts the request as a long poll or stream until it ends. Errors: ERR_BUSY  there are too many
  */
 MUST_USE enum err request_become_reader(struct request *req, struct why *why);
@@ -255,38 +195,17 @@ void request_stream(struct request *req, enum media media, request_stream_more *
  * runs once without lines, and writes the last one. req->early is the reason if the server ends the stream.
  * Errors: ERR_UPGRADE_REQUIRED  the client has not asked for it
  *         ERR_BUSY              there are too many streams */
-MUST_USE enum err request_upgrade(struct request *req, request_handler *on_lines,
-                                  request_starter *start_together, struct why *why);
+MUST_USE enum err request_upgrade(struct request *req, request_handler *on_lines, request_starter *start_together,
+                                  struct why *why);
 /* Runs next when the calls of this stream have ended. start_together runs at the end of the turn, for all streams that
  * wait. It calls request_begin_calls for each of them, and request_end_call whenever a call has ended. */
 void request_wait_together(struct request *req, request_handler *next);
-
-/* ---- functions of the server ----------------------------------------------------------------- */
-struct node *http_node(const struct http *http);
-const struct http_options *http_options_of(const struct http *http);
-/* The current value of an option in HTTP_TUNED_TABLE. */
-#define HTTP_TUNED(http, field) __atomic_load_n(&http_options_of(http)->field, __ATOMIC_RELAXED)
-/* Writes the reply of GET /v1/admin/config. Returns false if the configuration is unknown. */
-bool http_write_config(struct http *http, struct buf *out);
-void http_sum_stats(const struct http *http, struct http_stats *ret);
-bool http_is_stopping(const struct http *http);
-/* Counts a long poll or stream. Returns false if there are too many, in all or from this address. */
-bool request_count_reader(struct request *req);
-void request_uncount_reader(struct request *req);
-uint32_t http_readers(const struct http *http);
-uint32_t http_connections(const struct http *http);
-uint64_t http_refused_connections(const struct http *http);
-uint64_t http_inflight_bytes(const struct http *http);
 /* count calls begin, which can end at any time from now on. count > 0 */
 void request_begin_calls(struct request *req, uint32_t count);
 /* After the last one, the request can continue and end at any time.
  * Thread: the request's loop, or the node's in on_done. Another thread would not wake the loop. */
 void request_end_call(struct request *req);
-bool request_is_on_admin_listener(const struct request *req);
 /* Whether the event loop has worked for HTTP_TURN_MS in this turn, or a worker for HTTP_AWAY_MS on this handler. */
 bool request_is_late(const struct request *req);
-bool http_has_tls(const struct http *http);
-uint64_t http_certificate_expiry_s(const struct http *http); /* 0: no TLS */
-struct access *http_access(struct http *http);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes, and finding the one for a request. The table itself is in routes.c. Thread: any. */
+/* A row of the route table. Thread: any. */
 #ifndef HTTP_ROUTE_H
 #define HTTP_ROUTE_H
 
@@ -20,7 +20,7 @@ struct route {
     const char *path;   /* "/v1/channels/{channel_type}/{channel_id}" */
     const char *name;   /* label of its metrics; several routes may share one */
     request_handler *run;
-    uint16_t access; /* roles (tokens.h), of which one is enough, and flags (access.h); never 0 */
+    uint16_t access;                  /* roles (tokens.h), of which one is enough, and flags (access.h); never 0 */
     uint8_t offers[ROUTE_OFFERS_MAX]; /* enum media; the first is the default */
     const char *parameters;           /* names separated by spaces; `pretty` is always allowed */
     /* Members of a JSON body, and of each message in a batch. Any other is refused. NULL
@@ -35,21 +35,8 @@ struct route {
     int (*write_problem)(struct buf *out, enum err err, const struct why *why);
 };
 
+/* The table, in routes.c. Only the server reads it. */
 extern const struct route routes[];
 extern const uint32_t routes_count;
-
-/* Returns the first route with this path, whatever its method, or NULL. */
-const struct route *routes_find_path(const struct path *path);
-/* Returns the route with the same path and this method, or NULL. */
-const struct route *routes_find_method(const struct route *path_route, const char *method);
-/* Returns whether the route is for monitoring or administration. These have places and memory of
- * their own, so that they work when clients use up everything else. route may be NULL. */
-bool route_is_for_operators(const struct route *route);
-/* Returns the methods of a path, for example "GET, HEAD, OPTIONS", in arena. */
-const char *routes_allow(const struct route *path_route, struct arena *arena);
-/* Sets channel, slot, number and name of req from its path.
- * Errors: ERR_BAD_CHANNEL, ERR_BAD_PARAMETER, ERR_NOT_FOUND (no such slot) */
-MUST_USE enum err routes_read_names(struct request *req, const struct route *route,
-                                    struct why *why);
 
 #endif

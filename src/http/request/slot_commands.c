@@ -6,8 +6,10 @@
 #include "text/jwrite.h"
 
 struct slot_commands {
-    const struct command *command;
-    uint32_t at, end; /* the slots that have not got the command yet */
+    slot_command_maker *make;
+    slot_result_checker *check; /* may be NULL */
+    void *outer;                /* req->state of the caller */
+    uint32_t at, end;           /* the slots that have not got the command yet */
     struct node_call *calls;
     request_handler *next;
 };
@@ -23,9 +25,8 @@ static void refuse(struct request *req, const struct node_call *failed, uint32_t
         return;
     }
     struct why why;
-    why_set(&why, ERR_OUTCOME_UNKNOWN,
-            "%u of %u slots have done this, and slot %u has not: repeat the request (%s)", applied,
-            state->end, failed->slot, failed->why.text);
+    why_set(&why, ERR_OUTCOME_UNKNOWN, "%u of %u slots have done this, and slot %u has not: repeat the request (%s)",
+            applied, state->end, failed->slot, failed->why.text);
     reply_problem_begin(req, ERR_OUTCOME_UNKNOWN, &why);
     jwrite_member_u64(&req->out, "slot", failed->slot);
     reply_problem_end(req);
@@ -35,48 +36,72 @@ static void group_done(struct request *req)
 {
     struct slot_commands *state = req->state;
     const struct node_call *failed = NULL;
+    struct why why = {.err = OK};
+    enum err refusal = OK;
     uint32_t applied = state->at - req->calls_count;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
         if (call->err != OK) {
             /* If one may have been applied, the reply must not say that nothing was. */
-            if (failed == NULL || (err_kind(call->err) == ERR_KIND_UNKNOWN &&
-                                   err_kind(failed->err) != ERR_KIND_UNKNOWN))
+            if (failed == NULL ||
+                (err_kind(call->err) == ERR_KIND_UNKNOWN && err_kind(failed->err) != ERR_KIND_UNKNOWN))
                 failed = call;
             continue;
         }
         applied++;
-        msg_result_free(call->result);
-        call->result = NULL;
+        req->state = state->outer;
+        if (refusal == OK && state->check != NULL)
+            refusal = state->check(req, call->result, &why);
+        req->state = state;
+        node_call_free_result(call);
     }
     if (failed != NULL)
         refuse(req, failed, applied);
-    else if (state->at < state->end)
-        send_group(req);
+    else if (refusal != OK)
+        reply_problem(req, refusal, &why);
     else
-        state->next(req);
+        send_group(req);
 }
 
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
-    uint32_t count = state->end - state->at;
-    if (count > HTTP_COMMAND_SLOTS_AT_ONCE)
-        count = HTTP_COMMAND_SLOTS_AT_ONCE;
+    uint32_t count = 0;
+    req->state = state->outer;
     req->timed_from_ms = clock_mono_ms(); /* each group has the whole timeout */
-    for (uint32_t i = 0; i < count; i++)
-        request_prepare_command(req, &state->calls[i], state->at + i,
-                                command_encode(state->command));
-    state->at += count;
+    for (; state->at < state->end && count < HTTP_COMMAND_SLOTS_AT_ONCE; state->at++) {
+        struct command command;
+        if (state->make(req, state->at, &command))
+            request_prepare_command(req, &state->calls[count++], state->at, command_encode(&command));
+    }
+    if (count == 0) {
+        state->next(req);
+        return;
+    }
+    req->state = state;
     request_wait_calls(req, state->calls, count, group_done);
+}
+
+void slot_commands_send_each(struct request *req, slot_command_maker *make, slot_result_checker *check,
+                             request_handler *next)
+{
+    struct slot_commands *state = arena_alloc(&req->arena, sizeof(*state));
+    *state = (struct slot_commands){.make = make, .check = check, .outer = req->state, .next = next};
+    state->end = node_slot_count(http_node(req->http));
+    state->calls = arena_alloc(&req->arena, HTTP_COMMAND_SLOTS_AT_ONCE * sizeof(*state->calls));
+    req->state = state;
+    send_group(req);
+}
+
+static bool make_same(struct request *req, uint32_t slot, struct command *ret)
+{
+    (void)slot;
+    *ret = *(const struct command *)req->state;
+    return true;
 }
 
 void slot_commands_send(struct request *req, const struct command *command, request_handler *next)
 {
-    struct slot_commands *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->command = command;
-    state->next = next;
-    state->end = node_slot_count(http_node(req->http));
-    state->calls = arena_alloc(&req->arena, HTTP_COMMAND_SLOTS_AT_ONCE * sizeof(*state->calls));
-    send_group(req);
+    req->state = (void *)(uintptr_t)command;
+    slot_commands_send_each(req, make_same, NULL, next);
 }

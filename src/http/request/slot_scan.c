@@ -3,6 +3,7 @@
 
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
+#include "text/jwrite.h"
 
 static uint32_t piece_limit(const struct slot_scan *scan)
 {
@@ -68,9 +69,10 @@ void slot_scan_start(struct request *req)
         struct node_call *call = &scan->calls[i];
         request_prepare_read(req, call, scan->at + i, scan->consistency);
         scan->ask(scan, scan->at + i, piece_limit(scan), &scan->queries[i]);
-        call->queries = &scan->queries[i];
-        call->queries_count = 1;
+        call->read.queries = &scan->queries[i];
+        call->read.queries_count = 1;
     }
+    req->is_long = true; /* slots are read one by one, also after request_yield */
     scan->group = scan->at;
     scan->group_end = scan->at + count;
     request_wait_calls(req, scan->calls, count, group_asked);
@@ -81,8 +83,8 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan)
     return &scan->calls[scan->at - scan->group];
 }
 
-enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena,
-                          struct msg_answer *ret, struct why *why)
+enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena, struct msg_answer *ret,
+                          struct why *why)
 {
     scan->ask(scan, scan->at, piece_limit(scan), &scan->queries[scan->at - scan->group]);
     return node_answer(http_node(req->http), slot_scan_call(scan), 0, arena, ret, why);
@@ -98,4 +100,23 @@ enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why
     if (err == OK)
         scan->consistency = options.consistency;
     return err;
+}
+
+void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next)
+{
+    struct buf cursor = BUF_INIT;
+    if (scan->more)
+        cursor_append(&cursor, next);
+    if (req->accepts == MEDIA_JSON) {
+        jwrite_member_bool(&req->out, "more", scan->more);
+        if (scan->more)
+            jwrite_member_string(&req->out, "next_cursor", buf_bytes(&cursor));
+        else
+            jwrite_member_null(&req->out, "next_cursor");
+        buf_put_u8(&req->out, '}');
+    } else if (scan->more) {
+        reply_header(req, "Lethe-Next-Cursor", arena_string(&req->arena, buf_bytes(&cursor)));
+    }
+    reply_send(req, 200, req->accepts);
+    buf_done(&cursor);
 }

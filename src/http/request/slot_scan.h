@@ -4,14 +4,15 @@
 #ifndef HTTP_SLOT_SCAN_H
 #define HTTP_SLOT_SCAN_H
 
+#include "http/request/cursor.h"
 #include "http/request/request.h"
 
 struct slot_scan {
     uint32_t at, end;          /* slots that remain to be visited */
     uint32_t group, group_end; /* the slots that were asked */
     enum node_consistency consistency;
-    uint64_t left; /* items that still fit on the page */
-    bool more; /* visit has not reached the end of its slot. At the end: the list has more items */
+    uint64_t left;             /* items that still fit on the page */
+    bool more;                 /* visit has not reached the end of its slot. At the end: the list has more items */
     struct node_call *calls;   /* in arena; calls of the current group */
     struct msg_query *queries; /* in arena; their queries */
     /* Sets the query for at most limit items of a slot. For slot `at` it continues where the list
@@ -20,7 +21,7 @@ struct slot_scan {
     /* Adds the next items of slot `at`. An error ends the request. */
     enum err (*visit)(struct request *req, struct slot_scan *scan, struct why *why);
     request_handler *finish; /* writes the end of the reply */
-    bool takes_errors; /* visit runs also for slots whose call failed; otherwise the request ends */
+    bool takes_errors;       /* visit runs also for slots whose call failed; otherwise the request ends */
 };
 
 /* Returns the result of slot `at` in the arena, limited to the items that still fit. If another node ran
@@ -33,5 +34,7 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the cal
 void slot_scan_start(struct request *req);
 /* Reads the parameters limit and consistency. */
 MUST_USE enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why);
+/* Ends the page and sends it. In JSON, the caller has closed the list. next is used only if the list has more items. */
+void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next);
 
 #endif

@@ -5,8 +5,9 @@
 #define HTTP_STATS_H
 
 #include <stdatomic.h>
+#include <stdint.h>
 
-#include "http/request/request.h"
+#include "base/err.h"
 
 enum { STATS_ROUTES_MAX = 96, STATS_CLASSES = 5, STATS_BUCKETS = 14 };
 
@@ -19,20 +20,28 @@ struct stats_route {
     atomic_uint_fast64_t sum_us;
 };
 
+/* Counters without labels: field, and name and help text at /metrics. */
+/* clang-format off */
+#define HTTP_COUNTERS(X) \
+    X(received_bytes, "http_received_bytes_total", "Received bytes of request bodies.") \
+    X(sent_bytes, "http_sent_bytes_total", "Sent bytes of reply bodies.") \
+    X(connections_total, "http_connections_total", "Client connections accepted.") \
+    X(timeouts, "http_timeouts_total", "Connections closed because the client was too slow or idle for too long.") \
+    X(unauthorized, "http_unauthorized_total", "Requests refused for lack of a valid token.") \
+    X(forbidden, "http_forbidden_total", "Requests refused because the token does not allow them.")
+/* clang-format on */
+
 struct http_stats {
-    /* In the order of the route table. The last one counts requests without a route. */
+    /* In the order of the route table; routes with the same name share the first. The last one counts requests without a route. */
     struct stats_route routes[STATS_ROUTES_MAX];
-    atomic_uint_fast64_t received_bytes, sent_bytes, timeouts, connections_total, unauthorized,
-        forbidden;
+#define X(field, name, help) atomic_uint_fast64_t field;
+    HTTP_COUNTERS(X)
+#undef X
     atomic_uint_fast64_t failed[ERR_COUNT]; /* replies with 5xx, by reply_shown */
 };
 
 void stats_add(atomic_uint_fast64_t *counter, uint64_t value);
 /* Adds all counters of stats to sum, which no other thread may use. */
 void stats_sum(struct http_stats *sum, const struct http_stats *stats);
-/* Counts a finished request. Its route may be NULL. */
-void stats_count(struct http_stats *stats, const struct request *req, uint64_t now_us);
-/* Returns the index of a route's counters. Routes with the same name share them. */
-uint32_t stats_index(const struct route *route);
 
 #endif

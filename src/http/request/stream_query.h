@@ -10,8 +10,7 @@ enum { STREAM_QUERIES_MAX = 2 };
 
 struct stream_query {
     bool may_forward; /* false: read only from this node's store */
-    bool
-        confirms; /* calls are linearizable. Otherwise the stream must have begun with such a read */
+    bool confirms;    /* calls are linearizable. Otherwise the stream must have begun with such a read */
     struct msg_query queries[STREAM_QUERIES_MAX];
     uint32_t queries_count;
     struct msg_answer answers[STREAM_QUERIES_MAX]; /* valid until the stream's `more` returns */
@@ -22,7 +21,6 @@ struct stream_query {
 /* Answers reader->queries into reader->answers. If *ret_waits is set, there is no answer yet:
  * return STREAM_WAITS, and call this again the next time.
  * Errors: those of the queries and of a READ */
-MUST_USE enum err stream_query_read(struct request *req, struct stream_query *reader,
-                                    bool *ret_waits, struct why *why);
+MUST_USE enum err stream_query_read(struct request *req, struct stream_query *reader, bool *ret_waits, struct why *why);
 
 #endif

@@ -7,10 +7,10 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <strings.h>
 
 #include "base/alloc.h"
-#include "base/utf8.h"
 #include "http/request/path.h"
 #include "sys/file.h"
 #include "sys/random.h"
@@ -37,10 +37,9 @@ static const char *const role_names[ROLES_COUNT] = {"read", "write", "delete", "
 
 const char *token_role_name(unsigned role)
 {
-    for (unsigned i = 0; i < ROLES_COUNT; i++) {
+    for (unsigned i = 0; i < ROLES_COUNT; i++)
         if (role == 1u << i)
             return role_names[i];
-    }
     assert(!"one role");
     return "";
 }
@@ -49,11 +48,9 @@ const char *token_role_names(unsigned roles, struct arena *arena)
 {
     char text[64] = "";
     size_t len = 0;
-    for (unsigned i = 0; i < ROLES_COUNT; i++) {
+    for (unsigned i = 0; i < ROLES_COUNT; i++)
         if ((roles & 1u << i) != 0)
-            len += (size_t)snprintf(text + len, sizeof(text) - len, "%s'%s'", len > 0 ? " or " : "",
-                                    role_names[i]);
-    }
+            len += (size_t)snprintf(text + len, sizeof(text) - len, "%s'%s'", len > 0 ? " or " : "", role_names[i]);
     return arena_string(arena, bytes_of_string(text));
 }
 
@@ -116,20 +113,12 @@ static bool is_name(struct bytes text)
         return false;
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i], lower = c | 0x20;
-        bool is_plain = (lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9') || c == '.' ||
-                        c == '_' || c == '-' || c == '@' || c == '+';
+        bool is_plain = (lower >= 'a' && lower <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' ||
+                        c == '@' || c == '+';
         if (!is_plain)
             return false;
     }
     return true;
-}
-
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
 /* Percent-decodes text into arena. Returns false for an invalid escape. */
@@ -140,8 +129,8 @@ static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
         if (c == '%') {
-            int high = i + 2 < text.len ? hex_digit(text.data[i + 1]) : -1;
-            int low = i + 2 < text.len ? hex_digit(text.data[i + 2]) : -1;
+            int high = i + 2 < text.len ? number_hex_digit(text.data[i + 1]) : -1;
+            int low = i + 2 < text.len ? number_hex_digit(text.data[i + 2]) : -1;
             if (high < 0 || low < 0)
                 return false;
             c = (uint8_t)(high << 4 | low);
@@ -155,7 +144,7 @@ static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
 
 static const char *text_of(const struct line *line, struct bytes bytes)
 {
-    return arena_string(line->arena, bytes_of(bytes.data, bytes.len < 60 ? bytes.len : 60));
+    return arena_string(line->arena, bytes_of(bytes.data, MIN(bytes.len, 60)));
 }
 
 /* Parses a channel type and a prefix of channel ids, like "2/room-". */
@@ -170,8 +159,7 @@ static enum err parse_prefix(struct line *line, struct bytes text, struct token_
     grant->is_limited = true;
     grant->type = (uint8_t)type;
     if (!decode(bytes_of(slash + 1, text.len - type_len - 1), line->arena, &grant->prefix))
-        return refuse(line, "in '%s', '%%' must be followed by two hexadecimal digits",
-                      text_of(line, text));
+        return refuse(line, "in '%s', '%%' must be followed by two hexadecimal digits", text_of(line, text));
     return OK;
 }
 
@@ -181,22 +169,17 @@ static enum err parse_grant(struct line *line, struct bytes text, struct token_g
     size_t role_len = at == NULL ? text.len : (size_t)(at - text.data);
     struct bytes role = bytes_of(text.data, role_len);
     *grant = (struct token_grant){0};
-    for (unsigned i = 0; i < ROLES_COUNT; i++) {
+    for (unsigned i = 0; i < ROLES_COUNT; i++)
         if (bytes_is_equal(role, bytes_of_string(role_names[i])))
             grant->role = (uint8_t)(1u << i);
-    }
-    if (grant->role == 0 &&
-        role.len > 16) /* probably the token in the wrong place, so do not print it */
-        return refuse(
-            line, "the second word must be a list of roles: read, write, delete, admin, metrics");
+    if (grant->role == 0 && role.len > 16) /* probably the token in the wrong place, so do not print it */
+        return refuse(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
     if (grant->role == 0)
-        return refuse(line, "unknown role '%s'; use read, write, delete, admin or metrics",
-                      text_of(line, role));
+        return refuse(line, "unknown role '%s'; use read, write, delete, admin or metrics", text_of(line, role));
     if (at == NULL)
         return OK;
     if (grant->role == ROLE_ADMIN || grant->role == ROLE_METRICS)
-        return refuse(line, "the role '%s' cannot be limited to channels",
-                      token_role_name(grant->role));
+        return refuse(line, "the role '%s' cannot be limited to channels", token_role_name(grant->role));
     return parse_prefix(line, bytes_of(at + 1, text.len - role_len - 1), grant);
 }
 
@@ -219,8 +202,7 @@ static enum err parse_roles(struct line *line, struct bytes text, struct token *
         if (text.len == 0)
             return refuse(line, "the list of roles must not end with a comma");
     }
-    struct bytes copy =
-        arena_copy(line->arena, bytes_of(grants, token->grants_count * sizeof(*grants)));
+    struct bytes copy = arena_copy(line->arena, bytes_of(grants, token->grants_count * sizeof(*grants)));
     token->grants = (const struct token_grant *)(const void *)copy.data;
     return OK;
 }
@@ -229,15 +211,13 @@ static enum err parse_hash(struct line *line, struct bytes text, struct token *t
 {
     size_t name_len = strlen(HASH_NAME);
     if (text.len < name_len || memcmp(text.data, HASH_NAME, name_len) != 0)
-        return refuse(
-            line,
-            "the third word must be 'sha256:' and a hash; 'lethed token' prints complete lines");
+        return refuse(line, "the third word must be 'sha256:' and a hash; 'lethed token' prints complete lines");
     if (text.len != name_len + 2 * (size_t)TOKEN_HASH_BYTES)
-        return refuse(line, "the hash has %zu hexadecimal digits, but needs %d",
-                      text.len - name_len, 2 * TOKEN_HASH_BYTES);
+        return refuse(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - name_len,
+                      2 * TOKEN_HASH_BYTES);
     for (size_t i = 0; i < TOKEN_HASH_BYTES; i++) {
-        int high = hex_digit(text.data[name_len + 2 * i]);
-        int low = hex_digit(text.data[name_len + 2 * i + 1]);
+        int high = number_hex_digit(text.data[name_len + 2 * i]);
+        int low = number_hex_digit(text.data[name_len + 2 * i + 1]);
         if (high < 0 || low < 0)
             return refuse(line, "the hash must have only hexadecimal digits");
         token->hash[i] = (uint8_t)(high << 4 | low);
@@ -254,8 +234,7 @@ static enum err add_token(struct tokens *tokens, struct line *line, struct bytes
     if (tokens->count == TOKENS_MAX)
         return refuse(line, "more than %d tokens", TOKENS_MAX);
     if (!is_name(name))
-        return refuse(line, "the name must have 1 to %d letters, digits or characters of .-_@+",
-                      TOKEN_NAME_MAX_BYTES);
+        return refuse(line, "the name must have 1 to %d letters, digits or characters of .-_@+", TOKEN_NAME_MAX_BYTES);
     struct token *token = &tokens->items[tokens->count];
     *token = (struct token){.name = arena_string(&tokens->arena, name)};
     enum err err = parse_roles(line, take_word(line), token);
@@ -269,8 +248,7 @@ static enum err add_token(struct tokens *tokens, struct line *line, struct bytes
         if (strcmp(tokens->items[i].name, token->name) == 0)
             return refuse(line, "the name '%s' is used twice", token->name);
         if (memcmp(tokens->items[i].hash, token->hash, sizeof(token->hash)) == 0)
-            return refuse(line, "'%s' and '%s' have the same token", tokens->items[i].name,
-                          token->name);
+            return refuse(line, "'%s' and '%s' have the same token", tokens->items[i].name, token->name);
     }
     tokens->count++;
     return OK;
@@ -290,15 +268,12 @@ static enum err parse_all(struct tokens *tokens, struct line *line, struct bytes
         text = end == NULL ? BYTES_NONE : bytes_of(end + 1, text.len - len - 1);
     }
     if (tokens->count == 0)
-        return why_set(
-            line->why, ERR_BAD_CONFIG,
-            "%s has no tokens, so every request would be refused; 'lethed token' creates one",
-            line->path);
+        return why_set(line->why, ERR_BAD_CONFIG,
+                       "%s has no tokens, so every request would be refused; 'lethed token' creates one", line->path);
     return OK;
 }
 
-enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens,
-                      struct why *why)
+enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens, struct why *why)
 {
     struct tokens *tokens = alloc_zero(sizeof(*tokens));
     arena_init(&tokens->arena);
@@ -351,24 +326,21 @@ const struct token *tokens_find(const struct tokens *tokens, const uint8_t hash[
 }
 
 /* ---- creating tokens ------------------------------------------------------------------------- */
-enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line,
-                         struct why *why)
+enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line, struct why *why)
 {
     uint8_t hash[TOKEN_HASH_BYTES];
     if (!is_name(bytes_of_string(name)))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "the name must have 1 to %d letters, digits or characters of .-_@+",
+        return why_set(why, ERR_BAD_PARAMETER, "the name must have 1 to %d letters, digits or characters of .-_@+",
                        TOKEN_NAME_MAX_BYTES);
     if (strpbrk(roles, " \t\r\n") != NULL)
         return why_set(why, ERR_BAD_PARAMETER, "the roles must not contain spaces");
     if (token.len < TOKEN_MIN_BYTES || token.len > TOKEN_MAX_BYTES)
-        return why_set(why, ERR_BAD_PARAMETER, "the token has %zu bytes, but needs %d to %d",
-                       token.len, TOKEN_MIN_BYTES, TOKEN_MAX_BYTES);
-    for (size_t i = 0; i < token.len; i++) {
+        return why_set(why, ERR_BAD_PARAMETER, "the token has %zu bytes, but needs %d to %d", token.len,
+                       TOKEN_MIN_BYTES, TOKEN_MAX_BYTES);
+    for (size_t i = 0; i < token.len; i++)
         if (token.data[i] <= ' ' || token.data[i] >= 0x7f)
             return why_set(why, ERR_BAD_PARAMETER,
                            "the token must consist of printable ASCII characters without spaces");
-    }
     size_t start = line->len;
     token_hash(token, hash);
     buf_printf(line, "%s %s " HASH_NAME, name, roles);
@@ -377,8 +349,7 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
     buf_append_string(line, "\n");
     /* Parse the line, so that it follows the same rules as the file. */
     struct tokens *tokens = NULL;
-    enum err err =
-        tokens_parse("the line", bytes_of(line->data + start, line->len - start), &tokens, why);
+    enum err err = tokens_parse("the line", bytes_of(line->data + start, line->len - start), &tokens, why);
     tokens_free(tokens);
     if (err != OK) {
         line->len = start;
@@ -387,8 +358,8 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
     return OK;
 }
 
-enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE],
-                    struct buf *line, struct why *why)
+enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE], struct buf *line,
+                    struct why *why)
 {
     uint8_t random[TOKEN_HASH_BYTES];
     char token[TOKEN_TEXT_SIZE];
@@ -401,7 +372,7 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
             bits = bits << 8 | random[i++];
             held += 8;
         }
-        unsigned take = held < 5 ? held : 5;
+        unsigned take = MIN(held, 5);
         token[len++] = alphabet[(bits >> (held - take)) & 31];
         held -= take;
         bits &= (1u << held) - 1;

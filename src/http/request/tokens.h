@@ -63,8 +63,7 @@ const char *token_role_names(unsigned roles, struct arena *arena);
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  the file cannot be read */
 MUST_USE enum err tokens_load(const char *path, struct tokens **ret_tokens, struct why *why);
 /* The same from memory. path is only used in errors. */
-MUST_USE enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens,
-                               struct why *why);
+MUST_USE enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens, struct why *why);
 void tokens_free(struct tokens *tokens); /* may be NULL */
 uint32_t tokens_count(const struct tokens *tokens);
 
@@ -78,11 +77,11 @@ const struct token *tokens_find(const struct tokens *tokens, const uint8_t hash[
 
 /* Generates a token of 256 random bits and appends its line for the file.
  * Errors: ERR_BAD_PARAMETER  the name or the roles are invalid */
-MUST_USE enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE],
-                             struct buf *line, struct why *why);
+MUST_USE enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE], struct buf *line,
+                             struct why *why);
 /* Appends the line for an existing token.
  * Errors: ERR_BAD_PARAMETER  the same, or the token is too short or has invalid characters */
-MUST_USE enum err token_make_line(const char *name, const char *roles, struct bytes token,
-                                  struct buf *line, struct why *why);
+MUST_USE enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line,
+                                  struct why *why);
 
 #endif

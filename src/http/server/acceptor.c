@@ -12,6 +12,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
@@ -24,20 +25,19 @@ enum { ACCEPT_PAUSE_MS = 100 };
 /* The places of a listener. */
 static uint32_t places(const struct http *http, int listener)
 {
-    return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS
-                                      : HTTP_TUNED(http, max_connections);
+    return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.places);
 }
 
 bool acceptor_is_crowded(struct http *http, int listener, const struct address *address)
 {
     uint32_t max = places(http, listener);
-    return atomic_load(&http->listeners[listener].connections_count) > max ||
+    return atomic_load(&http->shared.connections_count[listener]) > max ||
            (listener == LISTENER_MAIN && atomic_load(&address->connections) > address_share(max));
 }
 
 bool acceptor_is_full(struct http *http, int listener)
 {
-    return atomic_load(&http->listeners[listener].connections_count) >= places(http, listener);
+    return atomic_load(&http->shared.connections_count[listener]) >= places(http, listener);
 }
 
 void acceptor_release(struct loop *loop, int listener, struct address *address)
@@ -45,7 +45,7 @@ void acceptor_release(struct loop *loop, int listener, struct address *address)
     struct http *http = loop->http;
     atomic_fetch_sub(&address->connections, 1);
     atomic_fetch_sub(&loop->connections_count, 1);
-    atomic_fetch_sub(&http->listeners[listener].connections_count, 1);
+    atomic_fetch_sub(&http->shared.connections_count[listener], 1);
     if (atomic_load(&http->listeners[listener].is_full))
         mailbox_wake(&http->loops[0].mailbox);
 }
@@ -57,8 +57,7 @@ static void watch_listener(struct loop *loop, int index, bool watch)
     if (listener->fd < 0 || listener->is_watched == watch)
         return;
     if (epoll_ctl(loop->poll_fd, watch ? EPOLL_CTL_ADD : EPOLL_CTL_DEL, listener->fd, &event) != 0)
-        log_every(1000, LOG_LEVEL_WARN, "http", "cannot watch a listening socket", "detail=%s",
-                  strerror(errno));
+        log_every(1000, LOG_LEVEL_WARN, "http", "cannot watch a listening socket", "detail=%s", strerror(errno));
     else
         listener->is_watched = watch;
 }
@@ -75,10 +74,10 @@ static bool has_room(struct http *http, int index)
 {
     struct listener *listener = &http->listeners[index];
     uint32_t max = places(http, index) + HTTP_OPERATOR_CONNECTIONS;
-    if (atomic_load(&listener->connections_count) < max)
+    if (atomic_load(&http->shared.connections_count[index]) < max)
         return true;
     atomic_store(&listener->is_full, true);
-    if (atomic_load(&listener->connections_count) >= max)
+    if (atomic_load(&http->shared.connections_count[index]) >= max)
         return false;
     atomic_store(&listener->is_full, false);
     return true;
@@ -90,9 +89,8 @@ static struct loop *choose_loop(struct http *http, bool is_crowded)
     struct loop *ret = &http->loops[0];
     for (uint32_t i = 1; i < http->loops_count; i++) {
         struct loop *loop = &http->loops[i];
-        if (is_crowded
-                ? atomic_load(&loop->idle_count) > atomic_load(&ret->idle_count)
-                : atomic_load(&loop->connections_count) < atomic_load(&ret->connections_count))
+        if (is_crowded ? atomic_load(&loop->idle_count) > atomic_load(&ret->idle_count)
+                       : atomic_load(&loop->connections_count) < atomic_load(&ret->connections_count))
             ret = loop;
     }
     return ret;
@@ -104,7 +102,8 @@ static bool accept_failed(struct loop *loop, int fault)
     struct http *http = loop->http;
     if (fault == EMFILE || fault == ENFILE || fault == ENOBUFS || fault == ENOMEM) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot accept connections, retrying shortly",
-                  "detail=%s connections=%u", strerror(fault), http_connections(http));
+                  "detail=%s connections=%u", strerror(fault),
+                  http->shared.connections_count[LISTENER_MAIN] + http->shared.connections_count[LISTENER_ADMIN]);
         http->accept_again_ms = loop->now_ms + ACCEPT_PAUSE_MS;
         watch_listeners(loop, false);
     }
@@ -115,7 +114,7 @@ static bool accept_failed(struct loop *loop, int fault)
 /* The most connections from one address. Those above its share are for operators (see above). */
 static uint32_t max_per_address(const struct http *http, int listener)
 {
-    uint32_t max = HTTP_TUNED(http, max_connections_per_address);
+    uint32_t max = HTTP_TUNED(&http->shared, max_connections_per_address);
     uint32_t share = (uint32_t)address_share(places(http, listener)) + HTTP_OPERATOR_CONNECTIONS;
     if (listener == LISTENER_ADMIN)
         return 0;
@@ -128,10 +127,9 @@ static void turn_away(struct http *http, struct accepted *accepted)
 {
     char remote[LISTEN_REMOTE_SIZE];
     listen_print_remote((struct sockaddr *)&accepted->address, remote);
-    log_every(1000, LOG_LEVEL_WARN, "http",
-              "too many connections from one address, closed a new one", "client=%s max=%u", remote,
-              max_per_address(http, accepted->listener));
-    atomic_fetch_add(&http->refused_connections, 1);
+    log_every(1000, LOG_LEVEL_WARN, "http", "too many connections from one address, closed a new one",
+              "client=%s max=%u", remote, max_per_address(http, accepted->listener));
+    atomic_fetch_add(&http->shared.refused_connections, 1);
     close(accepted->fd);
     free(accepted);
 }
@@ -143,29 +141,35 @@ static void limit_unsent(int fd)
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
 }
 
+/* Otherwise the kernel needs a quarter of an hour to give up a tail whose client has lost its network. */
+static void limit_unacknowledged(const struct http *http, int fd)
+{
+    unsigned time_ms = 2 * (unsigned)http->shared.options.reply_timeout_ms;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &time_ms, sizeof(time_ms));
+}
+
 static bool accept_one(struct loop *loop, int index)
 {
     struct http *http = loop->http;
     struct accepted *accepted = alloc(sizeof(*accepted));
-    *accepted = (struct accepted){.item = {.kind = MAIL_ACCEPTED},
-                                  .address_len = sizeof(accepted->address),
-                                  .listener = index};
-    accepted->fd = accept4(http->listeners[index].fd, (struct sockaddr *)&accepted->address,
-                           &accepted->address_len, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    *accepted =
+        (struct accepted){.item = {.kind = MAIL_ACCEPTED}, .address_len = sizeof(accepted->address), .listener = index};
+    accepted->fd = accept4(http->listeners[index].fd, (struct sockaddr *)&accepted->address, &accepted->address_len,
+                           SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (accepted->fd < 0) {
         int fault = errno;
         free(accepted);
         return accept_failed(loop, fault);
     }
     limit_unsent(accepted->fd);
-    accepted->client = address_limits_add(&http->address_limits,
-                                          address_key_of((struct sockaddr *)&accepted->address),
+    limit_unacknowledged(http, accepted->fd);
+    accepted->client = address_limits_add(&http->address_limits, address_key_of((struct sockaddr *)&accepted->address),
                                           max_per_address(http, index));
     if (accepted->client == NULL) {
         turn_away(http, accepted);
         return true;
     }
-    atomic_fetch_add(&http->listeners[index].connections_count, 1);
+    atomic_fetch_add(&http->shared.connections_count[index], 1);
     accepted->is_extra = acceptor_is_crowded(http, index, accepted->client);
     struct loop *target = choose_loop(http, accepted->is_extra);
     atomic_fetch_add(&target->connections_count, 1);
@@ -194,7 +198,7 @@ void acceptor_accept(struct loop *loop, enum source source)
 void acceptor_update(struct loop *loop)
 {
     struct http *http = loop->http;
-    if (http_is_stopping(http)) {
+    if (http_is_stopping(&http->shared)) {
         for (int i = 0; i < LISTENERS; i++) {
             if (http->listeners[i].fd < 0)
                 continue;
@@ -208,8 +212,7 @@ void acceptor_update(struct loop *loop)
         return;
     }
     for (int i = 0; i < LISTENERS; i++) {
-        if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms &&
-            has_room(http, i)) {
+        if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms && has_room(http, i)) {
             atomic_store(&http->listeners[i].is_full, false);
             watch_listener(loop, i, true);
         }

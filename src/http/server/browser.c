@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <stdlib.h>
+#include <string.h>
 #include <strings.h>
 
 #include "base/alloc.h"
@@ -37,10 +38,9 @@ static bool is_member(const struct http *http, const char *name)
 {
     struct node_cluster *cluster = alloc(sizeof(*cluster));
     bool ret = false;
-    node_get_cluster(http->node, cluster);
+    node_get_cluster(http->shared.node, cluster);
     for (uint32_t i = 0; i < cluster->peers_count && !ret; i++)
-        ret = has_name(cluster->peers[i].http_address, name) ||
-              has_name(cluster->peers[i].address, name);
+        ret = has_name(cluster->peers[i].http_address, name) || has_name(cluster->peers[i].address, name);
     free(cluster);
     return ret;
 }
@@ -63,9 +63,9 @@ static bool is_known_host(const struct http *http, const char *host)
         return true;
     if (strlen(host) >= NAME_SIZE)
         return false;
-    return !name_of(host, name) || (strchr(name, '.') == NULL || has_name(http->address, name) ||
-                                    has_name(http->admin_address, name) ||
-                                    is_origin(&http->cors, name) || is_member(http, name));
+    return !name_of(host, name) ||
+           (strchr(name, '.') == NULL || has_name(http->address, name) || has_name(http->admin_address, name) ||
+            is_origin(&http->cors, name) || is_member(http, name));
 }
 
 static bool is_same_origin(const struct request_headers *headers)
@@ -76,16 +76,13 @@ static bool is_same_origin(const struct request_headers *headers)
     if (headers->origin == NULL)
         return true; /* not a browser */
     const char *authority = strstr(headers->origin, "://");
-    return authority != NULL && headers->host != NULL &&
-           strcasecmp(authority + 3, headers->host) == 0;
+    return authority != NULL && headers->host != NULL && strcasecmp(authority + 3, headers->host) == 0;
 }
 
-enum err browser_check(const struct request *req, struct why *why)
+enum err browser_check(const struct http *http, const struct request *req, struct why *why)
 {
     const struct request_headers *headers = &req->headers;
-    const struct http *http = req->http;
-    if (http->access.path != NULL || req->route == NULL ||
-        (req->route->access & ACCESS_ANY_HOST) != 0)
+    if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
     if (!MUTANT(any_host) && !is_known_host(http, headers->host))
         return why_set(why, ERR_FORBIDDEN,
@@ -95,8 +92,7 @@ enum err browser_check(const struct request *req, struct why *why)
     if (MUTANT(any_site) || strcmp(req->route->method, "GET") == 0 || is_same_origin(headers) ||
         cors_allows(&http->cors, req))
         return OK;
-    return why_set(
-        why, ERR_FORBIDDEN,
-        "web pages of the origin '%.100s' may not send this; 'http.cors_origins' can allow it",
-        headers->origin == NULL ? "" : headers->origin);
+    return why_set(why, ERR_FORBIDDEN,
+                   "web pages of the origin '%.100s' may not send this; 'http.cors_origins' can allow it",
+                   headers->origin == NULL ? "" : headers->origin);
 }

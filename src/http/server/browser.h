@@ -13,6 +13,6 @@
 #include "http/request/request.h"
 
 /* Call it when the head was read. Errors: ERR_FORBIDDEN */
-MUST_USE enum err browser_check(const struct request *req, struct why *why);
+MUST_USE enum err browser_check(const struct http *http, const struct request *req, struct why *why);
 
 #endif

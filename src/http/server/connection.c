@@ -1,29 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connections of an event loop: their deadlines, and room for new ones. */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 
 #include "base/alloc.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
 #include "sys/log.h"
 
-void connection_set_deadline(struct request *req, uint64_t timeout_ms)
+void connection_set_deadline(struct exchange *ex, uint64_t timeout_ms)
 {
-    struct connection *connection = connection_with(req);
+    struct connection *connection = connection_with(ex);
     connection->deadline_ms = timeout_ms == 0 ? 0 : connection->loop->now_ms + timeout_ms;
 }
 
-void connection_extend_deadline(struct request *req, uint64_t bytes, uint64_t timeout_ms)
+void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t timeout_ms)
 {
-    struct connection *connection = connection_with(req);
+    struct connection *connection = connection_with(ex);
     uint64_t last_ms = connection->loop->now_ms + timeout_ms;
-    uint64_t least_per_s = acceptor_is_full(req->http, connection->listener)
+    uint64_t least_per_s = acceptor_is_full(connection->loop->http, connection->exchange.listener)
                                ? HTTP_MIN_BYTES_PER_S_FULL
                                : HTTP_MIN_BYTES_PER_S;
     uint64_t later_ms = connection->deadline_ms + bytes * 1000 / least_per_s;
-    connection->deadline_ms =
-        connection->deadline_ms == 0 || later_ms > last_ms ? last_ms : later_ms;
+    connection->deadline_ms = connection->deadline_ms == 0 || later_ms > last_ms ? last_ms : later_ms;
 }
 
 void connection_end_idle(struct connection *connection)
@@ -44,32 +45,61 @@ void connection_become_idle(struct connection *connection)
 }
 
 /* Ends a connection. The library notices it in its next turn, and cleans up. */
-static void shut(struct connection *connection)
+static void disconnect(struct connection *connection)
 {
     connection_end_idle(connection);
     connection->deadline_ms = 0;
-    connection->is_shut = true;
-    acceptor_release(connection->loop, connection->listener, connection->address);
+    if (connection->is_closing)
+        return;
+    connection->is_closing = true;
+    acceptor_release(connection->loop, connection->exchange.listener, connection->exchange.address);
     shutdown(connection->fd, SHUT_RDWR);
 }
 
 void connection_make_room(struct loop *loop)
 {
-    struct list *item = loop->idle.next;
-    while (item != &loop->idle) {
+    LIST_EACH (item, &loop->idle) {
         struct connection *connection = CONTAINER_OF(item, struct connection, idle_link);
-        item = item->next;
         if (loop->now_ms < connection->idle_since_ms + HTTP_IDLE_LEAST_MS)
             return;
-        if (acceptor_is_crowded(loop->http, connection->listener, connection->address))
-            shut(connection);
+        if (acceptor_is_crowded(loop->http, connection->exchange.listener, connection->exchange.address))
+            disconnect(connection);
     }
 }
 
-void connection_shut_late(struct loop *loop)
+static void end_abandoned(struct connection *connection)
 {
-    for (struct list *item = loop->connections.next; item != &loop->connections;
-         item = item->next) {
+    disconnect(connection);
+    watch_hurry(&connection->loop->watch, &connection->exchange);
+}
+
+/* The library does not watch a suspended connection, so a reader whose client is gone would keep its place. */
+void connection_watch_client(struct connection *connection)
+{
+    struct epoll_event event = {.events = EPOLLRDHUP | EPOLLONESHOT, .data.ptr = connection};
+    if (connection->has_hung_up)
+        end_abandoned(connection);
+    else if (!connection->is_watched) /* after an error, the next wait tries again */
+        connection->is_watched = epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
+}
+
+static void close_abandoned(struct loop *loop)
+{
+    struct epoll_event events[128];
+    for (int count; (count = epoll_wait(loop->hangups_fd, events, ARRAY_LEN(events), 0)) > 0;) {
+        for (int i = 0; i < count; i++) {
+            struct connection *connection = events[i].data.ptr;
+            connection->has_hung_up = true;
+            if (watch_has(&connection->exchange))
+                end_abandoned(connection);
+        }
+    }
+}
+
+void connection_close_late(struct loop *loop)
+{
+    close_abandoned(loop);
+    for (struct list *item = loop->connections.next; item != &loop->connections; item = item->next) {
         struct connection *connection = CONTAINER_OF(item, struct connection, link);
         if (connection->upgraded.stage != UPGRADED_NONE) {
             upgraded_check(connection);
@@ -77,9 +107,33 @@ void connection_shut_late(struct loop *loop)
         }
         if (connection->deadline_ms == 0 || loop->now_ms < connection->deadline_ms)
             continue;
-        stats_add(&loop->stats.timeouts, 1);
-        shut(connection);
+        stats_add(&loop->stats->timeouts, 1);
+        disconnect(connection);
     }
+}
+
+/* Removes the connection with this socket from loop->opening. Returns NULL if there is none. */
+static struct accepted *take_opening(struct loop *loop, int fd)
+{
+    for (struct list *item = loop->opening.next; item != &loop->opening; item = item->next) {
+        struct accepted *accepted = CONTAINER_OF(item, struct accepted, link);
+        if (accepted->fd == fd) {
+            list_remove(item);
+            return accepted;
+        }
+    }
+    return NULL;
+}
+
+void connection_forget(struct loop *loop, struct accepted *accepted)
+{
+    if (accepted == NULL)
+        return;
+    if (accepted->daemon != NULL)
+        accepted->daemon->connections_count--;
+    acceptor_release(loop, accepted->listener, accepted->client);
+    address_limits_release(&loop->http->address_limits, accepted->client);
+    free(accepted);
 }
 
 static void open_connection(struct loop *loop, struct MHD_Connection *handle, void **socket_context)
@@ -87,20 +141,25 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     struct connection *connection = alloc_zero(sizeof(*connection));
     connection->magic = CONNECTION_MAGIC;
     connection->loop = loop;
-    connection->address = loop->opening->client;
-    connection->listener = loop->opening->listener;
-    connection->is_extra = loop->opening->is_extra;
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-    listen_print_remote(
-        MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
-        connection->remote);
-    request_init(&connection->request, loop->http);
-    connection_set_deadline(&connection->request, loop->http->options.header_timeout_ms);
-    stats_add(&loop->stats.connections_total, 1);
+    struct accepted *accepted = take_opening(loop, connection->fd);
+    assert(accepted != NULL); /* the library has no listener of its own */
+    connection->exchange.address = accepted->client;
+    connection->exchange.listener = accepted->listener;
+    connection->is_extra = accepted->is_extra;
+    connection->daemon = accepted->daemon;
+    free(accepted);
+    listen_print_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
+                        connection->remote);
+    connection->handle = handle;
+    exchange_init(&connection->exchange, &loop->http->shared);
+    connection->exchange.mailbox = &loop->mailbox;
+    connection->exchange.turn_ms = &loop->now_ms;
+    connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);
+    stats_add(&loop->stats->connections_total, 1);
     list_append(&loop->connections, &connection->link);
     list_init(&connection->idle_link);
     connection_become_idle(connection);
-    loop->opening = NULL;
     *socket_context = connection;
 }
 
@@ -117,37 +176,32 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     *socket_context = NULL;
     connection_end_idle(connection);
     list_remove(&connection->link);
-    request_done(&connection->request);
-    if (!connection->is_shut)
-        acceptor_release(loop, connection->listener, connection->address);
-    address_limits_release(&loop->http->address_limits, connection->address);
+    connection->daemon->connections_count--;
+    if (connection->is_watched) /* it fails only if the socket is closed, which has the same effect */
+        (void)epoll_ctl(loop->hangups_fd, EPOLL_CTL_DEL, connection->fd, NULL);
+    exchange_done(&connection->exchange);
+    if (!connection->is_closing)
+        acceptor_release(loop, connection->exchange.listener, connection->exchange.address);
+    address_limits_release(&loop->http->address_limits, connection->exchange.address);
     connection->magic = 0;
     free(connection);
 }
 
+/* The library calls connection_on_change during MHD_add_connection, or later, or never if it fails and closes the
+ * socket. A later failure shows when the number of the socket is used again. */
 void connection_add(struct loop *loop, struct accepted *accepted)
 {
-    loop->opening = accepted;
-    enum MHD_Result ret = MHD_add_connection(
-        loop->daemon, accepted->fd, (struct sockaddr *)&accepted->address, accepted->address_len);
-    /* After an error the library has closed the socket. If it had already called connection_on_change, the
-     * connection is also uncounted. */
-    if (ret != MHD_YES) {
-        log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a new connection", "detail=%s",
-                  strerror(errno));
-        if (loop->opening != NULL) {
-            acceptor_release(loop, accepted->listener, accepted->client);
-            address_limits_release(&loop->http->address_limits, accepted->client);
-        }
+    accepted->daemon = daemon_choose(loop);
+    accepted->daemon->connections_count++;
+    daemon_mark(accepted->daemon);
+    struct accepted copy = *accepted; /* open_connection frees it */
+    connection_forget(loop, take_opening(loop, copy.fd));
+    list_append(&loop->opening, &accepted->link);
+    if (MHD_add_connection(copy.daemon->handle, copy.fd, (struct sockaddr *)&copy.address, copy.address_len) !=
+        MHD_YES) {
+        log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a new connection", "detail=%s", strerror(errno));
+        connection_forget(loop, take_opening(loop, copy.fd));
     }
-    loop->opening = NULL;
-    if (accepted->is_extra)
+    if (copy.is_extra)
         connection_make_room(loop);
-    free(accepted);
-}
-
-bool request_is_on_admin_listener(const struct request *req)
-{
-    return CONTAINER_OF((struct request *)(uintptr_t)req, struct connection, request)->listener ==
-           LISTENER_ADMIN;
 }

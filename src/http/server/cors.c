@@ -5,17 +5,15 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "http/request/request.h"
+#include "http/request/internal/exchange.h"
 
 /* Reply headers that scripts may read, in addition to those that are always allowed. */
-static const char exposed[] =
-    "Allow, ETag, Lethe-Applied-Index, Lethe-Deleted, Lethe-Last-Seq, Lethe-Message-Id, "
-    "Lethe-Next-Cursor, Lethe-Node, "
-    "Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
+static const char exposed[] = "Allow, ETag, Lethe-Applied-Index, Lethe-Deleted, Lethe-Last-Seq, Lethe-Message-Id, "
+                              "Lethe-Next-Cursor, Lethe-Position, Lethe-Node, "
+                              "Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
 /* Request headers that the server uses (on_header in head.c). */
-static const char taken[] =
-    "Accept, Authorization, Content-Type, If-Match, If-None-Match, Last-Event-ID, Traceparent, "
-    "X-Request-Id";
+static const char taken[] = "Accept, Authorization, Content-Type, If-Match, If-None-Match, Last-Event-ID, Traceparent, "
+                            "X-Request-Id";
 
 void cors_init(struct cors *cors, const char *const *origins, uint32_t count)
 {
@@ -41,10 +39,9 @@ static const char *allowed(const struct cors *cors, const struct request *req)
     const char *origin = req->headers.has_two_origins ? NULL : req->headers.origin;
     if (origin == NULL || cors->is_any)
         return origin == NULL ? NULL : "*";
-    for (uint32_t i = 0; i < cors->count; i++) {
+    for (uint32_t i = 0; i < cors->count; i++)
         if (strcmp(cors->origins[i], origin) == 0)
             return cors->origins[i];
-    }
     return NULL;
 }
 
@@ -53,8 +50,7 @@ bool cors_allows(const struct cors *cors, const struct request *req)
     return allowed(cors, req) != NULL;
 }
 
-uint32_t cors_headers(const struct cors *cors, const struct request *req,
-                      struct cors_header ret[CORS_HEADERS_MAX])
+uint32_t cors_headers(const struct cors *cors, const struct request *req, struct cors_header ret[CORS_HEADERS_MAX])
 {
     uint32_t count = 0;
     if (cors->count == 0)
@@ -66,12 +62,12 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req,
         return count;
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
     bool is_preflight =
-        req->status == 204 && req->route == NULL && req->allow != NULL && req->headers.asks_method;
+        req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL && req->headers.asks_method;
     if (!is_preflight) {
         ret[count++] = (struct cors_header){"Access-Control-Expose-Headers", exposed};
         return count;
     }
-    ret[count++] = (struct cors_header){"Access-Control-Allow-Methods", req->allow};
+    ret[count++] = (struct cors_header){"Access-Control-Allow-Methods", exchange_of(req)->allow};
     ret[count++] = (struct cors_header){"Access-Control-Allow-Headers", taken};
     ret[count++] = (struct cors_header){"Access-Control-Max-Age", "600"};
     return count;

@@ -28,7 +28,6 @@ void cors_done(struct cors *cors);
 /* Returns whether pages of the request's origin may send requests. */
 bool cors_allows(const struct cors *cors, const struct request *req);
 /* Returns the number of headers to add to the reply of req. Call it after the status is set. */
-uint32_t cors_headers(const struct cors *cors, const struct request *req,
-                      struct cors_header ret[CORS_HEADERS_MAX]);
+uint32_t cors_headers(const struct cors *cors, const struct request *req, struct cors_header ret[CORS_HEADERS_MAX]);
 
 #endif

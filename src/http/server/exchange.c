@@ -3,14 +3,16 @@
  * an error (the body is still read, so that the client sees the reply) -> WAITING, as often as the handler needs ->
  * REPLIED. Long work is done by another thread (worker.c); the connection is suspended meanwhile, and the stage is
  * AWAY. */
+#include <string.h>
+
 #include "http/request/reply.h"
-#include "http/request/route.h"
 #include "http/server/browser.h"
 #include "http/server/head.h"
 #include "http/server/inflight.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
 #include "sys/clock.h"
+#include "sys/log.h"
 
 enum {
     BODY_FIRST_BYTES = 256 * 1024,
@@ -20,8 +22,7 @@ enum {
 
 static struct connection *connection_of(struct MHD_Connection *handle)
 {
-    const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+    const union MHD_ConnectionInfo *info = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
     struct connection *connection;
     CAST_OBJ(connection, info->socket_context, CONNECTION_MAGIC);
     return connection;
@@ -31,12 +32,12 @@ void *exchange_on_target(void *cls, const char *target, struct MHD_Connection *h
 {
     struct loop *loop = cls;
     struct connection *connection = connection_of(handle);
-    uint64_t header_end_ms = loop->now_ms + loop->http->options.header_timeout_ms;
+    uint64_t header_end_ms = loop->now_ms + loop->http->shared.options.header_timeout_ms;
     atomic_fetch_add_explicit(&loop->requests, 1, memory_order_relaxed);
-    request_begin(&connection->request, handle, target);
+    exchange_begin(&connection->exchange, target);
     if (connection->deadline_ms > header_end_ms)
         connection->deadline_ms = header_end_ms;
-    return &connection->request;
+    return &connection->exchange;
 }
 
 size_t exchange_leave_escapes(void *cls, struct MHD_Connection *handle, char *text)
@@ -46,59 +47,76 @@ size_t exchange_leave_escapes(void *cls, struct MHD_Connection *handle, char *te
     return strlen(text);
 }
 
-/* Frees the answers of a request whose client has disconnected. */
-static void free_answers(struct request *req)
+static void count_request(struct loop *loop, const struct request *req, uint64_t now_us)
 {
-    for (uint32_t i = 0; i < req->calls_count; i++) {
-        msg_result_free(req->calls[i].result);
-        free(req->calls[i].admin);
-        blob_unref(req->calls[i].answer);
-    }
+    if (req->status == 0)
+        return; /* the client disconnected before the reply */
+    struct http_stats *stats = loop->stats;
+    uint8_t at = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
+    struct stats_route *route = &stats->routes[at];
+    uint64_t took_us = now_us - req->started_us;
+    uint32_t bucket = 0;
+    while (bucket < STATS_BUCKETS && took_us > stats_bounds_us[bucket])
+        bucket++;
+    if (bucket < STATS_BUCKETS)
+        stats_add(&route->buckets[bucket], 1);
+    stats_add(&route->by_class[req->status / 100 - 1], 1);
+    if (req->status >= 500)
+        stats_add(&stats->failed[reply_shown(req->err)], 1);
+    stats_add(&stats->unauthorized, req->status == 401);
+    stats_add(&stats->forbidden, req->status == 403);
+    stats_add(&route->sum_us, took_us);
 }
 
 void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_context,
                      enum MHD_RequestTerminationCode how)
 {
     struct loop *loop = cls;
-    struct request *req;
+    struct exchange *ex;
     (void)handle;
     (void)how;
     if (*request_context == NULL)
         return;
-    CAST_OBJ(req, *request_context, REQUEST_MAGIC);
+    CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
-    upgraded_done(connection_with(req));
-    if (req->stage == REQUEST_WAITING || req->stream_more != NULL)
-        free_answers(req);
-    const char *remote = connection_with(req)->remote;
+    upgraded_done(connection_with(ex));
+    if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL) /* the client has disconnected */
+        for (uint32_t i = 0; i < ex->req.calls_count; i++)
+            node_call_free_result(&ex->req.calls[i]);
+    const char *remote = connection_with(ex)->remote;
     uint64_t now_us = clock_mono_us();
-    access_audit(req, remote);
-    access_log(req, remote, now_us);
-    inflight_set(req, 0);
-    stats_count(&loop->stats, req, now_us);
-    request_end(req);
-    if (!connection_with(req)->is_shut) {
-        connection_set_deadline(req, loop->http->options.idle_timeout_ms);
-        connection_become_idle(connection_with(req));
+    if (ex->sent_bytes < ex->req.stream_bytes)
+        log_warn("http", "a download is incomplete", "sent=%llu bytes=%llu " ORIGIN_FIELDS " client=%s",
+                 (unsigned long long)ex->sent_bytes, (unsigned long long)ex->req.stream_bytes,
+                 ORIGIN_ARGS(ex->req.id, ex->req.trace), remote);
+    access_audit(&ex->req, remote);
+    access_log(&ex->req, remote, now_us);
+    inflight_set(ex, 0);
+    count_request(loop, &ex->req, now_us);
+    exchange_end(ex);
+    if (!connection_with(ex)->is_closing) {
+        connection_set_deadline(ex, loop->http->shared.options.idle_timeout_ms);
+        connection_become_idle(connection_with(ex));
     }
     atomic_fetch_sub_explicit(&loop->requests, 1, memory_order_relaxed);
 }
 
-static enum MHD_Result run(struct request *req, request_handler *handler)
+static enum MHD_Result run(struct exchange *ex, request_handler *handler)
 {
-    connection_set_deadline(req, 0);
-    req->waits = false;
-    if (req->is_long || req->body.len > HTTP_LONG_BODY_BYTES) {
-        req->next = handler;
-        req->stage = REQUEST_AWAY;
-        suspend_for_worker(req);
+    connection_set_deadline(ex, 0);
+    ex->waits = false;
+    if (ex->req.is_long || ex->needs_disk || ex->req.body.len > HTTP_LONG_BODY_BYTES) {
+        ex->next = handler;
+        ex->stage = REQUEST_AWAY;
+        suspend_for_worker(ex);
         return MHD_YES;
     }
-    handler(req);
-    if (!req->waits)
-        return response_queue(req);
-    MHD_suspend_connection(req->connection);
-    suspend_wait(req);
+    handler(&ex->req);
+    ex->answers = NULL;
+    if (!ex->waits)
+        return response_queue(ex);
+    MHD_suspend_connection(connection_with(ex)->handle);
+    suspend_wait(ex);
     return MHD_YES;
 }
 
@@ -113,169 +131,167 @@ static void refuse_run(struct request *req)
 }
 
 /* A connection that found no free place is only served if there is one by now. */
-static enum err check_place(struct request *req, struct why *why)
+static enum err check_place(struct exchange *ex, struct why *why)
 {
-    struct connection *connection = connection_with(req);
-    if (!connection->is_extra || route_is_for_operators(req->route))
+    struct connection *connection = connection_with(ex);
+    if (!connection->is_extra || route_is_for_operators(ex->req.route))
         return OK;
-    connection->is_extra =
-        acceptor_is_crowded(req->http, connection->listener, connection->address);
+    connection->is_extra = acceptor_is_crowded(connection->loop->http, ex->listener, ex->address);
     if (!connection->is_extra)
         return OK;
-    req->must_close = true;
-    return why_set(why, ERR_BUSY,
-                   "all connections are in use, or those that one address can have; retry later");
+    ex->must_close = true;
+    return why_set(why, ERR_BUSY, "all connections are in use, or those that one address can have; retry later");
 }
 
-static enum MHD_Result on_head(struct request *req, const char *method, const char *version)
+static enum MHD_Result on_head(struct exchange *ex, const char *method, const char *version)
 {
-    if (connection_with(req)->is_shut)
+    if (connection_with(ex)->is_closing)
         return MHD_NO; /* the client could not receive the reply */
-    connection_end_idle(connection_with(req));
-    enum err err = head_read(req, method, version, &req->early_why);
-    req->must_close = err != OK;
-    request_set_id(req);
+    connection_end_idle(connection_with(ex));
+    enum err err = head_read(ex, method, version, &ex->req.early_why);
+    ex->must_close |= err != OK;
+    request_set_id(&ex->req);
     if (err == OK)
-        err = request_read_head(req, method, &req->early_why);
+        err = request_read_head(&ex->req, method, &ex->req.early_why);
     if (err == OK)
-        err = browser_check(req, &req->early_why);
+        err = browser_check(loop_of(ex)->http, &ex->req, &ex->req.early_why);
     if (err == OK)
-        err = check_place(req, &req->early_why);
-    if (err == OK && http_is_stopping(req->http) && !request_is_always_served(req))
-        err = why_set(&req->early_why, ERR_DRAINING, "the server is stopping");
+        err = check_place(ex, &ex->req.early_why);
+    if (err == OK && http_is_stopping(ex->req.http) && !request_is_always_served(&ex->req))
+        err = why_set(&ex->req.early_why, ERR_DRAINING, "the server is stopping");
     /* Refuse the request before its body is read, while that is still cheap. */
-    if (err == OK && req->route != NULL && req->route->needs_queue_space &&
-        node_refuses_command(req->http->node))
-        err = why_set(&req->early_why, ERR_QUEUE_FULL,
-                      "too many writes in progress on this node, retry later");
-    if (err == OK && !request_is_always_served(req))
-        err = inflight_take(req, 0, &req->early_why);
-    req->early = err;
-    req->must_close |= err != OK && connection_with(req)->is_extra; /* its place is for operators */
-    req->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
-    connection_set_deadline(req, req->http->options.body_timeout_ms);
-    bool has_body = req->headers.is_chunked || req->headers.content_length > 0;
-    req->max_discarded_bytes =
-        err == ERR_UNAUTHORIZED ? HTTP_MAX_STRANGER_BYTES : HTTP_MAX_DISCARDED_BYTES;
-    if (err != OK && (req->must_close ||
-                      (has_body && (req->headers.expects_continue ||
-                                    req->headers.content_length > req->max_discarded_bytes)))) {
-        req->must_close = true;
-        return run(req, refuse_run);
+    if (err == OK && ex->req.route != NULL && ex->req.route->needs_queue_space &&
+        node_refuses_command(ex->req.http->node))
+        err = why_set(&ex->req.early_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
+    if (err == OK && !request_is_always_served(&ex->req))
+        err = inflight_take(ex, 0, &ex->req.early_why);
+    ex->req.early = err;
+    ex->must_close |= err != OK && connection_with(ex)->is_extra; /* its place is for operators */
+    ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
+    connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
+    bool has_body = ex->req.headers.is_chunked || ex->req.headers.content_length > 0;
+    ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_STRANGER_BYTES : HTTP_MAX_DISCARDED_BYTES;
+    if (err != OK && (ex->must_close || (has_body && (ex->req.headers.expects_continue ||
+                                                      ex->req.headers.content_length > ex->max_discarded_bytes)))) {
+        ex->must_close = true;
+        return run(ex, refuse_run);
     }
     return MHD_YES;
 }
 
-static void discard_body(struct request *req, enum err err)
+static void discard_body(struct exchange *ex, enum err err)
 {
-    req->early = err;
-    req->stage = REQUEST_DISCARD;
-    buf_done(&req->body_buf);
-    inflight_set(req, 0);
+    ex->req.early = err;
+    ex->stage = REQUEST_DISCARD;
+    buf_done(&ex->body_buf);
+    inflight_set(ex, 0);
 }
 
 /* Makes room for a part of the body. Growing in steps would copy a large body several times, and other requests would
  * wait for it. But a client could announce more than it sends, so the rest gets room only after the first part. */
-static void reserve_body(struct request *req, size_t len)
+static void reserve_body(struct exchange *ex, size_t len)
 {
-    struct buf *body = &req->body_buf;
-    uint64_t whole = req->headers.content_length;
+    struct buf *body = &ex->body_buf;
+    uint64_t whole = ex->req.headers.content_length;
     bool is_growing = body->len + len > body->capacity;
     if (is_growing && body->len >= BODY_FIRST_BYTES && whole > body->len + len &&
-        whole <= HTTP_TUNED(req->http, max_body_bytes))
+        whole <= HTTP_TUNED(ex->req.http, max_body_bytes))
         buf_reserve(body, (size_t)whole - body->len);
 }
 
 /* Waits after each BODY_STEP_BYTES of a body, or a client that sends large ones without a pause would keep this thread
  * busy, and slow down all others. */
-static void pause_body(struct request *req, size_t len)
+static void pause_body(struct exchange *ex, size_t len)
 {
-    if (req->received_bytes / BODY_STEP_BYTES == (req->received_bytes - len) / BODY_STEP_BYTES ||
-        req->received_bytes == req->headers.content_length)
+    if (ex->received_bytes / BODY_STEP_BYTES == (ex->received_bytes - len) / BODY_STEP_BYTES ||
+        ex->received_bytes == ex->req.headers.content_length)
         return;
-    MHD_suspend_connection(req->connection);
-    req->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* the turn may have begun earlier than that */
-    list_append(&loop_of(req)->sleepers, &req->wake_link);
+    MHD_suspend_connection(connection_with(ex)->handle);
+    ex->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* the turn may have begun earlier than that */
+    list_append(&loop_of(ex)->sleepers, &ex->wake_link);
 }
 
-static enum MHD_Result on_body(struct request *req, const char *data, size_t len)
+static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len)
 {
-    uint64_t max = HTTP_TUNED(req->http, max_body_bytes);
-    req->received_bytes += len;
-    stats_add(&loop_of(req)->stats.received_bytes, len);
-    connection_extend_deadline(req, len, req->http->options.body_timeout_ms);
-    if (req->stage == REQUEST_BODY) {
+    uint64_t max = HTTP_TUNED(ex->req.http, max_body_bytes);
+    ex->received_bytes += len;
+    stats_add(&loop_of(ex)->stats->received_bytes, len);
+    connection_extend_deadline(ex, len, ex->req.http->options.body_timeout_ms);
+    if (ex->stage == REQUEST_BODY) {
         enum err err = OK;
-        if (req->received_bytes > max)
-            err = why_set(&req->early_why, ERR_TOO_LARGE,
-                          "the body is too large: 'http.max_body_bytes' is %llu",
+        if (ex->received_bytes > max)
+            err = why_set(&ex->req.early_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %llu",
                           (unsigned long long)max);
-        else if (!request_is_always_served(req))
-            err = inflight_take(req, req->received_bytes, &req->early_why);
+        else if (!request_is_always_served(&ex->req))
+            err = inflight_take(ex, ex->received_bytes, &ex->req.early_why);
         if (err == OK) {
-            reserve_body(req, len);
-            buf_append(&req->body_buf, data, len);
-            inflight_set(req, req->body_buf.len);
+            reserve_body(ex, len);
+            buf_append(&ex->body_buf, data, len);
+            inflight_set(ex, ex->body_buf.len);
         } else {
-            discard_body(req, err);
+            discard_body(ex, err);
         }
     }
-    if (req->received_bytes > req->max_discarded_bytes)
+    if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
-    pause_body(req, len);
+    pause_body(ex, len);
     return MHD_YES;
 }
 
-static enum MHD_Result on_body_end(struct request *req)
+static enum MHD_Result on_body_end(struct exchange *ex)
 {
-    req->timed_from_ms = loop_of(req)->now_ms;
-    if (req->stage == REQUEST_DISCARD)
-        return run(req, refuse_run);
-    if (req->route == NULL)
-        return run(req, options_run);
-    req->early = request_read_body(req, &req->early_why);
-    return run(req, req->early == OK ? req->route->run : refuse_run);
+    ex->req.timed_from_ms = loop_of(ex)->now_ms;
+    if (ex->stage == REQUEST_DISCARD)
+        return run(ex, refuse_run);
+    if (ex->req.route == NULL)
+        return run(ex, options_run);
+    ex->req.early = request_read_body(&ex->req, &ex->req.early_why);
+    return run(ex, ex->req.early == OK ? ex->req.route->run : refuse_run);
 }
 
 /* Checks again what may have changed while the request waited. Answers other than those of READ calls
  * belong to the next handler, which must then run. */
-static bool can_continue(struct request *req)
+static bool can_continue(struct exchange *ex)
 {
-    if (req->is_reader)
-        req->early = access_check_again(req, &req->early_why);
-    if (req->early == OK && request_can_be_refused(req) && req->calls_count > 0 &&
-        req->calls[0].kind == NODE_CALL_READ)
-        req->early = inflight_take(req, 0, &req->early_why);
-    return req->early == OK;
+    if (ex->req.is_reader)
+        ex->req.early = access_check_again(&ex->req, &ex->req.early_why);
+    if (ex->req.early == OK && request_can_be_refused(&ex->req) && ex->req.calls_count > 0 &&
+        ex->req.calls[0].kind == NODE_CALL_READ)
+        ex->req.early = inflight_take(ex, 0, &ex->req.early_why);
+    return ex->req.early == OK;
 }
 
-enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, const char *url,
-                                    const char *method, const char *version, const char *data,
-                                    size_t *data_len, void **request_context)
+enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, const char *url, const char *method,
+                                    const char *version, const char *data, size_t *data_len, void **request_context)
 {
-    struct request *req;
+    struct exchange *ex;
     (void)cls;
     (void)handle;
     (void)url;
-    CAST_OBJ(req, *request_context, REQUEST_MAGIC);
-    switch (req->stage) {
+    CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
+    switch (ex->stage) {
     case REQUEST_NEW:
-        return on_head(req, method, version);
+        return on_head(ex, method, version);
     case REQUEST_BODY:
     case REQUEST_DISCARD:
         if (*data_len > 0) {
-            enum MHD_Result ret = on_body(req, data, *data_len);
+            enum MHD_Result ret = on_body(ex, data, *data_len);
             *data_len = 0;
             return ret;
         }
-        return on_body_end(req);
+        return on_body_end(ex);
     case REQUEST_WAITING:
-        request_keep_answers(req);
-        return run(req, can_continue(req) ? req->next : refuse_run);
+        if (ex->req.is_reader && connection_with(ex)->is_closing)
+            return MHD_NO;
+        exchange_keep_answers(ex);
+        if (!can_continue(ex))
+            return run(ex, refuse_run);
+        exchange_read_ahead(ex);
+        return run(ex, ex->next);
     case REQUEST_AWAY:
-        return response_queue(req);
+        return response_queue(ex);
     case REQUEST_REPLIED:
-        if (req->on_lines != NULL)
+        if (ex->on_lines != NULL)
             return MHD_NO; /* the stream has ended */
         break;
     }

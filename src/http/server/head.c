@@ -1,29 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* libmicrohttpd 0.9.75 splits the head where it received it: it overwrites the colons and both bytes of
- * each line end with NULs, and its names and values point into these bytes. So each name must begin
- * exactly two bytes after the previous value. If one does not, that value had a NUL, or continued in
- * the next line, or the line did not end with CR LF. */
+/* libmicrohttpd 1.0 refuses folded lines, NULs and line ends other than CR LF. Older versions accept them, and pass on
+ * names and values without them. There the size of the head is compared with the size that these names and values have
+ * in the usual form, "Name: value" CR LF. Two faults can cancel out in that sum, so the distances between the strings
+ * must fit, too. They are only compared, and can only make a head suspect (docs/decisions.md). */
 #include "http/server/head.h"
 
 #include <microhttpd.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
 #include <strings.h>
 
 #include "http/request/limits.h"
+#include "http/server/server.h"
 #include "text/number.h"
 
-enum { LINE_END = 2 };
+enum { BLANK = 1, COLON = 1, LINE_END = 2 };
 
 struct head {
-    struct request_headers *headers;
-    const char *next; /* where the next line must begin */
-    bool is_malformed;
+    struct exchange *ex;
+    size_t usual_size; /* of the lines so far */
+    uintptr_t next;    /* where the next line begins, if the library has left the head in one piece */
+    bool is_malformed, has_gap;
 };
+
+bool head_library_is_strict(void)
+{
+    return strtoul(MHD_get_version(), NULL, 10) >= 1;
+}
 
 static void read_content_length(struct request_headers *headers, const char *value)
 {
     struct bytes text = bytes_of_string(value);
-    if (headers->has_content_length ||
-        !number_parse(text, HTTP_MAX_INTEGER, &headers->content_length))
+    if (headers->has_content_length || !number_parse(text, HTTP_MAX_INTEGER, &headers->content_length))
         headers->has_bad_length = true;
     headers->has_content_length = true;
 }
@@ -52,8 +61,7 @@ static bool has_word(const char *list, const char *word)
     return false;
 }
 
-static void keep_content_header(struct request_headers *headers, const char *name,
-                                const char *value)
+static void keep_content_header(struct request_headers *headers, const char *name, const char *value)
 {
     if (strcasecmp(name, "Content-Type") == 0)
         read_content_type(headers, value);
@@ -139,38 +147,77 @@ static bool is_token(const char *text)
     return text[0] != '\0' && text[strspn(text, allowed)] == '\0';
 }
 
-static bool has_control(const char *text)
+static bool has_control(const char *text, size_t len)
 {
-    for (; *text != '\0'; text++) {
-        if (((unsigned char)*text < ' ' && *text != '\t') || *text == 0x7f)
+    for (size_t i = 0; i < len; i++)
+        if (((unsigned char)text[i] < ' ' && text[i] != '\t') || text[i] == 0x7f)
             return true;
-    }
     return false;
 }
 
-static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char *name,
-                                 const char *value)
+static bool extends(const char *name, const char *start)
+{
+    return strncasecmp(name, start, strlen(start)) == 0 && name[strlen(start)] != '\0';
+}
+
+/* An old library appends a folded line to the name, and then does not find the length of the body. */
+static bool hides_framing(const char *name)
+{
+    return extends(name, "Content-Length") || extends(name, "Transfer-Encoding");
+}
+
+/* Blanks at the end are not part of a value (RFC 9110, 5.5), but an old library keeps them. It also does not decode
+ * "chunked ", so that value must stay as it is. */
+static const char *trim(struct exchange *ex, const char *name, const char *value, size_t len)
+{
+    size_t kept = len;
+    while (kept > 0 && (value[kept - 1] == ' ' || value[kept - 1] == '\t'))
+        kept--;
+    if (kept == len || strcasecmp(name, "Transfer-Encoding") == 0)
+        return value;
+    return arena_string(&ex->req.arena, bytes_of(value, kept));
+}
+
+static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char *name, size_t name_len,
+                                 const char *value, size_t value_len)
 {
     struct head *head = cls;
     (void)kind;
-    if (name != head->next || value == NULL || !is_token(name) || has_control(value)) {
+    if (value == NULL || strlen(name) != name_len || !is_token(name) || hides_framing(name) ||
+        has_control(value, value_len)) {
         head->is_malformed = true;
         return MHD_NO; /* ends the iteration */
     }
-    head->next = value + strlen(value) + LINE_END;
-    keep_header(head->headers, name, value);
+    head->has_gap |= (uintptr_t)name != head->next;
+    head->next = (uintptr_t)value + value_len + LINE_END;
+    head->usual_size += name_len + COLON + BLANK + value_len + LINE_END;
+    keep_header(&head->ex->req.headers, name, trim(head->ex, name, value, value_len));
     return MHD_YES;
 }
 
-/* The library accepts blanks and NULs in and around the target. */
-static bool is_good_target(const struct request *req, const char *method, const char *version)
+static bool is_good_target(struct bytes target)
 {
-    for (size_t i = 0; i < req->target.len; i++) {
-        if (req->target.data[i] <= ' ' || req->target.data[i] == 0x7f)
+    for (size_t i = 0; i < target.len; i++)
+        if (target.data[i] <= ' ' || target.data[i] == 0x7f)
             return false;
-    }
-    return req->target_at == method + strlen(method) + 1 &&
-           version == req->target_at + req->target.len + 1;
+    return true;
+}
+
+/* A head of another size may be valid, with more or fewer blanks after a colon, but nothing after it is trusted. If
+ * it is larger or has a gap, a NUL may have cut its target or a value, so it must not change anything. */
+static enum err check_size(const struct head *head, const char *method, struct why *why)
+{
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(connection_with(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+    size_t size = info == NULL ? SIZE_MAX : info->header_size;
+    size_t usual_size = head->usual_size + LINE_END;
+    bool has_gap = head->has_gap || head->next + LINE_END - (uintptr_t)method != size;
+    head->ex->must_close |= has_gap || size != usual_size;
+    if ((has_gap || size > usual_size) && strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
+        return why_set(why, ERR_BAD_REQUEST,
+                       "the head must not have folded lines, NULs, or several blanks after a "
+                       "colon or in the request line");
+    return OK;
 }
 
 static enum err check_framing(const struct request_headers *headers, bool is_old, struct why *why)
@@ -179,27 +226,30 @@ static enum err check_framing(const struct request_headers *headers, bool is_old
         return why_set(why, ERR_BAD_REQUEST, "a request must have exactly one 'Host'");
     /* Never guess which length is right. HTTP/1.0 has no transfer codings. */
     if (headers->has_bad_length || (headers->is_chunked && (headers->has_content_length || is_old)))
-        return why_set(why, ERR_BAD_REQUEST,
-                       "Content-Length must be a single number, without Transfer-Encoding");
+        return why_set(why, ERR_BAD_REQUEST, "Content-Length must be a single number, without Transfer-Encoding");
     if (headers->has_other_coding)
         return why_set(why, ERR_NOT_SUPPORTED, "'Transfer-Encoding' must be 'chunked'");
     return OK;
 }
 
-enum err head_read(struct request *req, const char *method, const char *version, struct why *why)
+enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why)
 {
-    struct head head = {.headers = &req->headers, .next = version + strlen(version) + LINE_END};
-    if (!is_good_target(req, method, version))
-        return why_set(why, ERR_BAD_REQUEST,
-                       "the request target must not have blanks or control characters");
-    MHD_get_connection_values(req->connection, MHD_HEADER_KIND, on_header, &head);
-    size_t size = MHD_get_connection_info(req->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)
-                      ->header_size;
-    if (head.is_malformed || head.next + LINE_END != method + size)
+    size_t first_line = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
+    struct head head = {
+        .ex = ex, .usual_size = first_line + LINE_END, .next = (uintptr_t)method + first_line + LINE_END};
+    if (!is_good_target(ex->req.target))
+        return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");
+    MHD_get_connection_values_n(connection_with(ex)->handle, MHD_HEADER_KIND, on_header, &head);
+    if (head.is_malformed)
         return why_set(why, ERR_BAD_REQUEST,
                        "the headers must be lines 'Name: value' that end with CR LF, without "
                        "folded lines, control characters, or a blank before the colon");
     bool is_old = strcmp(version, "HTTP/1.0") == 0;
-    req->headers.asks_upgrade &= !is_old; /* RFC 9110, 7.8 */
-    return check_framing(&req->headers, is_old, why);
+    ex->req.headers.asks_upgrade &= !is_old; /* RFC 9110, 7.8 */
+    /* Only the library sees the lines between chunks, and every version accepts some invalid ones. */
+    ex->must_close |= ex->req.headers.is_chunked;
+    enum err err = check_framing(&ex->req.headers, is_old, why);
+    if (err == OK && !head_library_is_strict())
+        err = check_size(&head, method, why);
+    return err;
 }

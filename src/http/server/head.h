@@ -5,14 +5,16 @@
 #ifndef HTTP_HEAD_H
 #define HTTP_HEAD_H
 
-#include "http/request/request.h"
+#include "http/request/internal/exchange.h"
 
-/* Reads the headers into req->headers. method and version are the library's pointers.
+/* Returns whether the loaded library can refuse malformed lines itself. It must then be told to. Thread: any */
+bool head_library_is_strict(void);
+
+/* Reads the headers into ex->req.headers. Sets ex->must_close if a proxy may see the end of the request elsewhere.
  * Errors: ERR_BAD_REQUEST    the head is malformed, or its Host, Content-Length or
  *                            Transfer-Encoding are
  *         ERR_NOT_SUPPORTED  the body has an unknown transfer coding
  * After an error it is unknown where the next request begins: the connection must be closed. */
-MUST_USE enum err head_read(struct request *req, const char *method, const char *version,
-                            struct why *why);
+MUST_USE enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why);
 
 #endif

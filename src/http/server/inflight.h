@@ -5,13 +5,13 @@
 #ifndef HTTP_INFLIGHT_H
 #define HTTP_INFLIGHT_H
 
-#include "http/request/request.h"
+#include "http/request/internal/exchange.h"
 
 /* Sets the number of bytes that this request uses, regardless of the limit. 0: it has ended. */
-void inflight_set(struct request *req, uint64_t bytes);
+void inflight_set(struct exchange *ex, uint64_t bytes);
 /* Lets the request use at least this many bytes in total, and counts them. 0: only checks whether any memory is left.
  * After an error, nothing has changed.
  * Errors: ERR_BUSY  other requests leave too little */
-MUST_USE enum err inflight_take(struct request *req, uint64_t bytes, struct why *why);
+MUST_USE enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why);
 
 #endif

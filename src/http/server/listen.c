@@ -6,13 +6,14 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <stdio.h>
-#include <sys/resource.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "http/request/limits.h"
 #include "http/request/path.h"
 #include "sys/log.h"
+#include "sys/process.h"
 #include "text/number.h"
 
 enum { LISTEN_BACKLOG = 1024 };
@@ -62,33 +63,30 @@ static void set_address(char *ret_address, int fd, const char *host)
         else
             port = ntohs(((struct sockaddr_in *)&address)->sin_port);
     }
-    snprintf(ret_address, LISTEN_ADDRESS_SIZE, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u",
-             host, port);
+    snprintf(ret_address, LISTEN_ADDRESS_SIZE, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
 }
 
-enum err listen_open(const char *option, const char *listen_text, int *ret_fd,
-                     char ret_address[LISTEN_ADDRESS_SIZE], struct why *why)
+enum err listen_open(const char *option, const char *listen_text, int *ret_fd, char ret_address[LISTEN_ADDRESS_SIZE],
+                     struct why *why)
 {
     char host[256], port[256];
     if (!split_address(listen_text, host, port, sizeof(host)))
-        return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', but must be host:port", option,
-                       listen_text);
+        return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', but must be host:port", option, listen_text);
     struct addrinfo hints = {.ai_family = AF_UNSPEC,
                              .ai_socktype = SOCK_STREAM,
                              .ai_flags = AI_PASSIVE | AI_NUMERICSERV},
                     *found = NULL;
     int fault = getaddrinfo(host, port, &hints, &found);
     if (fault != 0)
-        return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', which cannot be resolved: %s", option,
-                       listen_text, gai_strerror(fault));
+        return why_set(why, ERR_BAD_CONFIG, "'%s' is '%.80s', which cannot be resolved: %s", option, listen_text,
+                       gai_strerror(fault));
     int fd = -1;
     for (const struct addrinfo *info = found; info != NULL && fd < 0; info = info->ai_next)
         fd = try_listen(info);
     int listen_errno = errno;
     freeaddrinfo(found);
     if (fd < 0)
-        return why_set(why, ERR_IO, "cannot listen on '%.80s': %s", listen_text,
-                       strerror(listen_errno));
+        return why_set(why, ERR_IO, "cannot listen on '%.80s': %s", listen_text, strerror(listen_errno));
     set_address(ret_address, fd, host);
     *ret_fd = fd;
     return OK;
@@ -109,18 +107,18 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
         snprintf(ret_text, LISTEN_REMOTE_SIZE, "-");
 }
 
-void listen_raise_limit(uint32_t max_connections)
+uint32_t listen_raise_limit(uint32_t max_connections)
 {
-    struct rlimit limit;
-    rlim_t needed = (rlim_t)max_connections + HTTP_OTHER_DESCRIPTORS;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= needed)
-        return;
-    rlim_t before = limit.rlim_cur;
-    limit.rlim_cur = limit.rlim_max;
-    if (setrlimit(RLIMIT_NOFILE, &limit) != 0)
-        limit.rlim_cur = before;
-    if (limit.rlim_cur < needed)
-        log_warn("http", "the limit of open files is too low for 'http.max_connections'",
-                 "limit=%llu needed=%llu max_connections=%u", (unsigned long long)limit.rlim_cur,
-                 (unsigned long long)needed, max_connections);
+    enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 };
+    uint64_t needed = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
+    uint64_t limit = process_raise_file_limit();
+    if (limit >= needed)
+        return max_connections;
+    /* Clients must not take the descriptors that the store needs. */
+    uint64_t left = limit - MIN(limit / 2, (uint64_t)HTTP_OTHER_DESCRIPTORS);
+    uint32_t allowed = (uint32_t)MIN(left * HTTP_DAEMON_CONNECTIONS / PER_DAEMON, (uint64_t)max_connections);
+    log_warn("http", "the limit of open files is too low for 'http.max_connections'",
+             "limit=%llu needed=%llu max_connections=%u allowed=%u", (unsigned long long)limit,
+             (unsigned long long)needed, max_connections, allowed);
+    return allowed;
 }

@@ -18,8 +18,8 @@ MUST_USE enum err listen_open(const char *option, const char *listen_text, int *
                               char ret_address[LISTEN_ADDRESS_SIZE], struct why *why);
 /* Writes a client's address, like "127.0.0.1:40312" or "[::1]:40312", or "-" if it is unknown. */
 void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE]);
-/* Raises the process's limit of open files, as far as the system allows, if it is too low for this
- * many connections. Logs a warning if it is still too low. */
-void listen_raise_limit(uint32_t max_connections);
+/* Raises the process's limit of open files, as far as the system allows. Returns how many of these connections it
+ * has room for, and logs a warning if they are fewer. */
+uint32_t listen_raise_limit(uint32_t max_connections);
 
 #endif

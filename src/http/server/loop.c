@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An HTTP server on libmicrohttpd 0.9.75, with a few event loops that each serve their own
+/* An HTTP server on libmicrohttpd 0.9.75 or 1.0, with a few event loops that each serve their own
  * connections.
  *
- * A loop is a thread with one MHD daemon in external polling mode. It waits for the daemon's epoll
- * descriptor and for its mailbox, and then calls MHD_run, which never blocks. A connection is only
+ * A loop is a thread with MHD daemons in external polling mode (daemon.c). It waits for their epoll
+ * descriptors and for its mailbox, and then calls MHD_run, which never blocks. A connection is only
  * used by its loop, so it needs no lock. Answers of the node arrive through the mailbox. The loop
  * then resumes the connection itself, which saves the wake-up that the library would send. The
  * first loop also accepts new connections (acceptor.c).
@@ -13,8 +13,7 @@
  * - Its internal polling hangs if one epoll_wait returns exactly 128 events: it waits again without
  *   a timeout. MHD_run uses timeout 0, so it cannot hang.
  * - It passes paths decoded and cut at a NUL. The server therefore takes the undecoded target from
- *   the log callback and decodes it itself. If the request line has a NUL, the library's version
- *   string does not start directly after the target.
+ *   the log callback and decodes it itself.
  * - A suspended connection has no timeout and does not notice that the client disconnected. This is
  *   safe because a request only waits for calls of the node, which end by their deadline, or for a
  *   time. A daemon must not be stopped while a connection is suspended. After
@@ -26,15 +25,13 @@
  *   shuts down sockets that miss it, and the library then cleans up. Deadlines are based on the
  *   time when the loop's turn began. */
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
-#include "http/server/library.h"
 #include "http/server/server.h"
 #include "sys/clock.h"
-#include "sys/log.h"
 
 enum {
     SWEEP_EVERY_MS = 250,
@@ -42,23 +39,6 @@ enum {
     END_POLL_MS = 2,
     END_IDLE_MS = 200 /* see is_in_use */
 };
-
-bool request_is_late(const struct request *req)
-{
-    const struct loop *loop = loop_of((struct request *)(uintptr_t)req);
-    return req->stage == REQUEST_AWAY ? clock_mono_ms() - req->away_ms >= HTTP_AWAY_MS
-                                      : clock_mono_ms() - loop->now_ms >= HTTP_TURN_MS;
-}
-
-static void on_library_log(void *cls, const char *format, va_list args)
-{
-    char text[256];
-    (void)cls;
-    vsnprintf(text, sizeof(text), format, args);
-    text[strcspn(text, "\r\n")] = '\0';
-    log_every(1000, LOG_LEVEL_DEBUG, "http", "message of the HTTP library", "text=%s",
-              LOG_QUOTED(text));
-}
 
 static void take_mail(struct loop *loop)
 {
@@ -70,13 +50,13 @@ static void take_mail(struct loop *loop)
             connection_add(loop, CONTAINER_OF(item, struct accepted, item));
             continue;
         }
-        struct request *req = &CONTAINER_OF(item, struct connection, done)->request;
+        struct exchange *ex = CONTAINER_OF(item, struct exchange, done);
         if (item->kind == MAIL_WORKED)
-            connection_set_deadline(req, connection_with(req)->left_ms);
-        if (item->kind == MAIL_WORKED && req->stage == REQUEST_AWAY && req->waits)
-            suspend_wait(req);
+            connection_set_deadline(ex, connection_with(ex)->left_ms);
+        if (item->kind == MAIL_WORKED && ex->stage == REQUEST_AWAY && ex->waits)
+            suspend_wait(ex);
         else
-            suspend_end(req);
+            suspend_end(ex);
     }
 }
 
@@ -84,29 +64,28 @@ static void take_mail(struct loop *loop)
 static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
-    int timeout_ms = next_ms == 0              ? -1
-                     : next_ms <= loop->now_ms ? 0
-                                               : (int)(next_ms - loop->now_ms);
+    int timeout_ms = next_ms == 0 ? -1 : next_ms <= loop->now_ms ? 0 : (int)(next_ms - loop->now_ms);
     if (has_more || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
     int count = epoll_wait(loop->poll_fd, events, EVENTS_MAX, timeout_ms);
     mailbox_wake_up(&loop->mailbox);
-    loop->now_ms =
-        clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
-    for (int i = 0; i < count; i++) {
+    loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
+    for (int i = 0; i < count; i++)
         if (events[i].data.u64 >= SOURCES)
             upgraded_on_ready(events[i].data.ptr);
         else if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
-    }
+        else if (events[i].data.u64 == SOURCE_DAEMONS)
+            daemons_mark_ready(loop);
+        else if (events[i].data.u64 == SOURCE_DAEMON)
+            daemon_mark(CONTAINER_OF(loop->daemons.next, struct daemon, link));
 }
 
 /* Does not wait while the library has more to do. The listeners are still polled once per
  * millisecond. */
 static void wait_for_work(struct loop *loop)
 {
-    MHD_UNSIGNED_LONG_LONG timeout = 0;
-    bool has_more = MHD_get_timeout(loop->daemon, &timeout) == MHD_YES && timeout == 0;
+    bool has_more = !list_is_empty(&loop->busy_daemons);
     if (has_more && loop->polled_ms == loop->now_ms)
         return;
     loop->polled_ms = loop->now_ms;
@@ -129,8 +108,7 @@ static bool is_in_use(const struct loop *loop)
         return true;
     if (list_is_empty(&loop->idle))
         return false;
-    const struct connection *latest =
-        CONTAINER_OF(loop->idle.previous, struct connection, idle_link);
+    const struct connection *latest = CONTAINER_OF(loop->idle.previous, struct connection, idle_link);
     return loop->now_ms < latest->idle_since_ms + END_IDLE_MS;
 }
 
@@ -139,9 +117,9 @@ static bool is_in_use(const struct loop *loop)
  * `waiting`. */
 static bool is_over(struct loop *loop)
 {
-    return atomic_load(&loop->http->must_end) && atomic_load(&loop->waiting) == 0 &&
-           mailbox_is_empty(&loop->mailbox) && loop->sleepers.next == &loop->sleepers &&
-           loop->upgraded_count == 0 && watch_is_empty(&loop->watch) && !is_in_use(loop);
+    return atomic_load(&loop->http->must_end) && atomic_load(&loop->mailbox.waiting) == 0 &&
+           mailbox_is_empty(&loop->mailbox) && loop->sleepers.next == &loop->sleepers && loop->upgraded_count == 0 &&
+           watch_is_empty(&loop->watch) && !is_in_use(loop);
 }
 
 void loop_run(void *arg)
@@ -156,38 +134,19 @@ void loop_run(void *arg)
             acceptor_update(loop);
         take_mail(loop);
         suspend_wake(loop);
-        watch_walk(&loop->watch, loop->now_ms, http_is_stopping(loop->http), suspend_end);
-        if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(loop->http)) {
-            connection_shut_late(loop);
+        watch_walk(&loop->watch, loop->now_ms, suspend_end);
+        if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
+            connection_close_late(loop);
             connection_make_room(loop);
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
-        if (MHD_run(loop->daemon) != MHD_YES)
-            log_every(1000, LOG_LEVEL_ERROR, "http", "the HTTP library reports an error");
+        daemons_run(loop);
         suspend_start_calls(loop);
         suspend_start_streams(loop);
         if (is_over(loop))
             return;
         wait_for_work(loop);
     } while (true);
-}
-
-static struct MHD_Daemon *new_daemon(struct loop *loop)
-{
-    bool has_tls = loop->http->tls != NULL;
-    return MHD_start_daemon(
-        MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE |
-            MHD_USE_ERROR_LOG | (has_tls ? MHD_USE_TLS : 0),
-        0, NULL, NULL, exchange_on_request, loop, MHD_OPTION_EXTERNAL_LOGGER, on_library_log, NULL,
-        MHD_OPTION_CONNECTION_LIMIT,
-        (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in acceptor.c */
-        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_MEMORY_BYTES,
-        MHD_OPTION_URI_LOG_CALLBACK, exchange_on_target, loop, MHD_OPTION_UNESCAPE_CALLBACK,
-        exchange_leave_escapes, NULL, MHD_OPTION_NOTIFY_COMPLETED, exchange_on_end, loop,
-        MHD_OPTION_NOTIFY_CONNECTION, connection_on_change, loop,
-        /* without TLS the list of options ends here */
-        has_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, tls_on_handshake,
-        MHD_OPTION_HTTPS_PRIORITIES, TLS_PRIORITIES, MHD_OPTION_END);
 }
 
 static bool watch(struct loop *loop, enum source source, int fd, uint32_t events)
@@ -199,26 +158,28 @@ static bool watch(struct loop *loop, enum source source, int fd, uint32_t events
 enum err loop_open(struct http *http, struct loop *loop, struct why *why)
 {
     loop->http = http;
+    loop->stats = &http->shared.stats[loop - http->loops];
     list_init(&loop->connections);
     list_init(&loop->sleepers);
     list_init(&loop->idle);
-    watch_init(&loop->watch);
+    list_init(&loop->opening);
+    list_init(&loop->daemons);
+    list_init(&loop->busy_daemons);
+    watch_init(&loop->watch, &http->shared);
     loop->to_start_end = &loop->to_start;
     loop->mailbox.fd = -1;
     loop->poll_fd = epoll_create1(EPOLL_CLOEXEC);
-    if (loop->poll_fd < 0)
+    loop->daemons_fd = epoll_create1(EPOLL_CLOEXEC);
+    loop->hangups_fd = epoll_create1(EPOLL_CLOEXEC);
+    if (loop->poll_fd < 0 || loop->daemons_fd < 0 || loop->hangups_fd < 0)
         return why_set(why, ERR_IO, "cannot create an epoll descriptor: %s", strerror(errno));
     enum err err = mailbox_init(&loop->mailbox, why);
     if (err != OK)
         return err;
-    loop->daemon = new_daemon(loop);
-    if (loop->daemon == NULL)
-        return why_set(why, ERR_IO, "cannot start the HTTP library: %s", strerror(errno));
-    int fd = MHD_get_daemon_info(loop->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
-    if (!watch(loop, SOURCE_LIBRARY, fd, EPOLLIN) ||
+    if (!watch(loop, SOURCE_DAEMONS, loop->daemons_fd, EPOLLIN) ||
         !watch(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
-    return OK;
+    return daemon_start(loop, why);
 }
 
 void loop_close(struct loop *loop)
@@ -229,13 +190,19 @@ void loop_close(struct loop *loop)
         struct accepted *accepted = CONTAINER_OF(next, struct accepted, item);
         next = next->next;
         close(accepted->fd);
-        acceptor_release(loop, accepted->listener, accepted->client);
-        address_limits_release(&loop->http->address_limits, accepted->client);
-        free(accepted);
+        connection_forget(loop, accepted);
     }
-    if (loop->daemon != NULL)
-        MHD_stop_daemon(loop->daemon);
+    daemons_stop(loop);
+    while (!list_is_empty(&loop->opening)) {
+        struct accepted *accepted = CONTAINER_OF(loop->opening.next, struct accepted, link);
+        list_remove(&accepted->link);
+        accepted->daemon = NULL;
+        connection_forget(loop, accepted);
+    }
     mailbox_done(&loop->mailbox);
-    if (loop->poll_fd >= 0)
-        close(loop->poll_fd);
+    watch_done(&loop->watch);
+    const int fds[] = {loop->poll_fd, loop->daemons_fd, loop->hangups_fd};
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+        if (fds[i] >= 0)
+            close(fds[i]);
 }

@@ -5,8 +5,8 @@
 
 #include "http/http.h"
 
-/* Errors: ERR_BAD_CONFIG  a value is out of range; why has its name and limits */
-MUST_USE enum err options_check(const struct http_options *options, struct why *why);
+/* Asserts the limits that the server relies on. src/config refuses other values. */
+void options_assert(const struct http_options *options);
 
 /* Returns whether a certificate is configured. */
 bool options_has_tls(const struct http_options *options);

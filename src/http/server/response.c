@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Replies: their headers, and the bytes of small replies, large replies and streams. */
 #include <stdlib.h>
+#include <string.h>
+#include <strings.h>
 
 #include "http/request/reply.h"
-#include "http/request/route.h"
 #include "http/server/inflight.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
@@ -12,11 +13,7 @@
 #include "text/jvalue.h"
 #include "text/jwrite.h"
 
-enum {
-    STREAM_BLOCK_BYTES = 16 * 1024,
-    REPLY_BLOCK_BYTES = 64 * 1024,
-    REPLY_AT_ONCE_BYTES = 256 * 1024
-};
+enum { STREAM_BLOCK_BYTES = 16 * 1024, REPLY_BLOCK_BYTES = 64 * 1024, REPLY_AT_ONCE_BYTES = 256 * 1024 };
 
 bool request_is_always_served(const struct request *req)
 {
@@ -36,94 +33,96 @@ static void add_header(struct MHD_Response *response, const char *name, const ch
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a reply header", "name=%s", name);
 }
 
-static void add_headers(struct request *req, struct MHD_Response *response)
+static void add_headers(struct exchange *ex, struct MHD_Response *response)
 {
-    const char *type = reply_media_type(req->media);
+    const char *type = reply_media_type(ex->req.media);
     if (type != NULL)
         add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
-    add_header(response, "X-Request-Id", req->id);
-    add_header(response, "Lethe-Node", req->http->node_text);
-    if (req->has_applied_index) {
+    add_header(response, "X-Request-Id", ex->req.id);
+    add_header(response, "Lethe-Node", loop_of(ex)->http->node_text);
+    if (ex->req.has_applied_index) {
         char number[DIGITS_SIZE];
-        add_header(response, "Lethe-Applied-Index", digits_of(req->applied_index, number));
+        add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
     }
-    if (req->location != NULL)
-        add_header(response, MHD_HTTP_HEADER_LOCATION, req->location);
-    if (req->etag[0] != '\0')
-        add_header(response, MHD_HTTP_HEADER_ETAG, req->etag);
-    if (req->retry_after != NULL)
-        add_header(response, MHD_HTTP_HEADER_RETRY_AFTER, req->retry_after);
-    if (req->status == 401 && req->wants_token)
+    if (ex->req.location != NULL)
+        add_header(response, MHD_HTTP_HEADER_LOCATION, ex->req.location);
+    if (ex->req.etag[0] != '\0')
+        add_header(response, MHD_HTTP_HEADER_ETAG, ex->req.etag);
+    if (ex->req.retry_after != NULL)
+        add_header(response, MHD_HTTP_HEADER_RETRY_AFTER, ex->req.retry_after);
+    if (ex->req.status == 401 && ex->wants_token)
         add_header(response, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
-                   req->has_bad_token ? "Bearer realm=\"lethe\", error=\"invalid_token\""
-                                      : "Bearer realm=\"lethe\"");
-    if (req->allow != NULL && (req->status == 405 || req->status == 204))
-        add_header(response, MHD_HTTP_HEADER_ALLOW, req->allow);
-    for (uint32_t i = 0; i < req->extra_count; i++)
-        add_header(response, req->extra[i].name, req->extra[i].value);
+                   ex->has_bad_token ? "Bearer realm=\"lethe\", error=\"invalid_token\"" : "Bearer realm=\"lethe\"");
+    if (ex->allow != NULL && (ex->req.status == 405 || ex->req.status == 204))
+        add_header(response, MHD_HTTP_HEADER_ALLOW, ex->allow);
+    for (uint32_t i = 0; i < ex->req.extra_count; i++)
+        add_header(response, ex->req.extra[i].name, ex->req.extra[i].value);
     struct cors_header cors[CORS_HEADERS_MAX];
-    uint32_t cors_count = cors_headers(&req->http->cors, req, cors);
+    uint32_t cors_count = cors_headers(&loop_of(ex)->http->cors, &ex->req, cors);
     for (uint32_t i = 0; i < cors_count; i++)
         add_header(response, cors[i].name, cors[i].value);
-    if (req->must_close || http_is_stopping(req->http))
+    if (ex->on_lines == NULL && (ex->must_close || http_is_stopping(ex->req.http)))
         add_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
 }
 
-void response_indent(struct request *req)
+void response_indent(struct exchange *ex)
 {
     struct buf indented = BUF_INIT;
-    if (!req->is_pretty || (req->media != MEDIA_JSON && req->media != MEDIA_PROBLEM))
+    if (!ex->is_pretty || (ex->req.media != MEDIA_JSON && ex->req.media != MEDIA_PROBLEM))
         return;
-    jvalue_append_pretty(&indented, buf_bytes(&req->out));
-    buf_done(&req->out);
-    req->out = indented;
-    req->is_pretty = false;
+    jvalue_append_pretty(&indented, buf_bytes(&ex->req.out));
+    buf_done(&ex->req.out);
+    ex->req.out = indented;
+    ex->is_pretty = false;
 }
 
-void response_count_sent(struct request *req, size_t len)
+void response_count_sent(struct exchange *ex, size_t len)
 {
-    req->streamed += len;
-    connection_extend_deadline(req, len, req->http->options.reply_timeout_ms);
-    stats_add(&loop_of(req)->stats.sent_bytes, len);
-    req->sent_bytes += len;
+    ex->streamed += len;
+    connection_extend_deadline(ex, len, ex->req.http->options.reply_timeout_ms);
+    stats_add(&loop_of(ex)->stats->sent_bytes, len);
+    ex->sent_bytes += len;
 }
 
-/* Copies the next bytes of req->out for the library. A client that reads nothing, or too slowly, is
+/* Copies the next bytes of ex->req.out for the library. A client that reads nothing, or too slowly, is
  * disconnected at its deadline. */
-static ssize_t pass_on(struct request *req, char *to, size_t max)
+static ssize_t pass_on(struct exchange *ex, char *to, size_t max)
 {
-    size_t len = req->out.len - req->streamed < max ? req->out.len - req->streamed : max;
-    memcpy(to, req->out.data + req->streamed, len);
-    response_count_sent(req, len);
+    size_t len = ex->req.out.len - ex->streamed < max ? ex->req.out.len - ex->streamed : max;
+    memcpy(to, ex->req.out.data + ex->streamed, len);
+    response_count_sent(ex, len);
     return (ssize_t)len;
 }
 
 /* Callback that returns the next bytes of a large reply when the client can take some. */
 static ssize_t read_reply(void *cls, uint64_t position, char *to, size_t max)
 {
-    struct request *req;
-    CAST_OBJ(req, cls, REQUEST_MAGIC);
-    assert(position == req->streamed);
-    return pass_on(req, to, max);
+    struct exchange *ex;
+    CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
+    assert(position == ex->streamed);
+    return pass_on(ex, to, max);
 }
 
-enum stream_next response_write_part(struct request *req)
+enum stream_next response_write_part(struct exchange *ex)
 {
     struct why why;
-    buf_clear(&req->out);
-    req->streamed = 0;
-    req->waits = false;
-    if (access_check_again(req, &why) != OK)
-        return STREAM_ENDS;
+    buf_clear(&ex->req.out);
+    ex->streamed = 0;
+    ex->waits = false;
+    if (access_check_again(&ex->req, &why) != OK)
+        return ex->req.stream_bytes != 0 ? STREAM_BREAKS : STREAM_ENDS;
     enum stream_next ret = STREAM_WAITS;
-    if (http_is_stopping(req->http) || inflight_take(req, 0, &why) == OK)
-        ret = req->stream_more(req);
-    else
-        request_wait_memory(req, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS);
-    request_end_part(req);
-    if (ret == STREAM_WAITS && req->out.capacity > HTTP_KEPT_BYTES)
-        buf_done(&req->out);
-    inflight_set(req, request_memory(req));
+    if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
+        ret = ex->stream_more(&ex->req);
+    } else {
+        uint32_t calls_count = ex->req.calls_count;
+        request_wait_changes(&ex->req, NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS, NULL);
+        ex->req.calls_count = calls_count; /* the stream has not taken their answers yet */
+    }
+    exchange_end_part(ex);
+    if (ret == STREAM_WAITS && ex->req.out.capacity > HTTP_KEPT_BYTES)
+        buf_done(&ex->req.out);
+    inflight_set(ex, exchange_memory(ex));
     return ret;
 }
 
@@ -131,122 +130,139 @@ enum stream_next response_write_part(struct request *req)
  * is held in memory. A slow client does not delay others. */
 static ssize_t read_stream(void *cls, uint64_t position, char *to, size_t max)
 {
-    struct request *req;
+    struct exchange *ex;
     (void)position;
-    CAST_OBJ(req, cls, REQUEST_MAGIC);
-    while (req->streamed == req->out.len) {
-        if (req->is_long && !req->has_part) {
-            suspend_for_worker(req);
+    CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
+    if (connection_with(ex)->is_closing)
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    while (ex->streamed == ex->req.out.len) {
+        if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
+            suspend_for_worker(ex);
             return 0;
         }
-        if (!req->has_part && request_is_late(req)) {
-            req->wake_ms = 1; /* in the next turn */
-            connection_set_deadline(req, 0);
-            MHD_suspend_connection(req->connection);
-            list_append(&loop_of(req)->sleepers, &req->wake_link);
+        if (!ex->has_part && request_is_late(&ex->req)) {
+            ex->wake_ms = 1; /* in the next turn */
+            connection_set_deadline(ex, 0);
+            MHD_suspend_connection(connection_with(ex)->handle);
+            list_append(&loop_of(ex)->sleepers, &ex->wake_link);
             return 0;
         }
-        enum stream_next next = req->has_part ? req->part_next : response_write_part(req);
-        req->has_part = false;
+        enum stream_next next = ex->has_part ? ex->part_next : response_write_part(ex);
+        ex->has_part = false;
         switch (next) {
         case STREAM_WROTE:
         case STREAM_AGAIN:
             break;
         case STREAM_WAITS:
-            assert(req->waits && (req->wake_ms == 0 || req->watches));
-            connection_set_deadline(req, 0);
-            MHD_suspend_connection(req->connection);
-            if (req->wake_ms == 0)
-                suspend_for_calls(req);
+            if (ex->needs_disk)
+                break;
+            assert(ex->waits && (ex->wake_ms == 0 || ex->watches));
+            connection_set_deadline(ex, 0);
+            MHD_suspend_connection(connection_with(ex)->handle);
+            if (ex->wake_ms == 0)
+                suspend_for_calls(ex);
             else
-                watch_add(&loop_of(req)->watch, req);
+                suspend_for_changes(ex);
             return 0;
         case STREAM_ENDS: /* the client must still take the end */
-            connection_extend_deadline(req, 0, req->http->options.reply_timeout_ms);
+            connection_extend_deadline(ex, 0, ex->req.http->options.reply_timeout_ms);
             return MHD_CONTENT_READER_END_OF_STREAM;
         case STREAM_BREAKS:
             return MHD_CONTENT_READER_END_WITH_ERROR;
         }
     }
-    return pass_on(req, to, max);
+    return pass_on(ex, to, max);
 }
 
-static void on_upgrade(void *cls, struct MHD_Connection *handle, void *request_context,
-                       const char *extra, size_t extra_len, MHD_socket fd,
-                       struct MHD_UpgradeResponseHandle *upgraded)
+static void on_upgrade(void *cls, struct MHD_Connection *handle, void *request_context, const char *extra,
+                       size_t extra_len, MHD_socket fd, struct MHD_UpgradeResponseHandle *upgraded)
 {
-    struct request *req;
+    struct exchange *ex;
     (void)handle;
     (void)request_context;
-    (void)fd;
-    CAST_OBJ(req, cls, REQUEST_MAGIC);
-    upgraded_start(connection_with(req), upgraded, NULL, bytes_of(extra, extra_len));
+    CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
+    connection_with(ex)->fd = fd;
+    upgraded_start(connection_with(ex), upgraded, NULL, bytes_of(extra, extra_len));
 }
 
 /* See upgraded.c. */
-static enum MHD_Result upgrade_tls(struct request *req)
+static enum MHD_Result upgrade_tls(struct exchange *ex)
 {
-    buf_printf(&req->out,
+    buf_printf(&ex->req.out,
                "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nContent-Type: %s\r\n"
                "X-Request-Id: %s\r\nLethe-Node: %s\r\n",
-               reply_media_type(req->media), req->id, req->http->node_text);
-    for (uint32_t i = 0; i < req->extra_count; i++)
-        buf_printf(&req->out, "%s: %s\r\n", req->extra[i].name, req->extra[i].value);
-    buf_append_string(&req->out, "\r\n");
-    req->stage = REQUEST_REPLIED;
-    MHD_suspend_connection(req->connection);
+               reply_media_type(ex->req.media), ex->req.id, loop_of(ex)->http->node_text);
+    for (uint32_t i = 0; i < ex->req.extra_count; i++)
+        buf_printf(&ex->req.out, "%s: %s\r\n", ex->req.extra[i].name, ex->req.extra[i].value);
+    buf_append_string(&ex->req.out, "\r\n");
+    ex->stage = REQUEST_REPLIED;
+    MHD_suspend_connection(connection_with(ex)->handle);
     upgraded_start(
-        connection_with(req), NULL,
-        MHD_get_connection_info(req->connection, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session,
+        connection_with(ex), NULL,
+        MHD_get_connection_info(connection_with(ex)->handle, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session,
         BYTES_NONE);
     return MHD_YES;
 }
 
-static struct MHD_Response *new_response(struct request *req)
+static struct MHD_Response *new_response(struct exchange *ex)
 {
-    if (req->on_lines != NULL)
-        return MHD_create_response_for_upgrade(on_upgrade, req);
-    if (req->stream_more != NULL)
-        return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK_BYTES, read_stream,
-                                                 req, NULL);
-    if (req->out.len > REPLY_AT_ONCE_BYTES)
-        return MHD_create_response_from_callback(req->out.len, REPLY_BLOCK_BYTES, read_reply, req,
-                                                 NULL);
-    stats_add(&loop_of(req)->stats.sent_bytes, req->out.len);
-    req->sent_bytes = req->out.len;
+    if (ex->on_lines != NULL)
+        return MHD_create_response_for_upgrade(on_upgrade, ex);
+    if (ex->stream_more != NULL)
+        return MHD_create_response_from_callback(ex->req.stream_bytes != 0 ? ex->req.stream_bytes : MHD_SIZE_UNKNOWN,
+                                                 STREAM_BLOCK_BYTES, read_stream, ex, NULL);
+    if (ex->req.out.len > REPLY_AT_ONCE_BYTES)
+        return MHD_create_response_from_callback(ex->req.out.len, REPLY_BLOCK_BYTES, read_reply, ex, NULL);
+    stats_add(&loop_of(ex)->stats->sent_bytes, ex->req.out.len);
+    ex->sent_bytes = ex->req.out.len;
     /* The buffer belongs to the request, which outlives the response, so it needs no copy. */
     return MHD_create_response_from_buffer(
-        req->out.len, req->out.len == 0 ? (void *)(uintptr_t) "" : req->out.data,
-        MHD_RESPMEM_PERSISTENT);
+        ex->req.out.len, ex->req.out.len == 0 ? (void *)(uintptr_t)"" : ex->req.out.data, MHD_RESPMEM_PERSISTENT);
 }
 
 /* A reply for which there is no memory is dropped, and the client told to retry. */
-static void limit_reply(struct request *req)
+static void limit_reply(struct exchange *ex)
 {
     struct why why;
-    if (request_can_be_refused(req) && inflight_take(req, req->out.len, &why) != OK)
-        reply_instead(req, ERR_BUSY, &why);
+    if (request_can_be_refused(&ex->req) && inflight_take(ex, ex->req.out.len, &why) != OK)
+        reply_instead(&ex->req, ERR_BUSY, &why);
 }
 
-enum MHD_Result response_queue(struct request *req)
+/* A browser's EventSource never connects again after a status other than 200, but does after an empty stream. */
+static void keep_event_source(struct exchange *ex)
 {
-    assert(req->status != 0);
-    if (req->on_lines != NULL && req->http->tls != NULL)
-        return upgrade_tls(req);
-    if (req->stream_more == NULL) {
-        response_indent(req);
-        limit_reply(req);
+    bool is_passing = ex->req.status == 429 || ex->req.status == 503 || ex->req.status == 504;
+    if (!is_passing || ex->req.accepts != MEDIA_EVENTS || ex->req.headers.accept == NULL ||
+        strcasecmp(ex->req.headers.accept, reply_media_type(MEDIA_EVENTS)) != 0)
+        return;
+    buf_clear(&ex->req.out);
+    buf_printf(&ex->req.out, ": %s\nretry: 1000\n\n", err_slug(ex->req.err));
+    ex->req.status = 200;
+    ex->req.media = MEDIA_EVENTS;
+    ex->req.extra_count = 0;
+    reply_header(&ex->req, "Cache-Control", "no-store");
+}
+
+enum MHD_Result response_queue(struct exchange *ex)
+{
+    assert(ex->req.status != 0);
+    if (ex->on_lines != NULL && loop_of(ex)->http->tls != NULL)
+        return upgrade_tls(ex);
+    if (ex->stream_more == NULL) {
+        response_indent(ex);
+        limit_reply(ex);
+        keep_event_source(ex);
     }
-    struct MHD_Response *response = new_response(req);
+    struct MHD_Response *response = new_response(ex);
     if (response == NULL)
         abort();
-    add_headers(req, response);
-    if (req->stream_more == NULL && req->on_lines == NULL)
-        request_forget(req);
-    inflight_set(req, request_memory(req));
-    req->stage = REQUEST_REPLIED;
-    connection_set_deadline(req, req->http->options.reply_timeout_ms);
-    enum MHD_Result ret = MHD_queue_response(req->connection, (unsigned)req->status, response);
+    add_headers(ex, response);
+    if (ex->stream_more == NULL && ex->on_lines == NULL)
+        exchange_forget(ex);
+    inflight_set(ex, exchange_memory(ex));
+    ex->stage = REQUEST_REPLIED;
+    connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
+    enum MHD_Result ret = MHD_queue_response(connection_with(ex)->handle, (unsigned)ex->req.status, response);
     MHD_destroy_response(response);
     return ret;
 }

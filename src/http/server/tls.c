@@ -6,6 +6,7 @@
 
 #include <gnutls/x509.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "base/buf.h"
@@ -82,8 +83,7 @@ static int key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
     return gnutls_pubkey_get_key_id(key, GNUTLS_KEYID_USE_SHA256, ret_id, &size);
 }
 
-static enum err check_match(struct pair *pair, const char *certificate, const char *key,
-                            struct why *why)
+static enum err check_match(struct pair *pair, const char *certificate, const char *key, struct why *why)
 {
     uint8_t theirs[KEY_ID_BYTES] = {0}, ours[KEY_ID_BYTES] = {1};
     gnutls_pubkey_t public = NULL;
@@ -99,19 +99,16 @@ static enum err check_match(struct pair *pair, const char *certificate, const ch
     if (code != 0)
         return refuse(why, key, "the key cannot be used", code);
     if (memcmp(ours, theirs, sizeof(ours)) != 0)
-        return why_set(why, ERR_BAD_CONFIG, "%s is not the key of the certificate in %s", key,
-                       certificate);
+        return why_set(why, ERR_BAD_CONFIG, "%s is not the key of the certificate in %s", key, certificate);
     return OK;
 }
 
-static enum err parse_pair(struct pair *pair, const char *certificate, const char *key,
-                           struct why *why)
+static enum err parse_pair(struct pair *pair, const char *certificate, const char *key, struct why *why)
 {
     gnutls_datum_t certificate_pem = datum_of(&pair->certificate_pem);
     gnutls_datum_t key_pem = datum_of(&pair->key_pem);
     unsigned count = CHAIN_MAX;
-    int code = gnutls_pcert_list_import_x509_raw(pair->chain, &count, &certificate_pem,
-                                                 GNUTLS_X509_FMT_PEM, 0);
+    int code = gnutls_pcert_list_import_x509_raw(pair->chain, &count, &certificate_pem, GNUTLS_X509_FMT_PEM, 0);
     if (code != 0)
         return refuse(why, certificate, "no PEM certificate found, or more than 8", code);
     pair->chain_len = count;
@@ -124,8 +121,7 @@ static enum err parse_pair(struct pair *pair, const char *certificate, const cha
     return err == OK ? read_expiry(pair, certificate, why) : err;
 }
 
-static enum err load_pair(const char *certificate, const char *key, struct pair **ret_pair,
-                          struct why *why)
+static enum err load_pair(const char *certificate, const char *key, struct pair **ret_pair, struct why *why)
 {
     struct pair *pair = alloc_zero(sizeof(*pair));
     list_init(&pair->item);
@@ -164,10 +160,8 @@ enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls
 /* Frees certificates that were replaced before before_ms. */
 static void free_retired(struct tls *tls, uint64_t before_ms)
 {
-    struct list *item = tls->retired.next;
-    while (item != &tls->retired) {
+    LIST_EACH (item, &tls->retired) {
         struct pair *pair = CONTAINER_OF(item, struct pair, item);
-        item = item->next;
         if (pair->retired_ms < before_ms) {
             list_remove(&pair->item);
             pair_free(pair);
@@ -211,8 +205,7 @@ enum err tls_reload(struct tls *tls, struct why *why)
     before->retired_ms = now_ms;
     list_append(&tls->retired, &before->item);
     free_retired(tls, now_ms > RETIRED_MS ? now_ms - RETIRED_MS : 0);
-    log_info("http", "reloaded the certificate", "expiry=%llu",
-             (unsigned long long)fresh->expiry_s);
+    log_info("http", "reloaded the certificate", "expiry=%llu", (unsigned long long)fresh->expiry_s);
     return OK;
 }
 
@@ -231,10 +224,9 @@ void tls_serve(struct tls *tls)
 
 /* The callback has no user argument. It runs on the thread of the connection's loop, which called
  * tls_serve. */
-int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities,
-                     int authorities_count, const gnutls_pk_algorithm_t *algorithms,
-                     int algorithms_count, gnutls_pcert_st **ret_chain, unsigned *ret_chain_len,
-                     gnutls_privkey_t *ret_key)
+int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities, int authorities_count,
+                     const gnutls_pk_algorithm_t *algorithms, int algorithms_count, gnutls_pcert_st **ret_chain,
+                     unsigned *ret_chain_len, gnutls_privkey_t *ret_key)
 {
     (void)session, (void)authorities, (void)authorities_count;
     (void)algorithms, (void)algorithms_count;

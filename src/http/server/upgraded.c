@@ -15,6 +15,7 @@
 #include <microhttpd.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <string.h>
 #include <sys/epoll.h>
 
 #include "http/request/limits.h"
@@ -28,55 +29,50 @@ enum {
 };
 
 /* No command is too large: one long line, and what arrived with its end, of which each byte may need a few. */
-static_assert(HTTP_MESSAGE_MAX_BYTES + 8 * READ_BYTES < HTTP_COMMAND_MAX_BYTES,
-              "lines fit into a command");
+static_assert(HTTP_MESSAGE_MAX_BYTES + 8 * READ_BYTES < HTTP_COMMAND_MAX_BYTES, "lines fit into a command");
 
 static void end_connection(struct connection *connection)
 {
     connection->upgraded.stage = UPGRADED_NONE;
-    connection_set_deadline(&connection->request, 0);
+    connection_set_deadline(&connection->exchange, 0);
+    daemon_mark(connection->daemon);
     if (connection->upgraded.handle != NULL) {
         MHD_upgrade_action(connection->upgraded.handle, MHD_UPGRADE_ACTION_CLOSE);
         return;
     }
     shutdown(connection->fd, SHUT_RDWR);
-    MHD_resume_connection(connection->request.connection);
+    MHD_resume_connection(connection->handle);
 }
 
 void upgraded_start(struct connection *connection, struct MHD_UpgradeResponseHandle *handle,
                     struct gnutls_session_int *session, struct bytes extra)
 {
-    struct request *req = &connection->request;
-    struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
-                                .data.ptr = connection};
+    struct exchange *ex = &connection->exchange;
+    struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET, .data.ptr = connection};
     int one = 1;
-    connection->upgraded = (struct upgraded){.stage = UPGRADED_OPEN,
-                                             .has_own = true,
-                                             .handle = handle,
-                                             .session = session,
-                                             .own = req->arena};
+    connection->upgraded = (struct upgraded){
+        .stage = UPGRADED_OPEN, .has_own = true, .handle = handle, .session = session, .own = ex->req.arena};
     connection->loop->upgraded_count++;
-    arena_init(&req->arena);
-    buf_clear(&req->body_buf);
-    buf_append_bytes(&req->body_buf, extra);
+    arena_init(&ex->req.arena);
+    buf_clear(&ex->body_buf);
+    buf_append_bytes(&ex->body_buf, extra);
     /* The library has switched this off. */
     (void)setsockopt(connection->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    connection_set_deadline(req, req->http->options.idle_timeout_ms);
+    connection_set_deadline(ex, ex->req.http->options.idle_timeout_ms);
     if (epoll_ctl(connection->loop->poll_fd, EPOLL_CTL_ADD, connection->fd, &event) != 0) {
-        log_every(1000, LOG_LEVEL_WARN, "http", "cannot watch a connection", "detail=%s",
-                  strerror(errno));
+        log_every(1000, LOG_LEVEL_WARN, "http", "cannot watch a connection", "detail=%s", strerror(errno));
         end_connection(connection);
     }
 }
 
 void upgraded_done(struct connection *connection)
 {
-    struct request *req = &connection->request;
+    struct exchange *ex = &connection->exchange;
     if (!connection->upgraded.has_own)
         return;
     connection->loop->upgraded_count--;
-    arena_done(&req->arena);
-    req->arena = connection->upgraded.own;
+    arena_done(&ex->req.arena);
+    ex->req.arena = connection->upgraded.own;
     connection->upgraded = (struct upgraded){.stage = UPGRADED_NONE};
 }
 
@@ -107,15 +103,14 @@ static ssize_t write_socket(struct connection *connection, const void *data, siz
 /* Returns whether the client has taken all answers. */
 static bool write_answers(struct connection *connection)
 {
-    struct request *req = &connection->request;
-    while (req->streamed < req->out.len) {
-        ssize_t len =
-            write_socket(connection, req->out.data + req->streamed, req->out.len - req->streamed);
+    struct exchange *ex = &connection->exchange;
+    while (ex->streamed < ex->req.out.len) {
+        ssize_t len = write_socket(connection, ex->req.out.data + ex->streamed, ex->req.out.len - ex->streamed);
         if (len < 0 && errno != EAGAIN)
             end_connection(connection);
         if (len < 0)
             return false;
-        response_count_sent(req, (size_t)len);
+        response_count_sent(ex, (size_t)len);
     }
     return true;
 }
@@ -127,7 +122,7 @@ static void drop_input(struct connection *connection)
     ssize_t len;
     do
         len = read_socket(connection, trash, sizeof(trash));
-    while (len > 0 && !request_is_late(&connection->request));
+    while (len > 0 && !request_is_late(&connection->exchange.req));
     if (len >= 0 || errno != EAGAIN)
         end_connection(connection);
 }
@@ -138,7 +133,7 @@ static void linger(struct connection *connection)
         (void)gnutls_bye(connection->upgraded.session, GNUTLS_SHUT_WR);
     shutdown(connection->fd, SHUT_WR);
     connection->upgraded.stage = UPGRADED_LINGERS;
-    connection_set_deadline(&connection->request, LINGER_MS);
+    connection_set_deadline(&connection->exchange, LINGER_MS);
     drop_input(connection);
 }
 
@@ -147,64 +142,64 @@ static void linger(struct connection *connection)
 static void forget_lines(struct connection *connection)
 {
     struct upgraded *upgraded = &connection->upgraded;
-    struct request *req = &connection->request;
-    struct buf *in = &req->body_buf;
-    buf_clear(&req->out);
-    req->streamed = 0;
+    struct exchange *ex = &connection->exchange;
+    struct buf *in = &ex->body_buf;
+    buf_clear(&ex->req.out);
+    ex->streamed = 0;
     if (upgraded->taken == 0)
         return;
     in->len -= upgraded->taken;
     memmove(in->data, in->data + upgraded->taken, in->len);
     upgraded->taken = upgraded->searched = 0;
-    if (req->arena.used > HTTP_KEPT_BYTES)
-        arena_done(&req->arena);
+    if (ex->req.arena.used > HTTP_KEPT_BYTES)
+        arena_done(&ex->req.arena);
     else
-        arena_clear(&req->arena);
+        arena_clear(&ex->req.arena);
 }
 
 /* Releases the memory after the beginning of a line. Otherwise streams that wait within a line could take all memory that
  * they need to read the rest. */
-static void shrink_input(struct request *req)
+static void shrink_input(struct exchange *ex)
 {
     struct buf in = BUF_INIT;
-    if (req->body_buf.capacity <= req->body_buf.len + HTTP_KEPT_BYTES)
+    if (ex->body_buf.capacity <= ex->body_buf.len + HTTP_KEPT_BYTES)
         return;
-    buf_append_bytes(&in, buf_bytes(&req->body_buf));
-    buf_done(&req->body_buf);
-    req->body_buf = in;
+    buf_append_bytes(&in, buf_bytes(&ex->body_buf));
+    buf_done(&ex->body_buf);
+    ex->body_buf = in;
 }
 
 /* Between messages, a stream needs little memory, and may be quiet for longer than within a line. */
-static void become_quiet(struct request *req)
+static void become_quiet(struct exchange *ex)
 {
-    if (req->out.capacity > HTTP_KEPT_BYTES)
-        buf_done(&req->out);
-    if (req->body_buf.len > 0) {
-        shrink_input(req);
+    if (ex->req.out.capacity > HTTP_KEPT_BYTES)
+        buf_done(&ex->req.out);
+    if (ex->body_buf.len > 0) {
+        shrink_input(ex);
         return;
     }
-    buf_done(&req->body_buf);
-    connection_set_deadline(req, req->http->options.idle_timeout_ms);
+    buf_done(&ex->body_buf);
+    connection_set_deadline(ex, ex->req.http->options.idle_timeout_ms);
 }
 
 /* Returns whether something has arrived, or the end. */
 static bool read_input(struct connection *connection)
 {
-    struct request *req = &connection->request;
-    struct buf *in = &req->body_buf;
+    struct exchange *ex = &connection->exchange;
+    struct buf *in = &ex->body_buf;
     buf_reserve(in, READ_BYTES);
     ssize_t len = read_socket(connection, in->data + in->len, READ_BYTES);
     bool is_empty = len < 0 && errno == EAGAIN;
     if (is_empty) {
-        become_quiet(req);
+        become_quiet(ex);
     } else if (len <= 0) {
         connection->upgraded.has_ended = true;
     } else {
         in->len += (size_t)len;
-        stats_add(&connection->loop->stats.received_bytes, (uint64_t)len);
-        connection_extend_deadline(req, (uint64_t)len, req->http->options.body_timeout_ms);
+        stats_add(&connection->loop->stats->received_bytes, (uint64_t)len);
+        connection_extend_deadline(ex, (uint64_t)len, ex->req.http->options.body_timeout_ms);
     }
-    inflight_set(req, request_memory(req));
+    inflight_set(ex, exchange_memory(ex));
     return !is_empty;
 }
 
@@ -213,11 +208,11 @@ static bool read_input(struct connection *connection)
 static struct bytes find_lines(struct connection *connection, bool *ret_is_too_long)
 {
     struct upgraded *upgraded = &connection->upgraded;
-    const struct buf *in = &connection->request.body_buf;
-    uint64_t max = HTTP_TUNED(connection->request.http, max_body_bytes);
+    const struct buf *in = &connection->exchange.body_buf;
+    uint64_t max = HTTP_TUNED(connection->exchange.req.http, max_body_bytes);
     size_t len = 0;
     for (int i = 0; i < HTTP_BATCH_MAX_MESSAGES && len < in->len; i++) {
-        size_t from = upgraded->searched > len ? upgraded->searched : len;
+        size_t from = MAX(upgraded->searched, len);
         const uint8_t *found = memchr(in->data + from, '\n', in->len - from);
         size_t end = found == NULL ? in->len : (size_t)(found - in->data);
         *ret_is_too_long = len == 0 && end > max;
@@ -236,73 +231,73 @@ static struct bytes find_lines(struct connection *connection, bool *ret_is_too_l
 /* The token may have been revoked. A new check copies the grants, which must outlive the lines. */
 static enum err check_access(struct connection *connection, struct why *why)
 {
-    struct request *req = &connection->request;
-    if (!access_is_outdated(req))
+    struct exchange *ex = &connection->exchange;
+    if (!access_is_outdated(&ex->req))
         return OK;
-    struct arena lines = req->arena;
-    req->arena = connection->upgraded.own;
-    enum err err = access_check_again(req, why);
-    connection->upgraded.own = req->arena;
-    req->arena = lines;
+    struct arena lines = ex->req.arena;
+    ex->req.arena = connection->upgraded.own;
+    enum err err = access_check_again(&ex->req, why);
+    connection->upgraded.own = ex->req.arena;
+    ex->req.arena = lines;
     return err;
 }
 
-/* Sets req->early if the server must end the stream. */
+/* Sets ex->req.early if the server must end the stream. */
 static enum err check(struct connection *connection, bool is_too_long)
 {
-    struct request *req = &connection->request;
-    req->early = check_access(connection, &req->early_why);
-    if (req->early == OK && http_is_stopping(req->http))
-        req->early = why_set(&req->early_why, ERR_DRAINING, "the server is stopping");
-    if (req->early == OK && is_too_long)
-        req->early = why_set(&req->early_why, ERR_TOO_LARGE,
-                             "the line is too long: 'http.max_body_bytes' is %llu",
-                             (unsigned long long)HTTP_TUNED(req->http, max_body_bytes));
-    return req->early;
+    struct exchange *ex = &connection->exchange;
+    ex->req.early = check_access(connection, &ex->req.early_why);
+    if (ex->req.early == OK && http_is_stopping(ex->req.http))
+        ex->req.early = why_set(&ex->req.early_why, ERR_DRAINING, "the server is stopping");
+    if (ex->req.early == OK && is_too_long)
+        ex->req.early =
+            why_set(&ex->req.early_why, ERR_TOO_LARGE, "the line is too long: 'http.max_body_bytes' is %llu",
+                    (unsigned long long)HTTP_TUNED(ex->req.http, max_body_bytes));
+    return ex->req.early;
 }
 
 /* Gives the lines to the handler. Returns whether it has answered them. */
 static bool run_handler(struct connection *connection, struct bytes lines)
 {
-    struct request *req = &connection->request;
-    req->body = lines;
+    struct exchange *ex = &connection->exchange;
+    ex->req.body = lines;
     connection->upgraded.taken = lines.len;
     connection->upgraded.is_last = lines.len == 0;
-    req->timed_from_ms = connection->loop->now_ms;
-    req->waits = false;
-    connection_set_deadline(req, 0);
-    req->on_lines(req);
-    inflight_set(req, request_memory(req));
-    if (!req->waits) {
-        connection_set_deadline(req, req->http->options.reply_timeout_ms);
+    ex->req.timed_from_ms = connection->loop->now_ms;
+    ex->waits = false;
+    connection_set_deadline(ex, 0);
+    ex->on_lines(&ex->req);
+    inflight_set(ex, exchange_memory(ex));
+    if (!ex->waits) {
+        connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
         return true;
     }
     connection->upgraded.stage = UPGRADED_BUSY;
-    req->together = connection->loop->streams;
-    connection->loop->streams = req;
+    ex->req.together = connection->loop->streams;
+    connection->loop->streams = &ex->req;
     return false;
 }
 
 static void pause_until(struct connection *connection, uint64_t wake_ms)
 {
     connection->upgraded.stage = UPGRADED_BUSY;
-    connection->request.wake_ms = wake_ms;
-    list_append(&connection->loop->sleepers, &connection->request.wake_link);
+    connection->exchange.wake_ms = wake_ms;
+    list_append(&connection->loop->sleepers, &connection->exchange.wake_link);
 }
 
 /* Returns whether the stream may read more. Lines that were read are always sent, or streams could wait for each other's
  * memory. One that waits within a line has a deadline. */
 static bool has_memory(struct connection *connection)
 {
-    struct request *req = &connection->request;
+    struct exchange *ex = &connection->exchange;
     struct why why;
-    uint64_t wanted = req->body_buf.len + READ_BYTES, max = HTTP_TUNED(req->http, max_body_bytes);
-    if (inflight_take(req, wanted < max ? wanted : max, &why) == OK)
+    uint64_t wanted = ex->body_buf.len + READ_BYTES, max = HTTP_TUNED(ex->req.http, max_body_bytes);
+    if (inflight_take(ex, MIN(wanted, max), &why) == OK)
         return true;
-    if (req->body_buf.len == 0)
-        connection_set_deadline(req, 0);
-    shrink_input(req);
-    inflight_set(req, request_memory(req));
+    if (ex->body_buf.len == 0)
+        connection_set_deadline(ex, 0);
+    shrink_input(ex);
+    inflight_set(ex, exchange_memory(ex));
     pause_until(connection, connection->loop->now_ms + HTTP_MEMORY_PAUSE_MS);
     return false;
 }
@@ -318,7 +313,7 @@ static void go_on(struct connection *connection)
             return;
         }
         forget_lines(connection);
-        if (request_is_late(&connection->request)) {
+        if (request_is_late(&connection->exchange.req)) {
             pause_until(connection, 1); /* in the next turn */
             return;
         }
@@ -346,12 +341,12 @@ void upgraded_on_ready(struct connection *connection)
 
 void upgraded_resume(struct connection *connection)
 {
-    struct request *req = &connection->request;
-    if (req->waits) { /* for calls */
-        req->waits = false;
-        req->next(req);
-        inflight_set(req, request_memory(req));
-        connection_set_deadline(req, req->http->options.reply_timeout_ms);
+    struct exchange *ex = &connection->exchange;
+    if (ex->waits) { /* for calls */
+        ex->waits = false;
+        ex->next(&ex->req);
+        inflight_set(ex, exchange_memory(ex));
+        connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
     }
     go_on(connection);
 }
@@ -359,21 +354,20 @@ void upgraded_resume(struct connection *connection)
 void upgraded_check(struct connection *connection)
 {
     struct upgraded *upgraded = &connection->upgraded;
-    struct request *req = &connection->request;
-    bool is_late =
-        connection->deadline_ms != 0 && connection->loop->now_ms >= connection->deadline_ms;
-    bool is_quiet = upgraded->stage == UPGRADED_OPEN && req->out.len == 0 && req->body_buf.len == 0;
-    if (upgraded->stage != UPGRADED_BUSY && atomic_load(&req->http->must_end))
+    struct exchange *ex = &connection->exchange;
+    bool is_late = connection->deadline_ms != 0 && connection->loop->now_ms >= connection->deadline_ms;
+    bool is_quiet = upgraded->stage == UPGRADED_OPEN && ex->req.out.len == 0 && ex->body_buf.len == 0;
+    if (upgraded->stage != UPGRADED_BUSY && atomic_load(&loop_of(ex)->http->must_end))
         is_late = true; /* no time is left for the client */
     if (is_late && !is_quiet) {
-        list_remove(&req->wake_link); /* if it waits for memory */
-        stats_add(&connection->loop->stats.timeouts, upgraded->stage != UPGRADED_LINGERS);
+        list_remove(&ex->wake_link); /* if it waits for memory */
+        stats_add(&connection->loop->stats->timeouts, upgraded->stage != UPGRADED_LINGERS);
         end_connection(connection);
         return;
     }
     if (upgraded->stage != UPGRADED_OPEN)
         return;
     upgraded->has_ended |= is_late;
-    if (upgraded->has_ended || http_is_stopping(req->http) || access_is_outdated(req))
+    if (upgraded->has_ended || http_is_stopping(ex->req.http) || access_is_outdated(&ex->req))
         go_on(connection);
 }

@@ -1,71 +1,246 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Long polls and tails that wait for new entries in a slot, or for a change of their token. After the node has applied an entry in
- * any slot, the loop walks its list and compares one number per request. The interval between walks
- * grows with the length of the list, which limits the cost of many readers on a busy slot. */
+/* Readers wait for topics: a channel, or any entry of a slot. When the node has applied entries, its thread looks up
+ * their channels here, and wakes the loop only if a reader waits for one of them. So idle readers cost a send nothing
+ * but this lookup. If the node cannot tell the channels, all readers of the slot are woken. */
 #include "http/server/watch.h"
 
+#include <stdlib.h>
+
+#include "base/alloc.h"
 #include "http/request/access.h"
 
-enum { WALK_LEAST_MS = 2, WALKED_PER_MS = 10, WALK_MOST_MS = 50 };
+enum {
+    NEWS_EVERY_MS = 2,      /* the readers of a busy channel get several messages at once */
+    DEADLINES_EVERY_MS = 20 /* the loop does not wake up for each of them */
+};
 
-void watch_init(struct watch *watch)
+struct topic {
+    uint64_t key;
+    struct list link; /* in watch->slots */
+    struct list waiters;
+};
+
+/* One interest of a waiting reader. */
+struct waiter {
+    struct list link;
+    struct topic *topic;
+    struct exchange *ex;
+    uint64_t index;
+};
+
+struct lookup {
+    struct watch *watch;
+    uint32_t slot;
+};
+
+static uint64_t key_of(uint32_t slot, uint64_t channel)
 {
-    list_init(&watch->readers);
+    return channel * SLOTS_MAX + slot;
 }
 
-void watch_add(struct watch *watch, struct request *req)
+void watch_init(struct watch *watch, struct http_shared *http)
 {
-    list_append(&watch->readers, &req->wake_link);
-    atomic_fetch_add(&watch->count, 1);
-    /* Nothing was reported between the request's read and now. */
-    atomic_store(&watch->has_news, true);
+    uint32_t slot_count = node_slot_count(http_node(http));
+    watch->http = http;
+    list_init(&watch->readers);
+    heap_init(&watch->deadlines);
+    mutex_init(&watch->lock);
+    watch->topics = map_new();
+    watch->slots = alloc_array(slot_count, sizeof(*watch->slots));
+    for (uint32_t i = 0; i < slot_count; i++)
+        list_init(&watch->slots[i]);
+    list_init(&watch->due);
+}
+
+void watch_done(struct watch *watch)
+{
+    assert(watch_is_empty(watch));
+    heap_done(&watch->deadlines);
+    mutex_done(&watch->lock);
+    map_free(watch->topics, NULL);
+    free(watch->slots);
 }
 
 bool watch_is_empty(const struct watch *watch)
 {
-    return watch->readers.next == &watch->readers;
+    return list_is_empty(&watch->readers);
 }
 
-bool watch_notify(struct watch *watch)
+/* ---- with the lock --------------------------------------------------------------------------- */
+static void make_due(struct watch *watch, struct exchange *ex)
 {
-    if (atomic_load(&watch->count) == 0)
-        return false;
-    return !atomic_exchange(&watch->has_news, true);
+    if (list_is_empty(&ex->due_link))
+        list_append(&watch->due, &ex->due_link);
+    atomic_store(&watch->has_due, true);
 }
 
-/* Returns the time of the next walk. */
+static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
+{
+    if (topic == NULL)
+        return;
+    LIST_EACH (item, &topic->waiters) {
+        struct waiter *waiter = CONTAINER_OF(item, struct waiter, link);
+        if (waiter->index < index)
+            make_due(watch, waiter->ex);
+    }
+}
+
+static void wake_channel(void *arg, uint64_t channel, uint64_t index)
+{
+    struct lookup *lookup = arg;
+    wake_topic(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
+}
+
+static void wake_slot(struct watch *watch, struct node_news news)
+{
+    struct lookup lookup = {watch, news.slot};
+    if (list_is_empty(&watch->slots[news.slot]))
+        return;
+    wake_channel(&lookup, 0, news.through);
+    if (node_visit_changed(http_node(watch->http), news, wake_channel, &lookup))
+        return;
+    LIST_EACH (item, &watch->slots[news.slot])
+        wake_topic(watch, CONTAINER_OF(item, struct topic, link), news.through);
+}
+
+static void add_waiter(struct watch *watch, struct waiter *waiter, const struct request_interest *interest)
+{
+    uint64_t key = key_of(interest->slot, interest->channel);
+    struct topic *topic = map_find_u64(watch->topics, key);
+    if (topic == NULL) {
+        topic = alloc(sizeof(*topic));
+        topic->key = key;
+        list_init(&topic->waiters);
+        list_append(&watch->slots[interest->slot], &topic->link);
+        map_put_u64(watch->topics, key, topic);
+    }
+    waiter->topic = topic;
+    waiter->index = interest->index;
+    list_append(&topic->waiters, &waiter->link);
+}
+
+static void remove_waiter(struct watch *watch, struct waiter *waiter)
+{
+    struct topic *topic = waiter->topic;
+    list_remove(&waiter->link);
+    if (!list_is_empty(&topic->waiters))
+        return;
+    list_remove(&topic->link);
+    map_remove_u64(watch->topics, topic->key);
+    free(topic);
+}
+
+/* ---- without it ------------------------------------------------------------------------------ */
+bool watch_notify(struct watch *watch, const struct node_news *news, uint32_t count)
+{
+    mutex_lock(&watch->lock);
+    bool had_due = atomic_load(&watch->has_due);
+    for (uint32_t i = 0; i < count; i++)
+        wake_slot(watch, news[i]);
+    bool must_wake = !had_due && atomic_load(&watch->has_due);
+    mutex_unlock(&watch->lock);
+    return must_wake;
+}
+
+void watch_hurry(struct watch *watch, struct exchange *ex)
+{
+    mutex_lock(&watch->lock);
+    make_due(watch, ex);
+    mutex_unlock(&watch->lock);
+}
+
+/* Clears the hash at arg if it is that of the channel. */
+static void strike_out(void *arg, uint64_t channel, uint64_t index)
+{
+    uint64_t *wanted = arg;
+    (void)index;
+    if (*wanted == channel)
+        *wanted = 0;
+}
+
+/* Whether the node may have reported a change between the reader's read and now. */
+static bool has_missed(struct node *node, const struct request_interest *interest)
+{
+    struct node_news news = {interest->slot, interest->index, node_applied_index(node, interest->slot)};
+    uint64_t wanted = interest->channel;
+    return news.through > news.after && (!node_visit_changed(node, news, strike_out, &wanted) || wanted == 0);
+}
+
+void watch_add(struct watch *watch, struct exchange *ex)
+{
+    list_append(&watch->readers, &ex->wake_link);
+    heap_push(&watch->deadlines, &ex->deadline, ex->wake_ms);
+    ex->waiters = ex->interests_count == 0 ? NULL : alloc_array(ex->interests_count, sizeof(*ex->waiters));
+    mutex_lock(&watch->lock);
+    list_init(&ex->due_link);
+    for (uint32_t i = 0; i < ex->interests_count; i++) {
+        ex->waiters[i].ex = ex;
+        add_waiter(watch, &ex->waiters[i], &ex->interests[i]);
+    }
+    mutex_unlock(&watch->lock);
+    bool is_due = access_is_outdated(&ex->req);
+    for (uint32_t i = 0; i < ex->interests_count && !is_due; i++)
+        is_due = has_missed(http_node(watch->http), &ex->interests[i]);
+    if (is_due)
+        watch_hurry(watch, ex);
+}
+
+static void end_wait(struct watch *watch, struct exchange *ex, void (*on_due)(struct exchange *ex))
+{
+    mutex_lock(&watch->lock);
+    list_remove(&ex->due_link);
+    for (uint32_t i = 0; i < ex->interests_count; i++)
+        remove_waiter(watch, &ex->waiters[i]);
+    mutex_unlock(&watch->lock);
+    free(ex->waiters);
+    ex->waiters = NULL;
+    list_remove(&ex->wake_link);
+    heap_remove(&watch->deadlines, &ex->deadline);
+    on_due(ex);
+}
+
+static struct exchange *first_due(struct watch *watch)
+{
+    mutex_lock(&watch->lock);
+    struct list *first = list_first(&watch->due);
+    atomic_store(&watch->has_due, first != NULL);
+    mutex_unlock(&watch->lock);
+    return first == NULL ? NULL : CONTAINER_OF(first, struct exchange, due_link);
+}
+
+/* Returns the time of the next walk; 0: none. */
 static uint64_t due_ms(struct watch *watch)
 {
-    if (!atomic_load(&watch->has_news))
-        return watch->walked_ms + WALK_MOST_MS;
-    uint64_t pause_ms = atomic_load(&watch->count) / WALKED_PER_MS;
-    return watch->walked_ms + (pause_ms < WALK_LEAST_MS ? WALK_LEAST_MS : pause_ms);
+    const struct heap_node *first = heap_peek(&watch->deadlines);
+    if (first == NULL)
+        return 0;
+    return atomic_load(&watch->has_due) ? watch->walked_ms + NEWS_EVERY_MS
+                                        : MAX(first->key, watch->walked_ms + DEADLINES_EVERY_MS);
 }
 
 uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms)
 {
-    if (watch_is_empty(watch))
-        return next_ms;
     uint64_t due = due_ms(watch);
-    return next_ms == 0 || due < next_ms ? due : next_ms;
+    return next_ms == 0 || (due != 0 && due < next_ms) ? due : next_ms;
 }
 
-void watch_walk(struct watch *watch, uint64_t now_ms, bool is_stopping,
-                void (*on_due)(struct request *req))
+void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex))
 {
-    if (watch_is_empty(watch) || (now_ms < due_ms(watch) && !is_stopping))
+    unsigned tokens_version = atomic_load(&watch->http->access->version);
+    bool is_stopping = http_is_stopping(watch->http);
+    if (is_stopping || tokens_version != watch->tokens_version) {
+        watch->tokens_version = tokens_version;
+        LIST_EACH (item, &watch->readers) {
+            struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
+            if (is_stopping || access_is_outdated(&ex->req))
+                end_wait(watch, ex, on_due);
+        }
+    }
+    if (watch_is_empty(watch) || now_ms < due_ms(watch))
         return;
     watch->walked_ms = now_ms;
-    atomic_store(&watch->has_news, false);
-    struct list *item = watch->readers.next;
-    while (item != &watch->readers) {
-        struct request *req = CONTAINER_OF(item, struct request, wake_link);
-        item = item->next;
-        if (!is_stopping && now_ms < req->wake_ms && !access_is_outdated(req) &&
-            node_applied_index(http_node(req->http), req->slot) <= req->watched_index)
-            continue;
-        list_remove(&req->wake_link);
-        atomic_fetch_sub(&watch->count, 1);
-        on_due(req);
-    }
+    for (struct heap_node *first; (first = heap_peek(&watch->deadlines)) != NULL && first->key <= now_ms;)
+        end_wait(watch, CONTAINER_OF(first, struct exchange, deadline), on_due);
+    for (struct exchange *ex; (ex = first_due(watch)) != NULL;)
+        end_wait(watch, ex, on_due);
 }

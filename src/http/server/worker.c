@@ -10,18 +10,18 @@ enum {
     WAITS_MOST_MS = 200 /* no other request overtakes one that has waited for longer */
 };
 
-static struct request *request_at(struct list *item)
+static struct exchange *request_at(struct list *item)
 {
-    return CONTAINER_OF(item, struct request, wake_link);
+    return CONTAINER_OF(item, struct exchange, wake_link);
 }
 
-static uint64_t size_of(const struct request *req)
+static uint64_t size_of(const struct exchange *ex)
 {
-    return req->stream_more != NULL ? UINT64_MAX : req->body.len;
+    return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
 /* Returns NULL when the thread must end. */
-static struct request *take(struct worker *worker)
+static struct exchange *take(struct worker *worker)
 {
     struct list *first;
     mutex_lock(&worker->lock);
@@ -36,13 +36,13 @@ static struct request *take(struct worker *worker)
 static void serve(void *arg)
 {
     struct worker *worker = arg;
-    struct request *req;
+    struct exchange *ex;
     thread_lower_priority(NICE);
-    while ((req = take(worker)) != NULL)
-        worker->run(req);
+    while ((ex = take(worker)) != NULL)
+        worker->run(ex);
 }
 
-void worker_init(struct worker *worker, request_handler *run)
+void worker_init(struct worker *worker, void (*run)(struct exchange *ex))
 {
     mutex_init(&worker->lock);
     cond_init(&worker->changed);
@@ -50,12 +50,13 @@ void worker_init(struct worker *worker, request_handler *run)
     worker->run = run;
 }
 
-enum err worker_start(struct worker *worker, uint32_t loops_count)
+enum err worker_start(struct worker *worker, const char *kind, uint32_t count)
 {
+    assert(count <= WORKER_THREADS_MAX);
     enum err err = OK;
-    for (uint32_t i = 0; err == OK && i < (loops_count + 1) / 2; i++) {
+    for (uint32_t i = 0; err == OK && i < count; i++) {
         char name[THREAD_NAME_SIZE];
-        snprintf(name, sizeof(name), "work-%u", i);
+        snprintf(name, sizeof(name), "%s-%u", kind, i);
         err = thread_start(&worker->threads[i], name, serve, worker);
     }
     return err;
@@ -74,15 +75,15 @@ void worker_stop(struct worker *worker)
     mutex_done(&worker->lock);
 }
 
-void worker_push(struct worker *worker, struct request *req)
+void worker_push(struct worker *worker, struct exchange *ex)
 {
     mutex_lock(&worker->lock);
-    req->away_ms = clock_mono_ms();
+    ex->away_ms = clock_mono_ms();
     struct list *before = worker->requests.previous;
-    while (before != &worker->requests && size_of(request_at(before)) > size_of(req) &&
-           req->away_ms - request_at(before)->away_ms < WAITS_MOST_MS)
+    while (before != &worker->requests && size_of(request_at(before)) > size_of(ex) &&
+           ex->away_ms - request_at(before)->away_ms < WAITS_MOST_MS)
         before = before->previous;
-    list_append(before->next, &req->wake_link);
+    list_append(before->next, &ex->wake_link);
     cond_signal(&worker->changed);
     mutex_unlock(&worker->lock);
 }

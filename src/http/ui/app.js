@@ -12,7 +12,7 @@ const MINUTE = 31; // samples of the metrics
 const $ = (id) => document.getElementById(id);
 const state = {
   view: "overview", words: [], paused: false, timer: 0, // words: of the address, after the view
-  cluster: null, slots: [], alarms: [], updated: 0, problem: null, isLocal: false,
+  cluster: null, slots: [], alarms: [], updated: 0, problem: null, isLocal: false, asksConsumers: false,
   samples: [], history: {}, sent: new Map(),
 };
 
@@ -224,7 +224,7 @@ const SLOT_STATES = {
 
 function slotState(slot) {
   if (slot.leader === 0) return "bad";
-  if (slot.undecided || slot.replica_state === "diverged" || slot.replica_state === "quarantined" ||
+  if (slot.undecided || slot.replica_state === "quarantined" ||
       slot.replicas.some((r) => r.checked === "diverged")) return "odd";
   if (slot.view !== "leader") return "none";
   if (slot.replicas.some((r) => r.state === "down")) return "warn";
@@ -454,7 +454,27 @@ function filesText() {
     plural(messages, "deleted message") + (size === undefined ? "" : " (" + bytes(size) + ")")) + ", which it removes by erasure.deadline.";
 }
 
+// It needs a leader in every slot, so the view does not wait for it.
+async function drawConsumers() {
+  if (state.asksConsumers) return;
+  state.asksConsumers = true;
+  try {
+    const { consumers } = await ask("/v1/consumers");
+    fill("consumers", table([
+      { name: "Consumer", of: (c) => c.name },
+      { name: "Channels", of: (c) => (c.channel_type ?? "*") + "/" + (c.channel_prefix ?? "") + "*" },
+      { name: "Deletes", of: (c) => c.state === "pending" ? "pending for " + ago(c.lag_ms) : "confirmed" },
+      { name: "Last update (UTC)", of: (c) => time(c.updated_at) },
+    ], consumers, "No consumers."));
+  } catch (problem) {
+    fill("consumers", empty(problem.message));
+  } finally {
+    state.asksConsumers = false;
+  }
+}
+
 async function drawDeletes() {
+  drawConsumers();
   const found = await newestDeletes(), nodes = state.cluster.nodes;
   const slots = new Map(state.slots.map((slot) => [slot.slot, slot]));
   const shown = found.deletes.slice(0, DELETES_SHOWN).map((record) =>

@@ -11,20 +11,14 @@ enum { WUKONG_PERSON = 1, WUKONG_DEFAULT_LIMIT = 100, WUKONG_MAX_LIMIT = 10000 }
 
 /* Parses the body to a depth of two levels. Errors: ERR_BAD_JSON, ERR_TOO_LARGE */
 MUST_USE enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why *why);
-/* Read a member. *ret keeps its value if the member is absent or null. Errors: ERR_BAD_PARAMETER */
-MUST_USE enum err wukong_number(const struct jvalue *object, const char *name, uint64_t max,
-                                uint64_t *ret, struct why *why);
-MUST_USE enum err wukong_text(const struct jvalue *object, const char *name, size_t max,
-                              struct bytes *ret, struct why *why);
 /* Returns the id under which a channel is stored. For a conversation of two persons it is
  * "uid1@uid2", with the uid that has the larger CRC-32 first, so that both get the same id.
  * Otherwise, or if uid is empty, it is id itself. The result is in arena or borrowed. */
-struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id,
-                               struct arena *arena);
+struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena);
 /* Sets req->channel and req->slot from the members channel_id, channel_type and uid_name.
  * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
-MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object,
-                                 const char *uid_name, struct why *why);
+MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_name,
+                                 struct why *why);
 /* The same from the query. */
 MUST_USE enum err wukong_channel_of_query(struct request *req, struct why *why);
 void wukong_write_message(struct request *req, const struct msg_message *message);

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* WuKongIM's routes about the cluster, with the fields that apply to Lethe. */
 #include <stdlib.h>
+#include <string.h>
 
+#include "http/request/json_fields.h"
 #include "http/wukong/handlers.h"
-#include "http/http.h"
-#include "text/jwrite.h"
+#include "text/jtree.h"
 #include "http/request/reply.h"
 #include "http/wukong/wukong.h"
-#include "text/number.h"
 
 void wukong_health_run(struct request *req)
 {
@@ -20,69 +20,47 @@ void wukong_health_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    buf_append_string(&req->out, "{\"status\":\"ok\"}");
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"status", jtree_text("ok")}));
 }
 
-/* {"total":N,"data":[ */
-static void begin_list(struct buf *out, uint64_t total)
+static void reply_list_take(struct request *req, uint64_t total, json_t *data)
 {
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "total", total);
-    buf_append_string(out, ",\"data\":[");
+    reply_json_take(req, 200, JTREE_OBJECT({"total", jtree_u64(total)}, {"data", data}));
 }
 
 void wukong_nodes_run(struct request *req)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    struct buf *out = &req->out;
+    json_t *data = json_array();
     node_get_cluster(http_node(req->http), cluster);
-    begin_list(out, cluster->peers_count);
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
         const struct node_peer *peer = &cluster->peers[i];
-        buf_append_string(out, i == 0 ? "{" : ",{");
-        jwrite_member_u64(out, "id", peer->id);
-        jwrite_member_text(out, "cluster_addr", peer->address);
-        jwrite_member_text(out, "api_server_addr", peer->http_address);
-        jwrite_member_u64(out, "online", peer->up);
-        jwrite_member_u64(out, "slot_count", peer->slots);
-        jwrite_member_u64(out, "slot_leader_count", peer->leaders);
-        jwrite_member_text(out, "app_version", peer->version);
-        buf_put_u8(out, '}');
+        json_t *json =
+            JTREE_OBJECT({"id", jtree_u64(peer->id)}, {"cluster_addr", jtree_text(peer->address)},
+                         {"api_server_addr", jtree_text(peer->http_address)}, {"online", jtree_u64(peer->up)},
+                         {"slot_count", jtree_u64(peer->slots)}, {"slot_leader_count", jtree_u64(peer->leaders)},
+                         {"app_version", jtree_text(peer->version)});
+        json_array_append_new(data, json);
     }
-    buf_append_string(out, "]}");
-    reply_send(req, 200, MEDIA_JSON);
+    reply_list_take(req, cluster->peers_count, data);
 }
 
-static void write_slot(struct buf *out, const struct node_slot *slot)
+static json_t *slot_json(const struct node_slot *slot)
 {
-    jwrite_comma(out);
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "id", slot->slot);
-    jwrite_member_u64(out, "leader_id", slot->leader);
-    jwrite_member_u64(out, "term", slot->term);
-    jwrite_key(out, "replicas");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < slot->voters_count; i++) {
-        jwrite_comma(out);
-        jwrite_u64(out, slot->voters[i]);
-    }
-    buf_put_u8(out, ']');
-    jwrite_member_u64(out, "log_index", slot->last_index);
-    buf_put_u8(out, '}');
+    return JTREE_OBJECT({"id", jtree_u64(slot->slot)}, {"leader_id", jtree_u64(slot->leader)},
+                        {"term", jtree_u64(slot->term)}, {"replicas", jtree_u64s(slot->voters, slot->voters_count)},
+                        {"log_index", jtree_u64(slot->last_index)});
 }
 
 void wukong_slots_run(struct request *req)
 {
     struct node *node = http_node(req->http);
     struct node_slot *slot = arena_alloc(&req->arena, sizeof(*slot));
-    begin_list(&req->out, node_slot_count(node));
-    for (uint32_t i = 0; i < node_slot_count(node); i++) {
+    json_t *data = json_array();
+    for (uint32_t i = 0; i < node_slot_count(node); i++)
         if (node_get_slot(node, i, slot))
-            write_slot(&req->out, slot);
-    }
-    buf_append_string(&req->out, "]}");
-    reply_send(req, 200, MEDIA_JSON);
+            json_array_append_new(data, slot_json(slot));
+    reply_list_take(req, node_slot_count(node), data);
 }
 
 static void replicas_read(struct request *req)
@@ -90,28 +68,22 @@ static void replicas_read(struct request *req)
     if (reply_calls_error(req))
         return;
     struct node_admin *members = req->call.admin;
-    struct buf *out = &req->out;
-    begin_list(out, members->items_count);
+    json_t *data = json_array();
     for (uint32_t i = 0; i < members->items_count; i++) {
         const struct node_admin_item *item = &members->items[i];
-        buf_append_string(out, i == 0 ? "{" : ",{");
-        jwrite_member_u64(out, "replica_id", item->node);
-        jwrite_member_u64(out, "leader_id", req->call.leader);
-        jwrite_member_text(out, "role_format",
-                           item->node == req->call.leader ? "leader" : "follower");
-        jwrite_member_u64(out, "running", strcmp(item->skipped_reason, "node_down") != 0);
-        jwrite_member_known(out, "applied_index", !item->unheard, item->applied);
-        buf_put_u8(out, '}');
+        json_t *json = JTREE_OBJECT({"replica_id", jtree_u64(item->node)}, {"leader_id", jtree_u64(req->call.leader)},
+                                    {"role_format", jtree_text(item->node == req->call.leader ? "leader" : "follower")},
+                                    {"running", jtree_u64(strcmp(item->skipped_reason, "node_down") != 0)},
+                                    {"applied_index", jtree_known(!item->unheard, item->applied)});
+        json_array_append_new(data, json);
     }
-    buf_append_string(out, "]}");
+    reply_list_take(req, members->items_count, data);
     free(members);
-    reply_send(req, 200, MEDIA_JSON);
 }
 
 void wukong_replicas_run(struct request *req)
 {
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_REPLICAS;
+    request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
     request_wait_calls(req, &req->call, 1, replicas_read);
 }
 
@@ -120,8 +92,7 @@ static void migrate_done(struct request *req)
 {
     if (reply_calls_error(req))
         return;
-    buf_append_string(&req->out, "{\"status\":200}");
-    reply_send(req, 200, MEDIA_JSON);
+    reply_json_take(req, 200, JTREE_OBJECT({"status", jtree_u64(200)}));
 }
 
 /* Replicas cannot be moved with this route, only the leadership. */
@@ -131,22 +102,20 @@ static enum err read_migration(struct request *req, uint64_t *ret_to, struct why
     uint64_t from = 0;
     enum err err = wukong_parse(req, &object, why);
     if (err == OK)
-        err = wukong_number(object, "migrate_from", UINT16_MAX, &from, why);
+        err = json_fields_number(object, "migrate_from", 0, UINT16_MAX, &from, NULL, why);
     if (err == OK)
-        err = wukong_number(object, "migrate_to", UINT16_MAX, ret_to, why);
+        err = json_fields_number(object, "migrate_to", 0, UINT16_MAX, ret_to, NULL, why);
     if (err != OK)
         return err;
     if (from == 0 || *ret_to == 0 || from == *ret_to)
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'migrate_from' and 'migrate_to' must be two different nodes");
+        return why_set(why, ERR_BAD_PARAMETER, "'migrate_from' and 'migrate_to' must be two different nodes");
     struct node_slot *slot = arena_alloc(&req->arena, sizeof(*slot));
     if (node_get_slot(http_node(req->http), req->slot, slot) && slot->leader == 0)
         return why_set(why, ERR_NO_LEADER, "slot %u has no leader at the moment", req->slot);
     if (slot->leader != from)
-        return why_set(
-            why, ERR_CONFLICT,
-            "node %llu does not lead slot %u, node %u does; this route only moves the leadership",
-            (unsigned long long)from, req->slot, (unsigned)slot->leader);
+        return why_set(why, ERR_CONFLICT,
+                       "node %llu does not lead slot %u, node %u does; this route only moves the leadership",
+                       (unsigned long long)from, req->slot, (unsigned)slot->leader);
     return OK;
 }
 
@@ -159,8 +128,7 @@ void wukong_migrate_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    req->call.kind = NODE_CALL_TRANSFER;
-    req->call.to = to;
+    request_prepare_call(req, &req->call, NODE_CALL_TRANSFER, req->slot);
+    req->call.transfer.to = to;
     request_wait_calls(req, &req->call, 1, migrate_done);
 }

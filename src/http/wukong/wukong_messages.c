@@ -2,24 +2,21 @@
 /* WuKongIM's routes about messages. Intended differences from WuKongIM: a send is answered after
  * its commit, `more` is exact, and every read is linearizable. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "http/request/access.h"
+#include "http/request/json_fields.h"
 #include "text/base64.h"
 #include "http/wukong/handlers.h"
-#include "http/http.h"
 #include "text/jwrite.h"
 #include "http/request/delete_parts.h"
 #include "http/request/reply.h"
 #include "http/wukong/wukong.h"
 #include "sys/random.h"
+#include "text/number.h"
 #include "wire/command.h"
 
-enum { TOPIC_MAX_BYTES = 255, FOUND_MAX = 1000 };
-
-static void refuse(struct request *req, enum err err, const struct why *why)
-{
-    reply_problem(req, err, why);
-}
+enum { FOUND_MAX = 1000 };
 
 static void ask_read(struct request *req, request_handler *next)
 {
@@ -28,8 +25,7 @@ static void ask_read(struct request *req, request_handler *next)
 }
 
 /* ---- POST /message/send ---------------------------------------------------------------------------- */
-static enum err read_header(const struct jvalue *object, struct command_message *message,
-                            struct why *why)
+static enum err read_header(const struct jvalue *object, struct message_body *message, struct why *why)
 {
     static const char *const names[] = {"no_persist", "red_dot", "sync_once"};
     const struct jvalue *header = jvalue_find(object, "header");
@@ -39,7 +35,7 @@ static enum err read_header(const struct jvalue *object, struct command_message 
         return why_set(why, ERR_BAD_PARAMETER, "'header' must be an object");
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         uint64_t value = 0;
-        enum err err = wukong_number(header, names[i], UINT8_MAX, &value, why);
+        enum err err = json_fields_number(header, names[i], 0, UINT8_MAX, &value, NULL, why);
         if (err != OK)
             return err;
         message->header[i] = (uint8_t)value;
@@ -47,8 +43,23 @@ static enum err read_header(const struct jvalue *object, struct command_message 
     return OK;
 }
 
-static enum err read_payload(struct request *req, const struct jvalue *object,
-                             struct command_message *message, struct why *why)
+/* WuKongIM keeps these messages out of the channel's history. Storing them would show them to every member. */
+static enum err check_audience(const struct jvalue *object, const struct message_body *message, struct why *why)
+{
+    const struct jvalue *list = jvalue_find(object, "subscribers");
+    bool has_list = list != NULL && list->kind != JVALUE_NULL && (list->kind != JVALUE_ARRAY || list->count > 0);
+    const char *name = message->header[0] != 0   ? "no_persist"
+                       : message->header[2] != 0 ? "sync_once"
+                       : has_list                ? "subscribers"
+                                                 : NULL;
+    if (name == NULL)
+        return OK;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "'%s' is not supported: every message is stored for all readers of its channel", name);
+}
+
+static enum err read_payload(struct request *req, const struct jvalue *object, struct message_body *message,
+                             struct why *why)
 {
     const struct jvalue *payload = jvalue_find(object, "payload");
     uint64_t max = HTTP_TUNED(req->http, max_message_bytes);
@@ -56,13 +67,12 @@ static enum err read_payload(struct request *req, const struct jvalue *object,
         !base64_decode(payload->string, &req->arena, &message->payload))
         return why_set(why, ERR_BAD_PARAMETER, "'payload' must be valid base64");
     if (message->payload.len > max)
-        return why_set(why, ERR_TOO_LARGE,
-                       "'payload' has %zu bytes, but 'http.max_message_bytes' is %llu",
+        return why_set(why, ERR_TOO_LARGE, "'payload' has %zu bytes, but 'http.max_message_bytes' is %llu",
                        message->payload.len, (unsigned long long)max);
     return OK;
 }
 
-static enum err read_message(struct request *req, struct command_message *message, struct why *why)
+static enum err read_message(struct request *req, struct message_body *message, struct why *why)
 {
     const struct jvalue *object = NULL;
     uint64_t expire = 0, setting = 0;
@@ -72,16 +82,18 @@ static enum err read_message(struct request *req, struct command_message *messag
     if (err == OK)
         err = read_header(object, message, why);
     if (err == OK)
-        err = wukong_text(object, "from_uid", HTTP_FROM_UID_MAX_BYTES, &message->from_uid, why);
+        err = check_audience(object, message, why);
     if (err == OK)
-        err = wukong_text(object, "client_msg_no", HTTP_CLIENT_MSG_NO_MAX_BYTES,
-                          &message->client_msg_no, why);
+        err = json_fields_string(object, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &message->from_uid, why);
     if (err == OK)
-        err = wukong_text(object, "topic", TOPIC_MAX_BYTES, &message->topic, why);
+        err =
+            json_fields_string(object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, &message->client_msg_no, why);
     if (err == OK)
-        err = wukong_number(object, "expire", UINT32_MAX, &expire, why);
+        err = json_fields_string(object, "topic", MESSAGE_TOPIC_MAX_BYTES, &message->topic, why);
     if (err == OK)
-        err = wukong_number(object, "setting", UINT8_MAX, &setting, why);
+        err = json_fields_number(object, "expire", 0, UINT32_MAX, &expire, NULL, why);
+    if (err == OK)
+        err = json_fields_number(object, "setting", 0, UINT8_MAX, &setting, NULL, why);
     if (err == OK)
         err = read_payload(req, object, message, why);
     message->expire_s = (uint32_t)expire;
@@ -91,7 +103,7 @@ static enum err read_message(struct request *req, struct command_message *messag
 
 static void send_done(struct request *req)
 {
-    const struct command_message *message = req->state;
+    const struct message_body *message = req->state;
     struct msg_result *result = req->call.result;
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
@@ -99,7 +111,7 @@ static void send_done(struct request *req)
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
     if (append->err != OK) {
-        refuse(req, append->err, NULL);
+        reply_problem(req, append->err, NULL);
     } else {
         struct buf *out = &req->out;
         buf_append_string(out, "{\"status\":200,\"data\":{");
@@ -116,7 +128,7 @@ static void send_done(struct request *req)
 void wukong_send_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct command_message *message = req->state = arena_zero(&req->arena, sizeof(*message));
+    struct message_body *message = req->state = arena_zero(&req->arena, sizeof(*message));
     enum err err = read_message(req, message, &why);
     random_salt(message->salt, sizeof(message->salt));
     struct command_part part = {.channel = req->channel, .messages = message, .messages_count = 1};
@@ -124,7 +136,7 @@ void wukong_send_run(struct request *req)
     if (err == OK)
         err = command_check(&command, &why);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
@@ -165,7 +177,7 @@ static void sync_read(struct request *req)
         return;
     enum err err = state->is_empty ? OK : request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     struct msg_page page = answer.page;
@@ -204,16 +216,15 @@ void wukong_sync_run(struct request *req)
     if (err == OK)
         err = wukong_channel(req, object, "login_uid", &why);
     if (err == OK)
-        err = wukong_number(object, "start_message_seq", HTTP_MAX_INTEGER - 1, &state->start_seq,
-                            &why);
+        err = json_fields_number(object, "start_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->start_seq, NULL, &why);
     if (err == OK)
-        err = wukong_number(object, "end_message_seq", HTTP_MAX_INTEGER - 1, &state->end_seq, &why);
+        err = json_fields_number(object, "end_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->end_seq, NULL, &why);
     if (err == OK)
-        err = wukong_number(object, "limit", HTTP_MAX_INTEGER, &limit, &why);
+        err = json_fields_number(object, "limit", 0, HTTP_MAX_INTEGER, &limit, NULL, &why);
     if (err == OK)
-        err = wukong_number(object, "pull_mode", 1, &mode, &why);
+        err = json_fields_number(object, "pull_mode", 0, 1, &mode, NULL, &why);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     state->is_up = mode == 1;
@@ -251,7 +262,7 @@ static void add_found(struct request *req, const struct msg_message *messages, u
             memcpy(state->found, old, state->found_count * sizeof(*old));
     }
     for (uint32_t i = 0; i < count; i++) {
-        state->bytes += messages[i].payload.len;
+        state->bytes += messages[i].body.payload.len;
         state->found[state->found_count++] = messages[i];
     }
 }
@@ -260,12 +271,6 @@ static int compare_seqs(const void *a, const void *b)
 {
     const struct msg_message *left = a, *right = b;
     return left->seq < right->seq ? -1 : left->seq > right->seq;
-}
-
-static int compare_ids(const void *a, const void *b)
-{
-    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
-    return left < right ? -1 : left > right;
 }
 
 /* Answers the next query, or a part of it. Sets *ret_cut if the reply cannot have all of its messages. */
@@ -286,8 +291,7 @@ static enum err find_next(struct request *req, bool *ret_cut, struct why *why)
     add_found(req, answer.page.messages, answer.page.messages_count);
     if (query->kind == MSG_QUERY_SEQS) {
         *ret_cut = answer.page.more;
-    } else if (answer.page.more && req->call.answer == NULL &&
-               ++state->searched < HTTP_SEARCH_PIECES) {
+    } else if (answer.page.more && req->call.answer == NULL && ++state->searched < HTTP_SEARCH_PIECES) {
         query->number = answer.page.next_seq;
         state->at--;
     }
@@ -297,25 +301,21 @@ static enum err find_next(struct request *req, bool *ret_cut, struct why *why)
 static void ask_all(struct request *req, struct find_state *state)
 {
     uint32_t count = 0;
-    struct msg_query *queries = state->queries =
-        arena_zero(&req->arena, (2 + state->ids_count) * sizeof(*queries));
+    struct msg_query *queries = state->queries = arena_zero(&req->arena, (2 + state->ids_count) * sizeof(*queries));
     if (state->seqs_count > 0)
-        queries[count++] = (struct msg_query){.kind = MSG_QUERY_SEQS,
-                                              .channel = req->channel,
-                                              .seqs = state->seqs,
-                                              .seqs_count = state->seqs_count};
+        queries[count++] = (struct msg_query){
+            .kind = MSG_QUERY_SEQS, .channel = req->channel, .seqs = state->seqs, .seqs_count = state->seqs_count};
     if (state->names_count > 0)
         queries[count++] = (struct msg_query){.kind = MSG_QUERY_CLIENT_MSG_NO,
                                               .channel = req->channel,
                                               .names = state->names,
                                               .names_count = state->names_count};
     if (state->ids_count > 0)
-        qsort(state->ids, state->ids_count, sizeof(*state->ids), compare_ids);
-    for (uint32_t i = 0; i < state->ids_count; i++) {
+        qsort(state->ids, state->ids_count, sizeof(*state->ids), compare_u64s);
+    for (uint32_t i = 0; i < state->ids_count; i++)
         if (i == 0 || state->ids[i] != state->ids[i - 1])
-            queries[count++] = (struct msg_query){
-                .kind = MSG_QUERY_MESSAGE_ID, .channel = req->channel, .number = state->ids[i]};
-    }
+            queries[count++] =
+                (struct msg_query){.kind = MSG_QUERY_MESSAGE_ID, .channel = req->channel, .number = state->ids[i]};
     req->queries = queries;
     req->queries_count = count;
 }
@@ -326,26 +326,25 @@ static void find_end(struct request *req, bool is_cut)
     uint32_t count = 0;
     if (state->found_count > 0)
         qsort(state->found, state->found_count, sizeof(*state->found), compare_seqs);
-    for (uint32_t i = 0; i < state->found_count; i++) {
+    for (uint32_t i = 0; i < state->found_count; i++)
         if (count == 0 || state->found[count - 1].seq != state->found[i].seq)
             state->found[count++] = state->found[i];
-    }
     write_sync(req, 0, 0, is_cut, state->found, count, false);
 }
 
-static void find_go_on(struct request *req)
+static void continue_find(struct request *req)
 {
     struct find_state *state = req->state;
     struct why why = {.err = OK};
     bool is_cut = false;
     while (state->at < req->queries_count && !is_cut) {
         if (request_is_late(req)) {
-            request_yield(req, find_go_on);
+            request_yield(req, continue_find);
             return;
         }
         enum err err = find_next(req, &is_cut, &why);
         if (err != OK) {
-            refuse(req, err, &why);
+            reply_problem(req, err, &why);
             return;
         }
         is_cut = is_cut || (state->bytes >= HTTP_REPLY_MAX_BYTES && state->at < req->queries_count);
@@ -356,12 +355,11 @@ static void find_go_on(struct request *req)
 static void find_read(struct request *req)
 {
     if (!reply_calls_error(req))
-        find_go_on(req);
+        continue_find(req);
 }
 
-static enum err read_list(struct request *req, const struct jvalue *object, const char *name,
-                          struct find_state *state, uint64_t **ret_numbers, uint32_t *ret_count,
-                          struct why *why)
+static enum err read_list(struct request *req, const struct jvalue *object, const char *name, struct find_state *state,
+                          uint64_t **ret_numbers, uint32_t *ret_count, struct why *why)
 {
     const struct jvalue *list = jvalue_find(object, name);
     if (list == NULL || list->kind == JVALUE_NULL)
@@ -369,26 +367,30 @@ static enum err read_list(struct request *req, const struct jvalue *object, cons
     if (list->kind != JVALUE_ARRAY)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a list", name);
     if (list->count > FOUND_MAX)
-        return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %d are allowed", name,
-                       list->count, FOUND_MAX);
+        return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %d are allowed", name, list->count,
+                       FOUND_MAX);
     bool are_texts = ret_numbers == NULL;
     if (are_texts)
         state->names = arena_alloc(&req->arena, (list->count + 1) * sizeof(*state->names));
     else
         *ret_numbers = arena_alloc(&req->arena, (list->count + 1) * sizeof(**ret_numbers));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
-        bool fits = are_texts
-                        ? item->kind == JVALUE_STRING && item->string.len > 0 &&
-                              item->string.len <= HTTP_CLIENT_MSG_NO_MAX_BYTES
-                        : item->kind == JVALUE_NUMBER && item->is_integer && item->integer > 0;
+        uint64_t number =
+            item->kind == JVALUE_NUMBER && item->is_integer && item->integer > 0 ? (uint64_t)item->integer : 0;
+        /* JavaScript rounds an id that is a number. */
+        if (ret_numbers == &state->ids && item->kind == JVALUE_STRING &&
+            !number_parse(item->string, INT64_MAX, &number))
+            number = 0;
+        bool fits = are_texts ? item->kind == JVALUE_STRING && item->string.len > 0 &&
+                                    item->string.len <= MESSAGE_CLIENT_MSG_NO_MAX_BYTES
+                              : number > 0;
         if (!fits)
-            return why_set(why, ERR_BAD_PARAMETER, "'%s' has an invalid item: each one must be %s",
-                           name,
+            return why_set(why, ERR_BAD_PARAMETER, "'%s' has an invalid item: each one must be %s", name,
                            are_texts ? "a string of 1 to 128 bytes" : "a whole number above 0");
         if (are_texts)
             state->names[(*ret_count)++] = item->string;
         else
-            (*ret_numbers)[(*ret_count)++] = (uint64_t)item->integer;
+            (*ret_numbers)[(*ret_count)++] = number;
     }
     return OK;
 }
@@ -408,7 +410,7 @@ void wukong_find_run(struct request *req)
     if (err == OK)
         err = read_list(req, object, "client_msg_nos", state, NULL, &state->names_count, &why);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     ask_all(req, state);
@@ -424,7 +426,7 @@ static void max_seq_read(struct request *req)
         return;
     enum err err = request_answer(req, &req->call, 0, &answer, &why);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     buf_put_u8(&req->out, '{');
@@ -443,7 +445,7 @@ static void last_read(struct request *req)
     if (err == OK && answer.page.messages_count == 0)
         err = why_set(&why, ERR_NOT_FOUND, "the channel has no messages");
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     wukong_write_message(req, &answer.page.messages[0]);
@@ -455,7 +457,7 @@ static void run_of_query(struct request *req, enum msg_query_kind kind, request_
     struct why why = {.err = OK};
     enum err err = wukong_channel_of_query(req, &why);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     struct msg_query *query = request_ask(req, kind);
@@ -499,10 +501,9 @@ static void range_done(struct request *req)
         return;
     assert(result != NULL);
     if (result->deleted.err != OK)
-        refuse(req, result->deleted.err, NULL);
+        reply_problem(req, result->deleted.err, NULL);
     else
-        write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq,
-                      result->deleted.end_seq);
+        write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
     msg_result_free(result);
 }
 
@@ -518,11 +519,10 @@ static void range_resolved(struct request *req)
     if (err == OK && preview.err != OK)
         err = preview.err;
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
-    if (!preview.logged ||
-        preview.ranges_count == 0) { /* the whole range is after the last message */
+    if (!preview.logged || preview.ranges_count == 0) { /* the whole range is after the last message */
         write_deleted(req, 0, state->range.start, state->range.end);
         return;
     }
@@ -532,18 +532,18 @@ static void range_resolved(struct request *req)
 }
 
 /* The member has two names. */
-static enum err read_edge(const struct jvalue *object, const char *name, const char *other,
-                          uint64_t *ret, struct why *why)
+static enum err read_edge(const struct jvalue *object, const char *name, const char *other, uint64_t *ret,
+                          struct why *why)
 {
     uint64_t second = 0;
-    enum err err = wukong_number(object, name, HTTP_MAX_INTEGER, ret, why);
+    enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, NULL, why);
     if (err == OK)
-        err = wukong_number(object, other, HTTP_MAX_INTEGER, &second, why);
+        err = json_fields_number(object, other, 0, HTTP_MAX_INTEGER, &second, NULL, why);
     if (err == OK && jvalue_find(object, name) == NULL)
         *ret = second;
     else if (err == OK && jvalue_find(object, other) != NULL && second != *ret)
-        err = why_set(why, ERR_BAD_PARAMETER, "'%s' is %llu, but '%s' is %llu", name,
-                      (unsigned long long)*ret, other, (unsigned long long)second);
+        err = why_set(why, ERR_BAD_PARAMETER, "'%s' is %llu, but '%s' is %llu", name, (unsigned long long)*ret, other,
+                      (unsigned long long)second);
     if (err == OK && *ret == 0)
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number above 0", name);
     return err;
@@ -558,26 +558,23 @@ void wukong_delete_range_run(struct request *req)
     if (err == OK)
         err = wukong_channel(req, object, "login_uid", &why);
     if (err == OK)
-        err = wukong_text(object, "login_uid", HTTP_FROM_UID_MAX_BYTES, &state->parts.operator_name,
-                          &why);
+        err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->parts.origin.operator_name,
+                                 &why);
     if (err == OK)
         err = read_edge(object, "start_msg_seq", "start_message_seq", &state->range.start, &why);
     if (err == OK)
         err = read_edge(object, "end_msg_seq", "end_message_seq", &state->range.end, &why);
     if (err == OK && state->range.start > state->range.end)
-        err = why_set(&why, ERR_BAD_RANGE,
-                      "'start_msg_seq' is %llu, but must not be above 'end_msg_seq', which is %llu",
-                      (unsigned long long)state->range.start, (unsigned long long)state->range.end);
+        err =
+            why_set(&why, ERR_BAD_RANGE, "'start_msg_seq' is %llu, but must not be above 'end_msg_seq', which is %llu",
+                    (unsigned long long)state->range.start, (unsigned long long)state->range.end);
     if (err != OK) {
-        refuse(req, err, &why);
+        reply_problem(req, err, &why);
         return;
     }
     struct msg_delete_request *preview = &request_ask(req, MSG_QUERY_PREVIEW)->preview;
-    *preview = (struct msg_delete_request){.channel = req->channel,
-                                           .form = MSG_DELETE_RANGES,
-                                           .ranges = &state->range,
-                                           .ranges_count = 1,
-                                           .clamp = true};
+    *preview = (struct msg_delete_request){
+        .channel = req->channel, .form = MSG_DELETE_RANGES, .ranges = &state->range, .ranges_count = 1, .clamp = true};
     req->is_long = delete_parts_is_long(preview);
     ask_read(req, range_resolved);
 }

@@ -2,11 +2,52 @@
 /* Each function describes a value for both directions, see base/codec.h. */
 #include "node/calls/admin_codec.h"
 
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "base/blob.h"
 #include "base/codec.h"
+#include "msg/remote.h"
 #include "raft/raft.h"
 #include "wire/limits.h"
+
+static void argument_fields(struct codec *codec, struct node_call *call)
+{
+    switch (call->kind) {
+    case NODE_CALL_TRANSFER:
+        CODEC_NUMBERS(codec, &call->transfer.to);
+        break;
+    case NODE_CALL_COMPACT:
+        CODEC_NUMBERS(codec, &call->compact.through_index, &call->compact.keep);
+        break;
+    case NODE_CALL_FULL_SYNC:
+        CODEC_NUMBERS(codec, &call->full_sync.node);
+        break;
+    case NODE_CALL_COLLECT:
+        codec_bool(codec, &call->collect.force_floor);
+        break;
+    case NODE_CALL_REPLICAS:
+        CODEC_NUMBERS(codec, &call->replicas.delete_index);
+        codec_bool(codec, &call->replicas.attests);
+        break;
+    case NODE_CALL_CHECK:
+        CODEC_NUMBERS(codec, &call->check.index, &call->check.term);
+        break;
+    case NODE_CALL_GONE:
+        CODEC_NUMBERS(codec, &call->gone.node);
+        break;
+    case NODE_CALL_SLOT:
+    case NODE_CALL_MEMBER:
+    case NODE_CALL_PLACEMENT:
+    case NODE_CALL_TELL:
+    case NODE_CALL_JOB: /* it is sent to its node, so it need not name it */
+        break;
+    case NODE_CALL_COMMAND:
+    case NODE_CALL_READ:
+    case NODE_CALL_KINDS:
+        codec_check(codec, false);
+    }
+}
 
 static void request_fields(struct codec *codec, struct node_call *call)
 {
@@ -14,18 +55,14 @@ static void request_fields(struct codec *codec, struct node_call *call)
     bool has_command = call->command != NULL;
     struct bytes command = has_command ? blob_bytes(call->command) : BYTES_NONE;
     codec_u8(codec, &kind, NODE_CALL_KINDS - 1);
-    codec_bool(codec, &call->only_here);
-    codec_bool(codec, &call->force_floor);
-    CODEC_NUMBERS(codec, &call->to, &call->through_index, &call->keep);
+    if (codec_is_reading(codec))
+        call->kind = (enum node_call_kind)kind;
+    argument_fields(codec, call);
+    codec_bool(codec, &call->priv.is_part);
     codec_bool(codec, &has_command);
     codec_block(codec, &command, SIZE_MAX);
-    if (codec_is_reading(codec)) {
-        codec_check(codec, kind != NODE_CALL_COMMAND && kind != NODE_CALL_READ);
-        call->kind = (enum node_call_kind)kind;
-        call->only_here |=
-            kind == NODE_CALL_JOB; /* the sender has found the node that owns the job */
+    if (codec_is_reading(codec))
         call->command = has_command && codec_is_done(codec) ? blob_copy(command) : NULL;
-    }
 }
 
 void admin_encode_request(struct buf *buf, const struct node_call *call)
@@ -46,11 +83,11 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
     codec_bool(codec, &replica->leader);
     codec_bool(codec, &replica->learner);
     codec_bool(codec, &replica->unheard);
+    codec_bool(codec, &replica->is_needed);
     codec_u8(codec, &replica->state, NODE_DOWN);
     codec_u8(codec, &replica->checked, NODE_DIVERGED);
-    CODEC_NUMBERS(codec, &replica->node, &replica->checked_index, &replica->match_index,
-                  &replica->applied_index, &replica->lag, &replica->transfer_bytes,
-                  &replica->transfer_rows, &replica->transfer_total_bytes,
+    CODEC_NUMBERS(codec, &replica->node, &replica->checked_index, &replica->match_index, &replica->applied_index,
+                  &replica->lag, &replica->transfer_bytes, &replica->transfer_rows, &replica->transfer_total_bytes,
                   &replica->transfer_eta_ms);
 }
 
@@ -59,6 +96,7 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
     codec_u8(codec, &slot->role, RAFT_LEADER);
+    codec_u8(codec, &slot->state, REPLICA_STATES - 1);
     codec_bool(codec, &slot->holds);
     codec_bool(codec, &slot->has_counts);
     codec_bool(codec, &slot->amnesia);
@@ -68,14 +106,13 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
     codec_bool(codec, &slot->undecided);
     codec_bool(codec, &slot->degraded);
     CODEC_NUMBERS(codec, &slot->leader, &slot->term, &slot->commit_index, &slot->applied_index,
-                  &slot->durable_applied_index, &slot->first_index, &slot->last_index,
-                  &slot->log_count, &slot->log_bytes, &slot->delete_log_floor,
-                  &slot->delete_log_count, &slot->channels, &slot->digest_index);
+                  &slot->durable_applied_index, &slot->first_index, &slot->last_index, &slot->log_count,
+                  &slot->log_bytes, &slot->delete_log_floor, &slot->delete_log_count, &slot->channels,
+                  &slot->digest_index);
     codec_hash(codec, &slot->digest);
     codec_count(codec, &slot->replicas_count, ARRAY_LEN(slot->replicas));
-    for (uint32_t i = 0; i < slot->replicas_count; i++) {
+    for (uint32_t i = 0; i < slot->replicas_count; i++)
         replica_fields(codec, &slot->replicas[i]);
-    }
 }
 
 static void attested_fields(struct codec *codec, struct node_attested *attested)
@@ -91,8 +128,9 @@ static void attested_fields(struct codec *codec, struct node_attested *attested)
 
 static void item_fields(struct codec *codec, struct node_admin_item *item)
 {
-    CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied,
-                  &item->purged, &item->purged_ms);
+    CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged,
+                  &item->purged_ms);
+    codec_bool(codec, &item->is_bound);
     codec_bool(codec, &item->unheard);
     codec_u8(codec, &item->checked, NODE_DIVERGED);
     codec_hash(codec, &item->digest);
@@ -104,33 +142,71 @@ static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
     CODEC_NUMBERS(codec, &admin->floor_before, &admin->floor_after, &admin->removed);
     codec_count(codec, &admin->held_by_count, ARRAY_LEN(admin->held_by));
-    for (uint32_t i = 0; i < admin->held_by_count; i++) {
+    for (uint32_t i = 0; i < admin->held_by_count; i++)
         codec_u64(codec, &admin->held_by[i], WIRE_NODE_ID_MAX);
-    }
     codec_count(codec, &admin->items_count, ARRAY_LEN(admin->items));
-    for (uint32_t i = 0; i < admin->items_count; i++) {
+    for (uint32_t i = 0; i < admin->items_count; i++)
         item_fields(codec, &admin->items[i]);
-    }
     codec_bool(codec, &admin->has_slot);
-    if (admin->has_slot) {
+    if (admin->has_slot)
         slot_fields(codec, &admin->slot);
-    }
 }
 
-void admin_encode(struct buf *buf, const struct node_admin *admin)
+static void admin_encode(struct buf *buf, const struct node_admin *admin)
 {
     struct codec codec = codec_writer(buf);
     admin_fields(&codec, (struct node_admin *)admin);
 }
 
-struct node_admin *admin_decode(struct bytes bytes)
+static struct node_admin *admin_decode(struct bytes bytes)
 {
     struct node_admin *admin = alloc_zero(sizeof(*admin));
     struct codec codec = codec_reader(bytes, NULL);
     admin_fields(&codec, admin);
-    if (codec_is_done(&codec)) {
+    if (codec_is_done(&codec))
         return admin;
-    }
     free(admin);
     return NULL;
+}
+
+/* ---- the result of a call of any kind -------------------------------------------------------- */
+
+static bool has_admin(enum node_call_kind kind)
+{
+    return kind == NODE_CALL_COMPACT || kind == NODE_CALL_COLLECT || kind == NODE_CALL_REPLICAS ||
+           kind == NODE_CALL_SLOT || kind == NODE_CALL_CHECK;
+}
+
+void admin_encode_result(struct buf *buf, const struct node_call *call)
+{
+    if (call->answer == NULL) /* like every member of the union */
+        return;
+    if (call->kind == NODE_CALL_COMMAND)
+        msg_encode_result(buf, call->result);
+    else if (has_admin(call->kind))
+        admin_encode(buf, call->admin);
+    else
+        buf_append_bytes(buf, blob_bytes(call->answer));
+}
+
+bool admin_decode_result(struct bytes bytes, struct node_call *call)
+{
+    if (call->kind == NODE_CALL_COMMAND)
+        return (call->result = msg_decode_result(bytes)) != NULL;
+    if (has_admin(call->kind))
+        return (call->admin = admin_decode(bytes)) != NULL;
+    if (call->kind != NODE_CALL_TRANSFER && call->kind != NODE_CALL_FULL_SYNC)
+        call->answer = blob_copy(bytes);
+    return true;
+}
+
+void node_call_free_result(struct node_call *call)
+{
+    if (call->kind == NODE_CALL_COMMAND)
+        msg_result_free(call->result);
+    else if (has_admin(call->kind))
+        free(call->admin);
+    else
+        blob_unref(call->answer);
+    call->answer = NULL;
 }

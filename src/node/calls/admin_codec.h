@@ -10,7 +10,8 @@
 void admin_encode_request(struct buf *buf, const struct node_call *call);
 /* Sets kind, command and the parameters of call. Returns false if the bytes are malformed. */
 bool admin_decode_request(struct bytes bytes, struct node_call *call);
-void admin_encode(struct buf *buf, const struct node_admin *admin);
-struct node_admin *admin_decode(struct bytes bytes); /* the caller's, free(); NULL: malformed */
+/* The result of a call that has ended, also of a COMMAND; nothing if it has none. */
+void admin_encode_result(struct buf *buf, const struct node_call *call);
+bool admin_decode_result(struct bytes bytes, struct node_call *call); /* false: malformed */
 
 #endif

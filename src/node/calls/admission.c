@@ -12,63 +12,56 @@
 
 static uint64_t admission_window(const struct node *node)
 {
-    if (MUTANT(admit_all)) {
+    if (MUTANT(admit_all))
         return UINT64_MAX;
-    }
     return atomic_load_explicit(&node->calls->window, memory_order_relaxed);
 }
 
 bool admission_is_full(const struct node *node)
 {
-    return atomic_load_explicit(&node->calls->under_way, memory_order_relaxed) >=
-           admission_window(node);
+    return atomic_load_explicit(&node->calls->under_way, memory_order_relaxed) >= admission_window(node);
 }
 
 bool admission_take(struct node *node, struct node_call *call)
 {
-    call->is_admitted = call->kind == NODE_CALL_COMMAND;
-    if (!call->is_admitted) {
+    call->priv.is_admitted = call->kind == NODE_CALL_COMMAND;
+    if (!call->priv.is_admitted)
         return true;
-    }
-    if (atomic_fetch_add(&node->calls->under_way, 1) < admission_window(node)) {
+    if (atomic_fetch_add(&node->calls->under_way, 1) < admission_window(node))
         return true;
-    }
     admission_release(node, call);
     return false;
 }
 
 void admission_release(struct node *node, struct node_call *call)
 {
-    if (call->is_admitted) {
+    if (call->priv.is_admitted) {
         atomic_fetch_sub(&node->calls->under_way, 1);
-        call->is_admitted = false;
+        call->priv.is_admitted = false;
     }
 }
 
 void admission_note(struct node *node, const struct node_call *call)
 {
-    if (!call->is_admitted) {
+    if (!call->priv.is_admitted)
         return;
-    }
     uint64_t now_us = node->now_ms * 1000; /* of this turn */
     node->calls->answered++;
-    node->calls->late += now_us > call->started_us + NODE_ADMIT_TARGET_MS * 1000;
+    node->calls->late += now_us > call->priv.started_us + NODE_ADMIT_TARGET_MS * 1000;
 }
 
 void admission_tick(struct node *node)
 {
     struct calls *calls = node->calls;
-    if (calls->answered == 0) {
+    if (calls->answered == 0)
         return;
-    }
     uint64_t most = node->options.submit_max_commands;
-    uint64_t least = most < NODE_ADMIT_MIN ? most : NODE_ADMIT_MIN;
+    uint64_t least = MIN(most, NODE_ADMIT_MIN);
     uint64_t window = atomic_load_explicit(&calls->window, memory_order_relaxed);
     bool is_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
     uint64_t part = calls->late * 2 > calls->answered ? 2 : 8;
-    if (MUTANT(admit_fixed)) {
+    if (MUTANT(admit_fixed))
         is_late = false;
-    }
     window = is_late ? window - window / part : window + window / 8 + 1;
     window = window < least ? least : window > most ? most : window;
     atomic_store_explicit(&calls->window, window, memory_order_relaxed);

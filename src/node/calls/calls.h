@@ -15,26 +15,18 @@ struct command;
 /* Carries a call out: ends it, or files it where it waits. */
 typedef void call_handler(struct group *group, struct node_call *call);
 
-/* Which field of struct node_call has the result, also if another node carried the call out. */
-enum call_result { CALL_HAS_NO_RESULT, CALL_HAS_RESULT, CALL_HAS_ADMIN, CALL_HAS_ANSWER };
-
-struct call_row {
-    call_handler *handler;
-    enum call_result result;
-};
-
-/* table: a row per enum node_call_kind, borrowed; most handlers are in the folders above this one.
+/* table: a handler per enum node_call_kind, borrowed; most handlers are in the folders above this one.
  * Needs node->groups. */
-void calls_new(struct node *node, const struct call_row *table);
-void calls_free(struct node *node); /* after calls_end */
-void calls_take(struct node *node); /* begins the calls that other threads have started */
+void calls_new(struct node *node, call_handler *const *table);
+void calls_free(struct node *node);   /* after calls_end */
+void calls_take(struct node *node);   /* begins the calls that other threads have started */
+void checked_turn(struct node *node); /* proposes the commands whose rows were read; after reads_turn */
 void calls_tick(struct node *node);
-void calls_expire(struct node *node); /* ends the calls whose deadline has passed */
+void calls_expire(struct node *node);                     /* ends the calls whose deadline has passed */
 uint64_t calls_next_deadline_ms(const struct node *node); /* UINT64_MAX: no call is open */
-void calls_end(struct node *node); /* answers all open calls, and all that still come */
-void calls_follow_options(struct node *node,
-                          const struct node_options *before);           /* node->options changed */
-void calls_get_open(const struct node *node, struct node_metrics *ret); /* open_calls, open_bytes */
+void calls_end(struct node *node);                        /* answers all open calls, and all that still come */
+void calls_follow_options(struct node *node, const struct node_options *before); /* node->options changed */
+void calls_get_open(const struct node *node, struct node_metrics *ret);          /* open_calls, open_bytes */
 /* submit_queue_*. Thread: any */
 void calls_get_queue(const struct node *node, struct node_metrics *ret);
 
@@ -43,16 +35,21 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret);
 void route_call(struct node *node, struct node_call *call);
 void route_again(struct group *group, struct node_call *call); /* nothing was done for it yet */
 /* Sends a call that only the leader can carry out to that node. False: this node leads. True: it
- * was sent, or refused. */
+ * was sent, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
-void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
+void route_command(struct group *group, struct node_call *call); /* NODE_CALL_COMMAND */
+/* While it leads the slot, this node keeps retries out of the log (msg_screen), until none has come for NODE_SCREEN_MS. It
+ * does not always do so, because the loop then looks up each client_msg_no. */
+void route_screen_retries(struct group *group);
+bool route_screens(const struct group *group);
+/* Ends the call with the complete result in priv.screened. */
+void route_answer_screened(struct node *node, struct node_call *call, struct raft_pos pos);
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
 /* Proposes a command that this leader makes itself, such as a retention delete. *ret_pos is its
  * place in the log. Errors: as raft_propose */
-enum err route_propose_own(struct group *group, const struct command *command,
-                           struct raft_pos *ret_pos);
+enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
 void route_time_known(struct node *node); /* time_turn returned true */
-/* The voter whose log is longest; 0: none is up. */
+/* Of the voters that can lead, the one whose log is longest; 0: none is up. */
 node_id route_successor(const struct group *group);
 void route_drain(struct node *node); /* hands all leaderships over */
 void route_leader_changed(struct group *group);
@@ -61,6 +58,7 @@ void route_leader_changed(struct group *group);
 enum waiter_stage {
     WAITER_NEW,        /* nothing was done */
     WAITER_LEADERLESS, /* likewise: it waits for a leader */
+    WAITER_UNCHECKED,  /* likewise: it waits until its rows are read */
     WAITER_PROPOSED,   /* from here on, only the log tells whether the command is applied */
     WAITER_FORWARDED,  /* likewise */
     WAITER_ASKED,      /* a read waits for its read index */
@@ -74,16 +72,15 @@ void waiter_open(struct node *node, struct node_call *call);
 /* Ends the call, and removes it from its list. text: the error's description; NULL: the usual
  * one. */
 void waiter_finish(struct node *node, struct node_call *call, enum err err, const char *text);
-/* The command of call is in the log at call->index and call->term. */
+/* The command of call is in the log at call->priv.index and call->priv.term. */
 void waiter_add_command(struct group *group, struct node_call *call);
 /* Commands of this node that wait to be applied, by index. NULL: there is none; none after call. */
 struct node_call *waiter_first_command(const struct group *group);
 struct node_call *waiter_next_command(const struct group *group, const struct node_call *call);
 void waiter_pend(struct node *node, struct node_call *call);
-struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind,
-                                      uint64_t id);
+struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id);
 void waiter_end_list(struct node *node, struct list *list); /* the node stops */
-#define WAITER_OF(item) CONTAINER_OF(item, struct node_call, link)
+#define WAITER_OF(item) CONTAINER_OF(item, struct node_call, priv.link)
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
 /* Sends call to node to. False: nothing was sent, and call is unchanged. */
@@ -94,15 +91,17 @@ void forward_lost(struct node *node, node_id peer); /* the link to peer broke */
 void forward_end(struct node *node, enum node_call_kind kind);
 
 /* ---- fan_out.c ------------------------------------------------------------------------------- */
-/* Asks every member of the slot for its part of call (only_here). on_all takes admin, which has one
+/* Asks every member of the slot for its part of call (priv.is_part). on_all takes admin, which has one
  * item per member, and ends call; NULL: call ends with admin. */
 typedef void fan_out_done(struct group *group, struct node_call *call, struct node_admin *admin);
 void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
 void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
-void read_ask(struct node *node); /* asks the core for the reads of this turn */
+void read_ask(struct node *node);                             /* asks the core for the reads of this turn */
 void read_done(struct group *group, const struct raft_read_done *done);
+/* The slot has stopped: reads no longer return messages that a delete in the rest of its log names. */
+void withheld_load(struct group *group);
 void read_applied(struct group *group); /* group->applied has changed */
 void read_leave(struct group *group);   /* the replica here may not be read any more */
 

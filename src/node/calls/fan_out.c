@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Calls that every member of a slot carries out: each member gets a call of its own, and their
  * answers are collected. */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/calls/state.h"
 #include "node/engine/limits.h"
+#include "wire/config.h"
 
 struct fan {
     struct node_call *call;
@@ -21,9 +25,9 @@ struct fan_part {
 
 static void fan_release(struct fan *fan)
 {
-    if (--fan->left > 0) {
+    assert(fan->left > 0);
+    if (--fan->left > 0)
         return;
-    }
     if (fan->on_all != NULL) {
         fan->on_all(fan->group, fan->call, fan->admin);
     } else {
@@ -37,6 +41,7 @@ static void part_done(struct node_call *call, void *arg)
 {
     struct fan_part *part = arg;
     struct node_admin *admin = part->fan->admin;
+    assert(admin->items_count < ARRAY_LEN(admin->items));
     struct node_admin_item *item = &admin->items[admin->items_count++];
     if (call->err == OK && call->admin != NULL && call->admin->items_count > 0) {
         *item = call->admin->items[0];
@@ -57,8 +62,7 @@ static void part_done(struct node_call *call, void *arg)
 static bool may_be_up(const struct group *group, node_id id)
 {
     const struct peer *peer = node_find_peer(group->node, id);
-    return peer != NULL &&
-           (group->role == RAFT_LEADER ? node_peer_is_up(group->node, id) : !peer->lost);
+    return peer != NULL && (group->role == RAFT_LEADER ? node_peer_is_up(group->node, id) : !peer->lost);
 }
 
 static void start_part(struct group *group, struct fan *fan, node_id to)
@@ -71,28 +75,31 @@ static void start_part(struct group *group, struct fan *fan, node_id to)
     struct node_call *call = &part->call;
     call->kind = fan->call->kind;
     call->slot = group->slot;
-    call->only_here = true;
+    call->priv.is_part = true;
     call->request_id = fan->call->request_id; /* valid until fan->call ends, after its parts */
     call->trace_id = fan->call->trace_id;
-    call->through_index = fan->call->through_index;
-    call->keep = fan->call->keep;
-    /* Parts end before the call does. */
-    call->deadline_ms = fan->call->deadline_ms > NODE_ADMIN_MARGIN_MS
-                            ? fan->call->deadline_ms - NODE_ADMIN_MARGIN_MS
-                            : 0;
-    call->started_us = node_now_us(node);
-    uint64_t soon_ms = call->started_us / 1000 + NODE_REPLICAS_WAIT_MS;
-    if (call->kind == NODE_CALL_REPLICAS && soon_ms < call->deadline_ms) {
-        call->deadline_ms = soon_ms;
+    if (call->kind == NODE_CALL_COMPACT) {
+        call->compact = fan->call->compact;
+    } else if (call->kind == NODE_CALL_REPLICAS) {
+        call->replicas = fan->call->replicas;
+    } else {
+        assert(call->kind == NODE_CALL_CHECK);
+        call->check = fan->call->check;
     }
+    /* Parts end before the call does. */
+    call->deadline_ms =
+        fan->call->deadline_ms > NODE_ADMIN_MARGIN_MS ? fan->call->deadline_ms - NODE_ADMIN_MARGIN_MS : 0;
+    call->priv.started_us = node_now_us(node);
+    uint64_t soon_ms = call->priv.started_us / 1000 + NODE_REPLICAS_WAIT_MS;
+    if (call->kind == NODE_CALL_REPLICAS && soon_ms < call->deadline_ms)
+        call->deadline_ms = soon_ms;
     call->on_done = part_done;
     call->arg = part;
     waiter_open(node, call);
-    if (to == node->options.id) {
+    if (to == node->options.id)
         route_again(group, call);
-    } else if (!may_be_up(group, to) || !forward_call(group, call, to)) {
+    else if (!may_be_up(group, to) || !forward_call(group, call, to))
         waiter_finish(node, call, ERR_CLOSED, NULL);
-    }
 }
 
 void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
@@ -108,7 +115,7 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->left = 1;
     waiter_pend(group->node, call);
     node_id seen[RAFT_MEMBERS_MAX * 4];
-    uint32_t count = 0;
+    uint8_t count = 0;
     const struct {
         const node_id *ids;
         uint8_t count;
@@ -117,18 +124,11 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
                  {config->learners, config->learners_count},
                  {config->learners_next, config->learners_next_count}};
     for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
-        for (uint8_t i = 0; i < parts[p].count; i++) {
-            bool is_new = count < ARRAY_LEN(fan->admin->items);
-            for (uint32_t k = 0; k < count; k++) {
-                is_new &= seen[k] != parts[p].ids[i];
-            }
-            if (is_new) {
+        for (uint8_t i = 0; i < parts[p].count; i++)
+            if (count < ARRAY_LEN(fan->admin->items) && !wire_ids_have(seen, count, parts[p].ids[i]))
                 seen[count++] = parts[p].ids[i];
-            }
-        }
     }
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         start_part(group, fan, seen[i]);
-    }
     fan_release(fan);
 }

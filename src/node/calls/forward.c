@@ -7,9 +7,11 @@
  * leader, the call is sent there, at most FORWARD_HOPS_MAX times in all.
  *
  * A request that arrives here becomes a call of this node, with this node's limits. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "base/origin.h"
-#include "msg/remote.h"
 #include "node/calls/admin_codec.h"
 #include "node/calls/state.h"
 #include "node/engine/limits.h"
@@ -25,10 +27,10 @@ static_assert((int)FORWARD_HOPS_MAX <= (int)WIRE_HOPS_MAX, "the other node must 
 
 bool forward_call(struct group *group, struct node_call *call, node_id to)
 {
+    assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED); /* it would be applied twice */
     struct node *node = group->node;
-    if (call->no_forward || call->hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms) {
+    if (call->no_forward || call->priv.hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms)
         return false;
-    }
     struct buf body = BUF_INIT;
     uint64_t left_ms = call->deadline_ms - node->now_ms;
     bool is_command = call->kind == NODE_CALL_COMMAND;
@@ -40,50 +42,44 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
         kind = CALL_ADMIN;
         admin_encode_request(&body, call);
     }
-    struct call_request request = {
-        .id = ++node->calls->last_request_id,
-        .kind = kind,
-        .hops = (uint8_t)(call->hops + 1),
-        .slot = call->slot,
-        .deadline_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms,
-        .body = is_command ? blob_bytes(call->command) : buf_bytes(&body),
-        .request_id = bytes_of_string(node_origin_id(call)),
-        .trace_id = bytes_of_string(node_origin_trace(call))};
+    struct call_request request = {.id = ++node->calls->last_request_id,
+                                   .kind = kind,
+                                   .hops = (uint8_t)(call->priv.hops + 1),
+                                   .slot = call->slot,
+                                   .deadline_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms,
+                                   .body = is_command ? blob_bytes(call->command) : buf_bytes(&body),
+                                   .request_id = bytes_of_string(node_origin_id(call)),
+                                   .trace_id = bytes_of_string(node_origin_trace(call))};
     bool did_send = node->world.send_request(node->world.arg, to, &request);
     buf_done(&body);
-    if (!did_send) {
+    if (!did_send)
         return false;
-    }
-    call->hops++;
-    call->id = request.id;
-    call->forwarded_to = to;
-    call->stage = WAITER_FORWARDED;
-    list_append(&node->calls->forwarded, &call->link);
+    call->priv.hops++;
+    call->priv.id = request.id;
+    call->priv.forwarded_to = to;
+    call->priv.stage = WAITER_FORWARDED;
+    list_append(&node->calls->forwarded, &call->priv.link);
     (void)map_put_u64(node->calls->forwarded_by_id, request.id, call);
     return true;
 }
 
 void forward_forget(struct node *node, const struct node_call *call)
 {
-    (void)map_remove_u64(node->calls->forwarded_by_id, call->id);
+    (void)map_remove_u64(node->calls->forwarded_by_id, call->priv.id);
 }
 
 void forward_lost(struct node *node, node_id peer)
 {
-    struct list *item = node->calls->forwarded.next;
-    while (item != &node->calls->forwarded) {
+    LIST_EACH (item, &node->calls->forwarded) {
         struct node_call *call = WAITER_OF(item);
-        item = item->next;
-        if (call->forwarded_to != peer) {
+        if (call->priv.forwarded_to != peer)
             continue;
-        }
         if (call->kind == NODE_CALL_READ) {
             query_lost(node_group(node, call->slot), call, "the link to it broke");
         } else {
             waiter_finish(node, call, ERR_OUTCOME_UNKNOWN,
-                          call->kind == NODE_CALL_JOB
-                              ? "the link to that node broke before it answered"
-                              : "the link to the leader broke before it answered");
+                          call->kind == NODE_CALL_JOB ? "the link to that node broke before it answered"
+                                                      : "the link to the leader broke before it answered");
         }
     }
 }
@@ -92,19 +88,14 @@ void forward_lost(struct node *node, node_id peer)
 void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
-    struct list *item = node->calls->forwarded.next;
-    while (item != &node->calls->forwarded) {
+    LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
         struct node_call *call = WAITER_OF(item);
-        item = item->next; /* a read that is sent again moves to the end of the list */
-        if (call->slot != group->slot || call->forwarded_to == group->leader ||
-            call->kind == NODE_CALL_JOB) {
+        if (call->slot != group->slot || call->priv.forwarded_to == group->leader || call->kind == NODE_CALL_JOB)
             continue;
-        }
-        if (call->kind == NODE_CALL_READ) {
+        if (call->kind == NODE_CALL_READ)
             query_leader_changed(group, call);
-        } else {
+        else
             waiter_hurry(node, call, node->now_ms + NODE_FORWARD_GRACE_MS);
-        }
     }
 }
 
@@ -122,70 +113,44 @@ void forward_end(struct node *node, enum node_call_kind kind)
     }
 }
 
-/* False: malformed. */
-static bool take_result(const struct node *node, struct node_call *call, struct bytes bytes)
-{
-    switch (node->calls->table[call->kind].result) {
-    case CALL_HAS_NO_RESULT:
-        break;
-    case CALL_HAS_RESULT:
-        call->result = msg_decode_result(bytes);
-        return call->result != NULL;
-    case CALL_HAS_ADMIN:
-        call->admin = admin_decode(bytes);
-        return call->admin != NULL;
-    case CALL_HAS_ANSWER:
-        call->answer = blob_copy(bytes);
-        break;
-    }
-    return true;
-}
-
 void node_receive_response(struct node *node, node_id from, const struct call_response *response)
 {
     ASSERT_THREAD(&node->loop);
     struct node_call *call = map_find_u64(node->calls->forwarded_by_id, response->id);
-    if (call == NULL || call->forwarded_to != from) {
+    if (call == NULL || call->priv.forwarded_to != from)
         return; /* the call has ended, or another node was asked */
-    }
     if (call->kind == NODE_CALL_READ) {
         query_response(node_group(node, call->slot), call, response);
         return;
     }
     enum err err = response->err;
     bool is_leaders = call->kind != NODE_CALL_JOB; /* a job belongs to one node */
-    if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && response->leader != 0 &&
-        response->leader != from && response->leader != node->options.id) {
+    if (is_leaders && err_kind(err) == ERR_KIND_REFUSED && response->leader != 0 && response->leader != from &&
+        response->leader != node->options.id) {
         forward_forget(node, call);
-        list_remove(&call->link);
-        if (forward_call(node_group(node, call->slot), call, response->leader)) {
+        list_remove(&call->priv.link);
+        if (forward_call(node_group(node, call->slot), call, response->leader))
             return;
-        }
     }
     if (is_leaders && (err == ERR_NO_LEADER || err == ERR_NOT_LEADER || err == ERR_TRANSFERRING ||
                        err == ERR_DRAINING || err == ERR_STARTING)) {
         forward_forget(node, call);
-        list_remove(&call->link);
-        if (leaderless_refused(node_group(node, call->slot), call)) {
+        list_remove(&call->priv.link);
+        if (leaderless_refused(node_group(node, call->slot), call))
             return;
-        }
     }
-    if (is_leaders && (err == ERR_DRAINING || err == ERR_STARTING)) {
+    if (is_leaders && (err == ERR_DRAINING || err == ERR_STARTING))
         err = ERR_NO_LEADER; /* that is true for that node, not for this one */
-    }
     call->served_by = response->served_by;
     call->applied_index = response->applied_index;
-    if (err == OK && call->kind == NODE_CALL_TRANSFER) {
-        call->to = response->leader; /* the new leader */
-    }
-    if (err == OK && !take_result(node, call, response->result)) {
+    if (err == OK && call->kind == NODE_CALL_TRANSFER)
+        call->transfer.to = response->leader; /* the new leader */
+    if (err == OK && !admin_decode_result(response->result, call))
         err = ERR_OUTCOME_UNKNOWN; /* carried out, but the result cannot be decoded */
-    }
     char text[256];
     size_t len = response->text.len < sizeof(text) ? response->text.len : sizeof(text) - 1;
-    if (len > 0) {
+    if (len > 0)
         memcpy(text, response->text.data, len);
-    }
     text[len] = 0;
     waiter_finish(node, call, err, len == 0 ? NULL : text);
 }
@@ -204,25 +169,17 @@ struct remote {
 static void remote_answer(struct node *node, node_id to, uint64_t id, const struct node_call *call)
 {
     struct buf encoded = BUF_INIT;
-    if (call->answer != NULL) {
-        buf_append_bytes(&encoded, blob_bytes(call->answer));
-    } else if (call->admin != NULL) {
-        admin_encode(&encoded, call->admin);
-    } else if (call->result != NULL) {
-        msg_encode_result(&encoded, call->result);
-    }
+    admin_encode_result(&encoded, call);
     struct call_response response = {.id = id,
                                      .err = call->err,
                                      .leader = call->leader,
                                      .served_by = call->served_by,
                                      .applied_index = call->applied_index,
-                                     .text = call->err == OK ? BYTES_NONE
-                                                             : bytes_of_string(call->why.text),
+                                     .text = call->err == OK ? BYTES_NONE : bytes_of_string(call->why.text),
                                      .result = buf_bytes(&encoded)};
     /* Without a link, the other node ends the call itself. */
-    if (!node->world.send_response(node->world.arg, to, &response)) {
+    if (!node->world.send_response(node->world.arg, to, &response))
         STAT_ADD(node, packets_dropped_total, 1);
-    }
     buf_done(&encoded);
 }
 
@@ -237,29 +194,24 @@ static void remote_log(const struct remote *remote)
     bool is_fault = err_kind(call->err) == ERR_KIND_BROKEN;
     if (is_fault) {
         log_every(100, LOG_LEVEL_ERROR, "node", "a call from another node failed",
-                  "slot=%u peer=%" PRIu64 " code=%s why=%s " ORIGIN_FIELDS, call->slot,
-                  remote->from, err_slug(call->err), LOG_QUOTED(call->why.text),
-                  ORIGIN_ARGS(remote->request_id, remote->trace_id));
+                  "slot=%u peer=%" PRIu64 " code=%s why=%s " ORIGIN_FIELDS, call->slot, remote->from,
+                  err_slug(call->err), LOG_QUOTED(call->why.text), ORIGIN_ARGS(remote->request_id, remote->trace_id));
     } else if (is_admin) {
-        log_info("node", "an admin request from another node",
-                 "slot=%u peer=%" PRIu64 " result=%s " ORIGIN_FIELDS, call->slot, remote->from,
-                 err_slug(call->err), ORIGIN_ARGS(remote->request_id, remote->trace_id));
+        log_info("node", "an admin request from another node", "slot=%u peer=%" PRIu64 " result=%s " ORIGIN_FIELDS,
+                 call->slot, remote->from, err_slug(call->err), ORIGIN_ARGS(remote->request_id, remote->trace_id));
     } else {
-        log_debug("node", "a call from another node",
-                  "slot=%u peer=%" PRIu64 " result=%s " ORIGIN_FIELDS, call->slot, remote->from,
-                  err_slug(call->err), ORIGIN_ARGS(remote->request_id, remote->trace_id));
+        log_debug("node", "a call from another node", "slot=%u peer=%" PRIu64 " result=%s " ORIGIN_FIELDS, call->slot,
+                  remote->from, err_slug(call->err), ORIGIN_ARGS(remote->request_id, remote->trace_id));
     }
 }
 
 static void remote_origin(struct remote *remote, const struct call_request *request)
 {
     /* call_decode_request has checked the lengths. */
-    if (request->request_id.len > 0) {
+    if (request->request_id.len > 0)
         memcpy(remote->request_id, request->request_id.data, request->request_id.len);
-    }
-    if (request->trace_id.len > 0) {
+    if (request->trace_id.len > 0)
         memcpy(remote->trace_id, request->trace_id.data, request->trace_id.len);
-    }
     remote->call.request_id = remote->request_id;
     remote->call.trace_id = remote->trace_id;
 }
@@ -269,26 +221,21 @@ static void remote_done(struct node_call *call, void *arg)
     struct remote *remote = arg;
     remote_log(remote);
     remote_answer(remote->node, remote->from, remote->id, call);
-    blob_unref(call->answer);
-    msg_result_free(call->result);
-    free(call->admin);
+    node_call_free_result(call);
     free(remote);
 }
 
 /* Fills the call from the request. False: malformed. A command is decoded in full, as one that
  * cannot be decoded would stop the slot on every replica once it is in the log. */
-static bool remote_read(struct node *node, const struct call_request *request,
-                        struct node_call *call)
+static bool remote_read(struct node *node, const struct call_request *request, struct node_call *call)
 {
     if (request->kind == CALL_COMMAND) {
         struct command command;
         enum err err = command_decode(request->body, &node->scratch, &command, NULL);
-        if (MUTANT(any_command)) {
+        if (MUTANT(any_command))
             err = OK;
-        }
-        if (err != OK) {
+        if (err != OK)
             return false;
-        }
         call->kind = NODE_CALL_COMMAND;
         call->command = blob_copy(request->body);
         return true;
@@ -313,15 +260,14 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     *remote = (struct remote){.node = node, .from = from, .id = request->id};
     call->slot = request->slot;
     call->deadline_ms = node->now_ms + request->deadline_ms;
-    call->hops = request->hops;
-    call->is_remote = true;
+    call->priv.hops = request->hops;
+    call->priv.is_remote = true;
     call->on_done = remote_done;
     call->arg = remote;
     remote_origin(remote, request);
     struct why why = {0};
-    enum err err = remote_read(node, request, call)
-                       ? node_submit(node, call, &why)
-                       : why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
+    enum err err = remote_read(node, request, call) ? node_submit(node, call, &why)
+                                                    : why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
     if (err != OK) {
         call->err = err;
         call->why = why;

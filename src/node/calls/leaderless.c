@@ -15,47 +15,43 @@ static bool is_between_leaders(const struct group *group)
     const struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (status.role == RAFT_LEADER) {
+    if (status.role == RAFT_LEADER)
         return status.transferring;
-    }
-    if (status.leader != 0 && status.leader != node->options.id) {
+    if (status.leader != 0 && status.leader != node->options.id)
         return false;
-    }
-    return group->leader != 0 || (group->leader_since_ms != 0 &&
-                                  node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS);
+    return group->leader != 0 ||
+           (group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS);
 }
 
 /* The time counts from the first time the call had to wait. */
 static bool wait_longer(struct group *group, struct node_call *call)
 {
+    assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED); /* it may be refused later */
     struct node *node = group->node;
-    if (call->wait_until_ms == 0) {
-        call->wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
-    }
-    if (call->is_remote || node->is_ending || call->wait_until_ms <= node->now_ms ||
+    if (call->priv.wait_until_ms == 0)
+        call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
+    if (call->priv.is_remote || node->is_ending || call->priv.wait_until_ms <= node->now_ms ||
         node->calls->leaderless_count >= NODE_LEADERLESS_MAX) {
         return false;
     }
-    call->stage = WAITER_LEADERLESS;
+    call->priv.stage = WAITER_LEADERLESS;
     node->calls->leaderless_count++;
-    list_append(&group->calls->leaderless, &call->link);
+    list_append(&group->calls->leaderless, &call->priv.link);
     return true;
 }
 
 bool leaderless_wait(struct group *group, struct node_call *call)
 {
-    if (MUTANT(no_leader_no_wait)) {
+    if (MUTANT(no_leader_no_wait))
         return false;
-    }
     return is_between_leaders(group) && wait_longer(group, call);
 }
 
 bool leaderless_refused(struct group *group, struct node_call *call)
 {
-    if (MUTANT(no_leader_no_wait)) {
+    if (MUTANT(no_leader_no_wait))
         return false;
-    }
-    call->hops = 0; /* no other node has it */
+    call->priv.hops = 0; /* no other node has it */
     return wait_longer(group, call);
 }
 
@@ -71,9 +67,10 @@ void leaderless_retry(struct group *group)
     }
     for (struct list *item = list_first(&again); item != NULL; item = list_first(&again)) {
         struct node_call *call = WAITER_OF(item);
+        assert(call->priv.stage == WAITER_LEADERLESS && node->calls->leaderless_count > 0);
         list_remove(item);
         node->calls->leaderless_count--;
-        call->stage = WAITER_NEW;
+        call->priv.stage = WAITER_NEW;
         route_again(group, call);
     }
 }

@@ -11,6 +11,9 @@
  * The other node makes a normal READ call of the request, with the same consistency, and reads its
  * store in the background, not on its loop. All answers of a call must fit into one frame. A page or
  * list always does (MSG_PAGE_MAX_BYTES). */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "msg/remote.h"
 #include "node/calls/state.h"
@@ -21,7 +24,7 @@
 
 enum {
     READ_RETRY_MS = 1000,
-    QUERY_HOPS_MAX = 3, /* as in forward.c; the last node asked may take until the deadline */
+    QUERY_HOPS_MAX = 3,           /* as in forward.c; the last node asked may take until the deadline */
     BODY_MAX_BYTES = 1024 * 1024, /* the largest request: 2,001 names to find in one channel */
     ANSWER_HEAD_BYTES = 64
 };
@@ -36,7 +39,7 @@ static void refuse(struct group *group, struct node_call *call, enum err err, co
 
 static bool ask(struct group *group, struct node_call *call, node_id to)
 {
-    call->asked_ms = group->node->now_ms;
+    call->priv.asked_ms = group->node->now_ms;
     return forward_call(group, call, to);
 }
 
@@ -45,16 +48,14 @@ static bool ask_member(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     node_id first = group_route(group);
-    if (first != 0 && first != call->avoided && ask(group, call, first)) {
+    if (first != 0 && first != call->priv.avoided && ask(group, call, first))
         return true;
-    }
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
-        const struct peer *peer =
-            node_find_peer(node, id); /* may be silent: followers seldom exchange packets */
-        if (id != node->options.id && id != first && id != call->avoided && peer != NULL &&
-            !peer->lost && ask(group, call, id)) {
+        const struct peer *peer = node_find_peer(node, id); /* may be silent: followers seldom exchange packets */
+        if (id != node->options.id && id != first && id != call->priv.avoided && peer != NULL && !peer->lost &&
+            ask(group, call, id)) {
             return true;
         }
     }
@@ -62,21 +63,18 @@ static bool ask_member(struct group *group, struct node_call *call)
 }
 
 /* The error says why this node does not read, and what happened at the other one. */
-static void refuse_unready(struct group *group, struct node_call *call, enum err err,
-                           const char *outcome)
+static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *outcome)
 {
     char text[256];
     if (atomic_load(&group->holds)) {
         (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY, outcome);
     } else if (group->node->identity_shown[0] == 0) {
-        (void)snprintf(text, sizeof(text),
-                       "node %u is not part of the cluster yet: ask another node",
+        (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
     } else {
         char other[32] = "another node";
-        if (group_route(group) != 0) {
+        if (group_route(group) != 0)
             (void)snprintf(other, sizeof(other), "node %u", (unsigned)group_route(group));
-        }
         (void)snprintf(text, sizeof(text), "node %u holds no replica of slot %u: ask %s%s",
                        (unsigned)group->node->options.id, group->slot, other, outcome);
     }
@@ -86,7 +84,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
 void query_elsewhere(struct group *group, struct node_call *call)
 {
     node_id to = group_route(group);
-    list_remove(&call->link);
+    list_remove(&call->priv.link);
     if (MUTANT(unready_serves)) {
         waiter_finish(group->node, call, OK, NULL);
         return;
@@ -95,50 +93,46 @@ void query_elsewhere(struct group *group, struct node_call *call)
         refuse_unready(group, call, ERR_UNREADY, "");
         return;
     }
-    if (call->consistency == NODE_LOCAL) {
+    if (call->read.consistency == NODE_LOCAL)
         refuse_unready(group, call, ERR_UNREADY, "");
-    } else if (call->no_forward) {
+    else if (call->no_forward)
         refuse_unready(group, call, to != 0 ? ERR_NOT_LEADER : ERR_UNREADY, "");
-    } else if (call->queries_count == 0) {
+    else if (call->read.queries_count == 0)
         refuse_unready(group, call, ERR_UNREADY, "");
-    } else if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call)) {
+    else if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
         return;
-    } else if (!ask_member(group, call)) {
+    else if (!ask_member(group, call))
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
-    }
 }
 
 void query_encode_request(struct buf *buf, const struct node_call *call)
 {
-    buf_put_u8(buf, (uint8_t)call->consistency);
-    buf_put_varint(buf, call->min_index);
-    msg_encode_queries(buf, call->queries, call->queries_count);
+    buf_put_u8(buf, (uint8_t)call->read.consistency);
+    buf_put_varint(buf, call->read.min_index);
+    msg_encode_queries(buf, call->read.queries, call->read.queries_count);
 }
 
 /* No other node has the call any more. */
 static void take_back(struct node *node, struct node_call *call)
 {
     forward_forget(node, call);
-    list_remove(&call->link);
-    call->avoided = call->forwarded_to;
-    call->stage = WAITER_NEW;
+    list_remove(&call->priv.link);
+    call->priv.avoided = call->priv.forwarded_to;
+    call->priv.stage = WAITER_NEW;
 }
 
 void query_lost(struct group *group, struct node_call *call, const char *text)
 {
     struct node *node = group->node;
-    node_id from = call->forwarded_to;
+    node_id from = call->priv.forwarded_to;
     take_back(node, call);
-    if (ask_member(group, call)) {
+    if (ask_member(group, call))
         return;
-    }
-    call->avoided = 0;
-    if (leaderless_refused(group, call)) {
+    call->priv.avoided = 0;
+    if (leaderless_refused(group, call))
         return;
-    }
     char outcome[160];
-    (void)snprintf(outcome, sizeof(outcome), "; node %u was asked instead: %s", (unsigned)from,
-                   text);
+    (void)snprintf(outcome, sizeof(outcome), "; node %u was asked instead: %s", (unsigned)from, text);
     refuse_unready(group, call, ERR_UNREADY, outcome);
 }
 
@@ -146,13 +140,12 @@ void query_leader_changed(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     node_id leader = group_route(group);
-    if (leader == 0 || leader == call->forwarded_to || call->hops >= QUERY_HOPS_MAX - 1) {
+    if (leader == 0 || leader == call->priv.forwarded_to || call->priv.hops >= QUERY_HOPS_MAX - 1)
         return; /* the node that has it may still answer */
-    }
-    node_id before = call->forwarded_to;
+    node_id before = call->priv.forwarded_to;
     take_back(node, call);
     if (!ask(group, call, leader)) {
-        call->forwarded_to = before;
+        call->priv.forwarded_to = before;
         query_lost(group, call, "it no longer leads, and the new leader cannot be reached");
     }
 }
@@ -160,12 +153,10 @@ void query_leader_changed(struct group *group, struct node_call *call)
 /* A read with min_index may take long for a good reason. */
 void query_tick(struct node *node)
 {
-    struct list *item = node->calls->forwarded.next;
-    while (item != &node->calls->forwarded) {
+    LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
         struct node_call *call = WAITER_OF(item);
-        item = item->next; /* a read that is sent again moves to the end of the list */
-        if (call->kind == NODE_CALL_READ && call->min_index == 0 && call->hops < QUERY_HOPS_MAX &&
-            node->now_ms - call->asked_ms >= NODE_QUERY_PATIENCE_MS) {
+        if (call->kind == NODE_CALL_READ && call->read.min_index == 0 && call->priv.hops < QUERY_HOPS_MAX &&
+            node->now_ms - call->priv.asked_ms >= NODE_QUERY_PATIENCE_MS) {
             query_lost(node_group(node, call->slot), call, "it did not answer");
         }
     }
@@ -175,14 +166,13 @@ void query_tick(struct node *node)
 static bool read_head(struct reader *reader, const struct node_call *call, uint64_t *ret_staleness)
 {
     *ret_staleness = reader_varint(reader);
-    return reader_varint(reader) == call->queries_count && !reader->failed;
+    return reader_varint(reader) == call->read.queries_count && !reader->failed;
 }
 
-static void query_answered(struct group *group, struct node_call *call,
-                           const struct call_response *response)
+static void query_answered(struct group *group, struct node_call *call, const struct call_response *response)
 {
     struct reader reader = reader_of(response->result);
-    if (!read_head(&reader, call, &call->staleness_ms)) {
+    if (!read_head(&reader, call, &call->read.staleness_ms)) {
         query_lost(group, call, "its answer is malformed");
         return;
     }
@@ -193,8 +183,7 @@ static void query_answered(struct group *group, struct node_call *call,
     waiter_finish(group->node, call, OK, NULL);
 }
 
-void query_response(struct group *group, struct node_call *call,
-                    const struct call_response *response)
+void query_response(struct group *group, struct node_call *call, const struct call_response *response)
 {
     struct node *node = group->node;
     enum err err = response->err;
@@ -214,22 +203,20 @@ void query_response(struct group *group, struct node_call *call,
     }
     if (err == ERR_NO_LEADER) {
         take_back(node, call);
-        call->avoided = 0;
-        if (leaderless_refused(group, call)) {
+        call->priv.avoided = 0;
+        if (leaderless_refused(group, call))
             return;
-        }
     }
 
     waiter_finish(node, call, err, said);
 }
 
-enum err node_answer(struct node *node, const struct node_call *call, uint32_t at,
-                     struct arena *arena, struct msg_answer *ret, struct why *why)
+enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
+                     struct msg_answer *ret, struct why *why)
 {
-    assert(call->err == OK && at < call->queries_count);
-    if (call->answer == NULL) {
-        return node_ask(node, &call->queries[at], arena, ret, why);
-    }
+    assert(call->err == OK && at < call->read.queries_count);
+    if (call->answer == NULL)
+        return node_ask(node, &call->read.queries[at], arena, ret, why);
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t staleness_ms;
     bool is_sound = read_head(&reader, call, &staleness_ms);
@@ -238,14 +225,14 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
         block = reader_block(&reader);
         is_sound = !reader.failed;
     }
-    if (!is_sound || msg_decode_answer(block, call->queries[at].kind, arena, ret, NULL) != OK) {
+    const struct msg_query *query = &call->read.queries[at];
+    if (!is_sound || msg_decode_answer(block, query->kind, arena, ret, NULL) != OK ||
+        (query->kind == MSG_QUERY_CHANGES && ret->changes.count > query->changes.readers_count)) {
         *ret = (struct msg_answer){.err = ERR_UNREADY};
-        return why_set(why, ERR_UNREADY, "node %u sent a malformed answer",
-                       (unsigned)call->served_by);
+        return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }
-    if (ret->err != OK) {
+    if (ret->err != OK)
         return why_set(why, ret->err, "%.*s", (int)ret->text.len, (const char *)ret->text.data);
-    }
     return OK;
 }
 
@@ -277,15 +264,13 @@ static void asked_free(struct asked *asked)
 
 static void respond(struct node *node, node_id to, const struct call_response *response)
 {
-    if (node->world.send_response(node->world.arg, to, response)) {
+    if (node->world.send_response(node->world.arg, to, response))
         return;
-    }
     /* Either there is no link, which the other node notices, or its buffer is full. A short error
      * still fits. */
     STAT_ADD(node, packets_dropped_total, 1);
-    struct call_response busy = {.id = response->id,
-                                 .err = ERR_BUSY,
-                                 .text = bytes_of_string("the link between the nodes is busy")};
+    struct call_response busy = {
+        .id = response->id, .err = ERR_BUSY, .text = bytes_of_string("the link between the nodes is busy")};
     (void)node->world.send_response(node->world.arg, to, &busy);
 }
 
@@ -314,18 +299,16 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     enum err err = node_ask(asked->node, query, &scratch, &answer, &asked->why);
     bool is_refusal = err == ERR_UNREADY || err_kind(err) == ERR_KIND_BROKEN;
     err = is_refusal ? err : OK; /* other errors belong to the answer */
-    if (err == OK) {
+    if (err == OK)
         msg_encode_answer(&block, query->kind, &answer);
-    }
     if (err == OK && asked->encoded.len + block.len + 10 > max) {
         err = why_set(&asked->why, ERR_TOO_LARGE,
                       "the answer is larger than %zu bytes, the limit between nodes: read "
                       "less at a time, or send the request to node %u",
                       max, (unsigned)asked->node->options.id);
     }
-    if (err == OK) {
+    if (err == OK)
         buf_put_block(&asked->encoded, buf_bytes(&block));
-    }
     arena_done(&scratch);
     buf_done(&block);
     return err;
@@ -341,11 +324,10 @@ static void asked_run(struct node_background_job *job)
         return;
     }
     size_t max = call_max_body_bytes() - ANSWER_HEAD_BYTES;
-    buf_put_varint(&asked->encoded, call->staleness_ms);
-    buf_put_varint(&asked->encoded, call->queries_count);
-    for (uint32_t i = 0; i < call->queries_count && asked->err == OK; i++) {
-        asked->err = answer_one(asked, &call->queries[i], max);
-    }
+    buf_put_varint(&asked->encoded, call->read.staleness_ms);
+    buf_put_varint(&asked->encoded, call->read.queries_count);
+    for (uint32_t i = 0; i < call->read.queries_count && asked->err == OK; i++)
+        asked->err = answer_one(asked, &call->read.queries[i], max);
 }
 
 static void asked_done(struct node_background_job *job)
@@ -371,10 +353,8 @@ static void asked_may_read(struct node_call *call, void *arg)
         asked_respond(asked, call->answer == NULL ? BYTES_NONE : blob_bytes(call->answer));
         return;
     }
-    asked->job = (struct node_background_job){.lane = NODE_BACKGROUND_QUERY,
-                                              .run = asked_run,
-                                              .done = asked_done,
-                                              .forget = asked_forget};
+    asked->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_READ, .run = asked_run, .done = asked_done, .forget = asked_forget};
     background_submit(asked->node, &asked->job);
 }
 
@@ -385,32 +365,26 @@ static enum err asked_read(struct asked *asked, slot_id slot, struct why *why)
     struct bytes body = blob_bytes(asked->body);
     struct reader reader = reader_of(body);
     uint8_t consistency = reader_u8(&reader);
-    call->min_index = reader_varint(&reader);
-    if (reader.failed || consistency >= NODE_LOCAL || slot >= asked->node->groups_count) {
+    call->read.min_index = reader_varint(&reader);
+    if (reader.failed || consistency >= NODE_LOCAL || slot >= asked->node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "malformed read request");
-    }
-    call->consistency = (enum node_consistency)consistency;
+    call->read.consistency = (enum node_consistency)consistency;
     struct bytes left = bytes_of(reader.at, reader_left(&reader));
-    enum err err =
-        msg_decode_queries(left, &asked->arena, &call->queries, &call->queries_count, why);
-    for (uint32_t i = 0; err == OK && i < call->queries_count; i++) {
-        if (!query_is_of_slot(asked->node, &call->queries[i], slot)) {
+    enum err err = msg_decode_queries(left, &asked->arena, &call->read.queries, &call->read.queries_count, why);
+    for (uint32_t i = 0; err == OK && i < call->read.queries_count; i++)
+        if (!query_is_of_slot(asked->node, &call->read.queries[i], slot))
             return why_set(why, ERR_BAD_FORMAT, "a query is not for slot %u", slot);
-        }
-    }
     return err;
 }
 
 void query_receive(struct node *node, node_id from, const struct call_request *request)
 {
     if (node->calls->queries_open >= NODE_QUERIES_MAX ||
-        node->calls->queries_bytes + request->body.len > NODE_QUERIES_MAX_BYTES ||
-        request->body.len > BODY_MAX_BYTES) {
+        node->calls->queries_bytes + request->body.len > NODE_QUERIES_MAX_BYTES || request->body.len > BODY_MAX_BYTES) {
         respond(node, from,
-                &(struct call_response){
-                    .id = request->id,
-                    .err = ERR_BUSY,
-                    .text = bytes_of_string("too many reads for other nodes are open")});
+                &(struct call_response){.id = request->id,
+                                        .err = ERR_BUSY,
+                                        .text = bytes_of_string("too many reads for other nodes are open")});
         return;
     }
     struct asked *asked = alloc_zero(sizeof(*asked));
@@ -426,14 +400,13 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     call->kind = NODE_CALL_READ;
     call->slot = request->slot;
     call->deadline_ms = node_now_us(node) / 1000 + request->deadline_ms;
-    call->hops = request->hops;
-    call->is_remote = true;
+    call->priv.hops = request->hops;
+    call->priv.is_remote = true;
     call->on_done = asked_may_read;
     call->arg = asked;
     enum err err = asked_read(asked, request->slot, &asked->why);
-    if (err == OK) {
+    if (err == OK)
         err = node_submit(node, call, &asked->why);
-    }
     if (err != OK) { /* after OK, asked may be freed already */
         asked->err = err;
         asked_respond(asked, BYTES_NONE);

@@ -10,37 +10,24 @@
  * If the replica here may not be read, or there is none, another member reads: query.c. */
 #include "node/calls/state.h"
 
-/* The rows are being replaced, or cannot be trusted. */
-static bool is_unready(const struct group *group)
-{
-    return atomic_load(&group->is_replacing) || atomic_load(&group->is_unfit);
-}
-
-/* This node has no part in the slot: no rows, or old ones. store_reads.c has the same rule for
- * other threads. */
-static bool is_stranger(const struct group *group)
-{
-    return group->role != RAFT_LEADER && !atomic_load(&group->holds);
-}
-
 /* The replica may have changed while the read waited. */
 static void read_end(struct group *group, struct node_call *call)
 {
-    if (is_unready(group) || is_stranger(group)) {
+    if (!replica_may(group, REPLICA_READ))
         query_elsewhere(group, call);
-    } else {
+    else
         waiter_finish(group->node, call, OK, NULL);
-    }
 }
 
-/* Waits for call->index to be applied; answers at once when it is. */
+/* Waits for call->priv.index to be applied; answers at once when it is. */
 static void read_wait(struct group *group, struct node_call *call)
 {
-    if (is_unready(group) || call->index <= group->applied) {
+    assert(call->kind == NODE_CALL_READ);
+    if (!replica_may(group, REPLICA_READ) || call->priv.index <= group->applied) {
         read_end(group, call);
         return;
     }
-    call->stage = WAITER_APPLYING;
+    call->priv.stage = WAITER_APPLYING;
     waiter_add(&group->calls->reads_waiting, call);
 }
 
@@ -48,9 +35,8 @@ static void set_staleness(const struct group *group, struct node_call *call)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    call->staleness_ms = status.stale_ticks == UINT64_MAX
-                             ? NODE_UNKNOWN
-                             : status.stale_ticks * group->node->options.tick_ms;
+    call->read.staleness_ms =
+        status.stale_ticks == UINT64_MAX ? NODE_UNKNOWN : status.stale_ticks * group->node->options.tick_ms;
 }
 
 static void read_local(struct group *group, struct node_call *call)
@@ -63,14 +49,13 @@ static void read_local(struct group *group, struct node_call *call)
         return;
     }
     set_staleness(group, call);
-    if (call->max_staleness_ms != 0 && call->staleness_ms > call->max_staleness_ms) {
+    if (call->read.max_staleness_ms != 0 && call->read.staleness_ms > call->read.max_staleness_ms) {
         waiter_finish(node, call, ERR_TOO_STALE, NULL);
         return;
     }
-    call->index = call->min_index;
-    if (call->index < group->readable_from && !group->is_halted && !MUTANT(local_before_replay)) {
-        call->index = group->readable_from;
-    }
+    call->priv.index = call->read.min_index;
+    if (call->priv.index < group->readable_from && !replica_is_halted(group) && !MUTANT(local_before_replay))
+        call->priv.index = group->readable_from;
     read_wait(group, call);
 }
 
@@ -78,40 +63,38 @@ static void read_local(struct group *group, struct node_call *call)
  * it. */
 static bool has_caught_up(const struct group *group)
 {
-    if (MUTANT(new_leader_reads)) {
+    if (MUTANT(new_leader_reads))
         return true;
-    }
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
 void read_start(struct group *group, struct node_call *call)
 {
+    assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
-    STAT_ADD(node, reads_total, call->wait_until_ms == 0); /* not again when it is retried */
+    STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0); /* not again when it is retried */
     bool is_leader = group->role == RAFT_LEADER;
-    if (is_stranger(group)) {
+    if (replica_is_absent(group)) {
         query_elsewhere(group, call);
-    } else if (call->consistency == NODE_LOCAL) {
+    } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
     } else if (!is_leader && call->no_forward) {
         waiter_finish(node, call, ERR_NOT_LEADER, NULL);
-    } else if (is_unready(group)) {
+    } else if (!replica_may(group, REPLICA_READ)) {
         query_elsewhere(group, call);
-    } else if (group->is_halted &&
-               group->is_only_voter) { /* committed entries will never be applied */
+    } else if (replica_is_halted(group) && group_is_only_voter(group)) { /* committed entries will never be applied */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
-    } else if ((MUTANT(read_no_index) && call->consistency == NODE_LINEARIZABLE) ||
-               (is_leader && call->consistency == NODE_LEADER && has_caught_up(group))) {
+    } else if ((MUTANT(read_no_index) && call->read.consistency == NODE_LINEARIZABLE) ||
+               (is_leader && call->read.consistency == NODE_LEADER && has_caught_up(group))) {
         set_staleness(group, call);
-        call->index = call->min_index;
+        call->priv.index = call->read.min_index;
         read_wait(group, call);
     } else {
         /* On a follower or a new leader, a `leader` read becomes linearizable: that is stronger
          * than requested, and needs no request to another node. */
-        list_append(&group->calls->reads_new, &call->link);
-        if (list_is_empty(&group->calls->asking)) {
+        list_append(&group->calls->reads_new, &call->priv.link);
+        if (list_is_empty(&group->calls->asking))
             list_append(&node->calls->asking, &group->calls->asking);
-        }
     }
 }
 
@@ -126,9 +109,8 @@ static void read_ask_group(struct group *group)
         struct node_call *call = WAITER_OF(item);
         if (err == ERR_NO_LEADER || err == ERR_NOT_LEADER) {
             list_remove(item);
-            if (leaderless_wait(group, call)) {
+            if (leaderless_wait(group, call))
                 continue;
-            }
         }
         if (err == ERR_UNREADY) {
             query_elsewhere(group, call);
@@ -138,8 +120,8 @@ static void read_ask_group(struct group *group)
             waiter_finish(node, call, err == ERR_NOT_LEADER ? ERR_NO_LEADER : err, NULL);
             continue;
         }
-        call->id = tag;
-        call->stage = WAITER_ASKED;
+        call->priv.id = tag;
+        call->priv.stage = WAITER_ASKED;
         list_remove(item);
         list_append(&group->calls->reads_asked, item);
     }
@@ -148,8 +130,7 @@ static void read_ask_group(struct group *group)
 
 void read_ask(struct node *node)
 {
-    for (struct list *item = list_first(&node->calls->asking); item != NULL;
-         item = list_first(&node->calls->asking)) {
+    for (struct list *item = list_first(&node->calls->asking); item != NULL; item = list_first(&node->calls->asking)) {
         list_remove(item);
         read_ask_group(CONTAINER_OF(item, struct group_calls, asking)->group);
     }
@@ -159,20 +140,18 @@ void read_ask(struct node *node)
 void read_done(struct group *group, const struct raft_read_done *done)
 {
     struct list *item = group->calls->reads_asked.next;
-    while (item != &group->calls->reads_asked && WAITER_OF(item)->id < done->tag) {
+    while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id < done->tag)
         item = item->next;
-    }
-    while (item != &group->calls->reads_asked && WAITER_OF(item)->id == done->tag) {
+    while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id == done->tag) {
         struct node_call *call = WAITER_OF(item);
         item = item->next;
-        list_remove(&call->link);
+        list_remove(&call->priv.link);
         if (done->err != OK) {
-            if (!leaderless_refused(group, call)) {
+            if (!leaderless_refused(group, call))
                 waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
-            }
             continue;
         }
-        call->index = done->index > call->min_index ? done->index : call->min_index;
+        call->priv.index = MAX(done->index, call->read.min_index);
         read_wait(group, call);
     }
 }
@@ -180,7 +159,7 @@ void read_done(struct group *group, const struct raft_read_done *done)
 void read_applied(struct group *group)
 {
     for (struct list *item = list_first(&group->calls->reads_waiting);
-         item != NULL && WAITER_OF(item)->index <= group->applied;
+         item != NULL && WAITER_OF(item)->priv.index <= group->applied;
          item = list_first(&group->calls->reads_waiting)) {
         read_end(group, WAITER_OF(item));
     }
@@ -188,11 +167,8 @@ void read_applied(struct group *group)
 
 void read_leave(struct group *group)
 {
-    struct list *reads[] = {&group->calls->reads_new, &group->calls->reads_asked,
-                            &group->calls->reads_waiting};
-    for (size_t i = 0; i < ARRAY_LEN(reads); i++) {
-        while (!list_is_empty(reads[i])) {
+    struct list *reads[] = {&group->calls->reads_new, &group->calls->reads_asked, &group->calls->reads_waiting};
+    for (size_t i = 0; i < ARRAY_LEN(reads); i++)
+        while (!list_is_empty(reads[i]))
             query_elsewhere(group, WAITER_OF(list_first(reads[i])));
-        }
-    }
 }

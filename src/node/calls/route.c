@@ -11,18 +11,15 @@
 #include "node/engine/space.h"
 #include "wire/command.h"
 
-enum err route_propose_own(struct group *group, const struct command *command,
-                           struct raft_pos *ret_pos)
+enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
 {
     const struct node *node = group->node;
-    if (!time_is_known(node)) {
+    if (!time_is_known(node))
         return ERR_BUSY;
-    }
     struct blob *payload = command_encode(command);
     /* The start of a generation decides when names are forgotten. */
     command_set_time(payload, node_time_ms(node));
-    struct raft_entry entry = {
-        .kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
+    struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
         group_keep_payload(group, payload);
@@ -32,69 +29,115 @@ enum err route_propose_own(struct group *group, const struct command *command,
     return err;
 }
 
-static void route_propose(struct group *group, struct node_call *call)
+void route_screen_retries(struct group *group)
+{
+    group->calls->screens_until_ms = MUTANT(retries_are_logged) ? 0 : group->node->now_ms + NODE_SCREEN_MS;
+}
+
+bool route_screens(const struct group *group)
+{
+    return group->node->now_ms < group->calls->screens_until_ms;
+}
+
+/* Returns NULL if the whole command is to be proposed. A new leader may not have applied all entries yet. */
+static struct msg_screened *screen(struct group *group, const struct node_call *call)
 {
     struct node *node = group->node;
-    if (node->calls->open_bytes > NODE_OPEN_MAX_BYTES) {
+    if (!route_screens(group) || raft_term_at(group->raft, group->applied) != group->term)
+        return NULL;
+    struct msg_screened *screened = msg_screen(node->msg, group->slot, blob_bytes(call->command));
+    if (screened != NULL && !MUTANT(screening_ends))
+        route_screen_retries(group);
+    return screened;
+}
+
+void route_answer_screened(struct node *node, struct node_call *call, struct raft_pos pos)
+{
+    call->result = call->priv.screened->result;
+    call->priv.screened->result = NULL;
+    call->result->slot = call->slot;
+    call->result->log_index = pos.index;
+    call->result->term = pos.term;
+    waiter_finish(node, call, OK, NULL);
+}
+
+static void route_propose(struct group *group, struct node_call *call)
+{
+    assert(group->role == RAFT_LEADER);
+    assert(call->command != NULL && call->priv.stage != WAITER_PROPOSED);
+    struct node *node = group->node;
+    /* A call that has timed out is no longer open, but its entry stays in memory until it is applied. */
+    if (node->calls->open_bytes > NODE_OPEN_MAX_BYTES || raft_has_backlog(group->raft)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
         return;
     }
     /* Of single disks, only the leader's own one counts. Other nodes forward appends to a leader that
      * may have space. */
-    if (space_refuses_appends(group) &&
-        command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
+    if (space_refuses_appends(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         struct why why;
         space_explain(group, &why);
         waiter_finish(node, call, ERR_DISK_FULL, why.text);
         return;
     }
     if (group->is_undecided && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
-        waiter_finish(node, call, ERR_UNREADY,
-                      "the replicas of this slot differ and no state has a majority");
+        waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return;
     }
-    if (group->is_halted) { /* it leads because there is no other voter */
+    if (replica_is_halted(group)) { /* it leads because there is no other voter */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
-    command_set_time(call->command, node_time_ms(node));
-    struct raft_entry entry = {
-        .kind = RAFT_ENTRY_DATA, .size_bytes = call->command->len, .payload = call->command};
+    if (!checked_allows(group, call))
+        return;
+    /* Keeps the payload out of the log. A new leader may not have applied the end of a block yet. */
+    if (msg_is_blocked(node->msg, group->slot, blob_bytes(call->command)) &&
+        raft_term_at(group->raft, group->applied) == group->term && !MUTANT(blocked_is_logged)) {
+        waiter_finish(node, call, ERR_USER_BLOCKED, NULL);
+        return;
+    }
+    msg_screened_free(call->priv.screened); /* of an attempt that the core refused */
+    call->priv.screened = screen(group, call);
+    struct blob *payload = call->priv.screened == NULL ? call->command : call->priv.screened->rest;
+    if (payload == NULL) {
+        route_answer_screened(node, call, (struct raft_pos){.index = group->applied, .term = group->term});
+        return;
+    }
+    command_set_time(payload, node_time_ms(node));
+    struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     struct raft_pos pos;
     enum err err = raft_propose(group->raft, &entry, 1, &pos);
     if (err != OK) {
-        if (err != ERR_TRANSFERRING || !leaderless_wait(group, call)) {
+        /* ERR_NOT_LEADER: the core has stepped down in this turn. */
+        bool waits = err == ERR_NOT_LEADER ? leaderless_refused(group, call)
+                                           : err == ERR_TRANSFERRING && leaderless_wait(group, call);
+        if (!waits)
             waiter_finish(node, call, err, NULL);
-        }
         return;
     }
     STAT_ADD(node, proposals_total, 1);
-    group_keep_payload(group, call->command);
-    call->index = pos.index;
-    call->term = pos.term;
+    group_keep_payload(group, payload);
+    call->priv.index = pos.index;
+    call->priv.term = pos.term;
     waiter_add_command(group, call);
     group_dirty(group);
-    if (MUTANT(ack_at_append)) {
+    if (MUTANT(ack_at_append))
         waiter_finish(node, call, OK, NULL);
-    }
 }
 
 void route_command(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     if (group->role == RAFT_LEADER) {
-        if (time_is_known(node)) {
+        if (time_is_known(node))
             route_propose(group, call);
-        } else if (!leaderless_refused(group, call)) {
+        else if (!leaderless_refused(group, call))
             waiter_finish(node, call, ERR_NO_LEADER, "the time is not known yet after a start");
-        }
         return;
     }
     node_id to = group_route(group);
     if (to == 0) {
-        if (!atomic_load(&group->holds) || !leaderless_wait(group, call)) {
+        if (!atomic_load(&group->holds) || !leaderless_wait(group, call))
             waiter_finish(node, call, ERR_NO_LEADER, NULL);
-        }
     } else if (!forward_call(group, call, to)) {
         waiter_finish(node, call, ERR_NOT_LEADER, NULL);
     }
@@ -108,7 +151,7 @@ node_id route_successor(const struct group *group)
     raft_index best_match = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (!peer->learner && peer->active && (best == 0 || peer->match > best_match)) {
+        if (peer->may_lead && peer->active && (best == 0 || peer->match > best_match)) {
             best = peer->peer;
             best_match = peer->match;
         }
@@ -121,65 +164,57 @@ void route_transfer(struct group *group, struct node_call *call)
     struct node *node = group->node;
     if (group->role != RAFT_LEADER) {
         node_id to = group_route(group);
-        if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call)) {
+        if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
             return;
-        }
-        if (to == 0 || !forward_call(group, call, to)) {
+        if (to == 0 || !forward_call(group, call, to))
             waiter_finish(node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
-        }
         return;
     }
-    const char *text = call->to != 0
-                           ? "that node cannot lead this slot: it must be a voter that is up and "
-                             "has not lost data"
-                           : "no other voter of this slot is up and has all entries";
-    if (call->to == 0) {
-        call->to = route_successor(group);
-    }
-    if (call->to == node->options.id) {
+    const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up and "
+                                                "has not lost data"
+                                              : "no other voter of this slot is up and has all entries";
+    if (call->transfer.to == 0)
+        call->transfer.to = route_successor(group);
+    if (call->transfer.to == node->options.id) {
         waiter_finish(node, call, OK, NULL);
         return;
     }
-    enum err err = call->to == 0 ? ERR_CONFLICT : raft_transfer(group->raft, call->to);
+    enum err err = call->transfer.to == 0 ? ERR_CONFLICT : raft_transfer(group->raft, call->transfer.to);
     if (err != OK) {
         bool is_unfit = err == ERR_IGNORED || err == ERR_CONFLICT;
         waiter_finish(node, call, is_unfit ? ERR_CONFLICT : err, is_unfit ? text : NULL);
         return;
     }
-    call->stage = WAITER_TRANSFER;
-    list_append(&group->calls->transfers, &call->link);
+    call->priv.stage = WAITER_TRANSFER;
+    list_append(&group->calls->transfers, &call->priv.link);
     group_dirty(group);
 }
 
 void route_time_known(struct node *node)
 {
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         leaderless_retry(&node->groups[i]);
-    }
 }
 
 bool route_to_leader(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    if (group->role == RAFT_LEADER) {
+    if (group->role == RAFT_LEADER && raft_role(group->raft) == RAFT_LEADER)
         return false;
-    }
     node_id to = group_route(group);
-    if (to == 0 || !forward_call(group, call, to)) {
+    if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
+        return true;
+    if (to == 0 || !forward_call(group, call, to))
         waiter_finish(node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
-    }
     return true;
 }
 
 static void end_transfers(struct group *group)
 {
-    struct list *item = group->calls->transfers.next;
-    while (item != &group->calls->transfers) {
+    LIST_EACH (item, &group->calls->transfers) {
         struct node_call *call = WAITER_OF(item);
-        item = item->next;
-        if (group->leader == call->to) {
+        if (group->leader == call->transfer.to)
             waiter_finish(group->node, call, OK, NULL);
-        }
     }
 }
 
@@ -194,14 +229,12 @@ void route_drain(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        if (group->role != RAFT_LEADER || group->is_alone) {
+        if (group->role != RAFT_LEADER || group_is_alone(group))
             continue;
-        }
         node_id to = route_successor(group);
         /* If the transfer is refused, an election follows when this node stops. */
-        if (to != 0 && raft_transfer(group->raft, to) == OK) {
+        if (to != 0 && raft_transfer(group->raft, to) == OK)
             group_dirty(group);
-        }
     }
     disk_report(node);
 }
@@ -223,5 +256,5 @@ void route_call(struct node *node, struct node_call *call)
 
 void route_again(struct group *group, struct node_call *call)
 {
-    group->node->calls->table[call->kind].handler(group, call);
+    group->node->calls->table[call->kind](group, call);
 }

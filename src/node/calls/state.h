@@ -13,8 +13,8 @@
 
 /* node->calls */
 struct calls {
-    const struct call_row *table; /* borrowed */
-    struct group_calls *groups;   /* owned array, by slot */
+    call_handler *const *table; /* borrowed */
+    struct group_calls *groups; /* owned array, by slot */
 
     /* Owned: started by other threads, not taken by the loop yet. Thread: any pushes */
     struct queue *queue;
@@ -31,6 +31,8 @@ struct calls {
 
     uint32_t leaderless_count; /* leaderless.c: in the lists of all groups */
 
+    struct list checking; /* checked.c: struct group_calls that may have unchecked calls */
+
     /* forward.c: calls that other nodes carry out */
     struct list forwarded;
     struct map *forwarded_by_id; /* owned */
@@ -39,6 +41,11 @@ struct calls {
     /* query.c: reads for other nodes */
     uint32_t queries_open;
     uint64_t queries_bytes; /* of their requests */
+
+    /* withheld.c. Thread: any */
+    struct mutex withheld_lock;
+    struct map *withheld; /* owned; channel -> struct ranges */
+    atomic_bool has_withheld;
 
     /* read.c */
     struct list asking; /* struct group_calls: reads_new is not empty */
@@ -49,12 +56,15 @@ struct calls {
 struct group_calls {
     struct group *group;
     struct list asking;        /* in calls.asking */
+    struct list checking;      /* in calls.checking */
+    struct list unchecked;     /* commands whose rows are being read, and those behind them */
     struct list commands;      /* proposed here, by log index */
     struct list reads_new;     /* the core has not been asked for a read index yet */
-    struct list reads_asked;   /* by tag (call->id) */
-    struct list reads_waiting; /* for an index to be applied (call->index), ascending */
+    struct list reads_asked;   /* by tag (call->priv.id) */
+    struct list reads_waiting; /* for an index to be applied (call->priv.index), ascending */
     struct list leaderless;    /* for the next leader */
     struct list transfers;     /* for another node to lead */
+    uint64_t screens_until_ms; /* see route_screen_retries */
 };
 
 /* ---- admission.c ----------------------------------------------------------------------------- */
@@ -67,10 +77,14 @@ void admission_note(struct node *node, const struct node_call *call); /* it is a
 void admission_tick(struct node *node);
 
 /* ---- waiter.c -------------------------------------------------------------------------------- */
-void waiter_add(struct list *list, struct node_call *call); /* by call->index, ascending */
-void waiter_hurry(struct node *node, struct node_call *call,
-                  uint64_t by_ms);      /* its deadline is by_ms at most */
-void waiter_end_all(struct node *node); /* the node stops */
+void waiter_add(struct list *list, struct node_call *call);                   /* by call->priv.index, ascending */
+void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms); /* its deadline is by_ms at most */
+void waiter_end_all(struct node *node);                                       /* the node stops */
+
+/* ---- checked.c ------------------------------------------------------------------------------- */
+/* Whether the command may be proposed now. Otherwise the call has ended, or it waits and is started again. */
+bool checked_allows(struct group *group, struct node_call *call);
+void checked_forget(struct node_call *call); /* it waits no longer */
 
 /* ---- leaderless.c ---------------------------------------------------------------------------- */
 /* Between two leaders, calls wait for the next one. True: the call waits; false: it must be
@@ -90,20 +104,24 @@ void forward_leader_changed(struct group *group);
  * list. */
 void query_elsewhere(struct group *group, struct node_call *call);
 void query_encode_request(struct buf *buf, const struct node_call *call);
-void query_response(struct group *group, struct node_call *call,
-                    const struct call_response *response);
+void query_response(struct group *group, struct node_call *call, const struct call_response *response);
 void query_receive(struct node *node, node_id from, const struct call_request *request);
 /* The node that was asked will not answer; text says why: asks another one. */
 void query_lost(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
 void query_leader_changed(struct group *group, struct node_call *call);
 
+/* ---- withheld.c ------------------------------------------------------------------------------ */
+/* Removes withheld messages from an answer. Thread: any */
+void withheld_filter(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *answer);
+void withheld_free(struct calls *calls);
+
 /* ---- read.c ---------------------------------------------------------------------------------- */
 #define READ_DAMAGED "a requested message is damaged on this node: send the request to another one"
 #define READ_UNREADY "this replica is being brought up to date: send the request to another node"
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
-#define SLOT_HALTED                                                                                \
-    "a damaged row stops this slot, and no other node has it: restore a backup; reads with "       \
+#define SLOT_HALTED                                                                                                    \
+    "a damaged row stops this slot, and no other node has it: restore a backup; reads with "                           \
     "consistency=local still work"
 
 /* ---- store_reads.c --------------------------------------------------------------------------- */

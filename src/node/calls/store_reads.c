@@ -5,41 +5,31 @@
 /* Returns why the replica here may not be read, or NULL. */
 static const char *unready_reason(const struct group *group)
 {
-    if (!MUTANT(stranger_serves) && !atomic_load(&group->holds) && !atomic_load(&group->leads)) {
-        return READ_NO_REPLICA; /* no rows, or old ones */
-    }
-    if (atomic_load(&group->is_replacing) || atomic_load(&group->is_unfit)) {
-        return READ_UNREADY;
-    }
-    return NULL;
+    if (replica_may(group, REPLICA_READ))
+        return NULL;
+    return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY;
 }
 
 /* Returns err, the result of a read, or an error if the replica may not have been readable all the
- * time. Checking after the read is enough: an install sets is_replacing before it changes the first
+ * time. Checking after the read is enough: an install changes the state before it changes the first
  * row. */
 static enum err check_read(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
-    if (err == ERR_DISK_FAILED) {
+    if (err == ERR_DISK_FAILED)
         atomic_store(&node->read_failed, true); /* the next turn ends the node */
-    }
-    if (err == ERR_CORRUPT) {
+    if (err == ERR_CORRUPT)
         damage_found(node, slot);
-    }
-    if (slot >= node->groups_count || err == ERR_DISK_FAILED) {
+    if (slot >= node->groups_count || err == ERR_DISK_FAILED)
         return err;
-    }
     const struct group *group = &node->groups[slot];
-    enum err shut_out = node_shut_out(node);
-    if (shut_out != OK) {
-        return why_set(why, shut_out, "%s", err_sentence(shut_out));
-    }
-    if (MUTANT(serve_installing) || MUTANT(unready_serves)) {
+    enum err rejection = node_rejection(node);
+    if (rejection != OK)
+        return why_set(why, rejection, "%s", err_sentence(rejection));
+    if (MUTANT(serve_installing) || MUTANT(unready_serves))
         return err;
-    }
     const char *reason = unready_reason(group);
-    if (err == ERR_CORRUPT && !atomic_load(&group->has_only_copy)) {
+    if (err == ERR_CORRUPT && !group_has_only_copy(group))
         reason = READ_DAMAGED;
-    }
     return reason == NULL ? err : why_set(why, ERR_UNREADY, "%s", reason);
 }
 
@@ -59,7 +49,12 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
         return query->deletes.slot;
     case MSG_QUERY_DELETE:
     case MSG_QUERY_USER_DELETIONS:
+    case MSG_QUERY_CONSUMERS:
         return query->slot;
+    case MSG_QUERY_FEED:
+        return query->feed.slot;
+    case MSG_QUERY_CHANGES:
+        return query->changes.slot;
     case MSG_QUERY_USER:
         return query->user.slot;
     case MSG_QUERY_PREVIEW:
@@ -80,29 +75,48 @@ bool query_is_of_slot(const struct node *node, const struct msg_query *query, ui
     return slot < node->groups_count && query_slot(node, query) == slot;
 }
 
-enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena,
-                  struct msg_answer *ret, struct why *why)
+uint64_t node_history(const struct node *node)
+{
+    return atomic_load(&node->history);
+}
+
+enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                  struct why *why)
 {
     uint32_t slot = query_slot(node, query);
     struct msg_query own_query = *query;
     /* Otherwise another member may have what is damaged here. */
-    bool has_only_copy =
-        slot < node->groups_count && atomic_load(&node->groups[slot].has_only_copy);
-    if (query->kind == MSG_QUERY_PAGE) {
+    bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
+    if (query->kind == MSG_QUERY_PAGE)
         own_query.page.lists_damaged &= has_only_copy;
-    } else if (query->kind == MSG_QUERY_CHANNEL || query->kind == MSG_QUERY_CHANNELS) {
+    else if (query->kind == MSG_QUERY_CHANNEL || query->kind == MSG_QUERY_CHANNELS)
         own_query.channels.takes_damaged = has_only_copy;
-    }
+    else if (query->kind == MSG_QUERY_CHANGES)
+        own_query.changes.history = node_history(node);
+    else if (query->kind == MSG_QUERY_FEED)
+        own_query.feed.history = node_history(node);
     enum err err = msg_ask(node->msg, &own_query, arena, ret, why);
-    if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0) {
+    if (store_would_have_waited()) { /* the query has seen only a part of the rows, which is no damage */
+        *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
+        return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
+    }
+    if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
         damage_found(node, slot);
-    }
     struct why own = {.err = OK};
-    enum err vouched = check_read(node, slot, err, &own);
-    if (vouched != err) {
-        *ret = (struct msg_answer){.err = vouched,
-                                   .text = arena_copy(arena, bytes_of_string(own.text))};
-        return why_set(why, vouched, "%s", own.text);
+    enum err checked = check_read(node, slot, err, &own);
+    if (checked != err) {
+        *ret = (struct msg_answer){.err = checked, .text = arena_copy(arena, bytes_of_string(own.text))};
+        return why_set(why, checked, "%s", own.text);
     }
-    return ret->err;
+    withheld_filter(node, query, arena, ret);
+    return ret->err == err ? err : why_set(why, ret->err, "the message was deleted");
+}
+
+enum err node_try_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                      struct why *why)
+{
+    bool was_forbidden = store_forbid_waiting(true);
+    enum err err = node_ask(node, query, arena, ret, why);
+    store_forbid_waiting(was_forbidden);
+    return err;
 }

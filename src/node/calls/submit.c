@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The state of open calls, and where calls come in: from other threads through a queue that the
  * loop empties each turn, from other nodes at once. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/calls/state.h"
 #include "node/engine/limits.h"
@@ -16,77 +18,45 @@ static enum err refuse(struct node_call *call, enum err err, const char *text, s
 
 static bool has_command(enum node_call_kind kind)
 {
-    return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_TELL ||
-           kind == NODE_CALL_JOB;
+    return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_TELL || kind == NODE_CALL_JOB;
 }
 
 /* These concern the whole cluster, or one node. */
 static bool is_of_first_slot(enum node_call_kind kind)
 {
-    return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_TELL ||
-           kind == NODE_CALL_JOB;
+    return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_TELL || kind == NODE_CALL_JOB;
 }
 
 /* Refuses what can be refused without the loop, and then frees the command. */
 static enum err check(const struct node *node, struct node_call *call, struct why *why)
 {
     if (call->slot >= node->groups_count || call->kind >= NODE_CALL_KINDS ||
-        (is_of_first_slot(call->kind) && call->slot != 0) ||
-        has_command(call->kind) != (call->command != NULL)) {
+        (is_of_first_slot(call->kind) && call->slot != 0) || has_command(call->kind) != (call->command != NULL)) {
         return refuse(call, ERR_BAD_PARAMETER, NULL, why);
     }
-    if (atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+    if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_DRAINING, NULL, why);
-    }
-    enum err err = node_shut_out(node);
+    enum err err = node_rejection(node);
     if (err == OK && call->kind == NODE_CALL_COMMAND &&
         atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,
-                      "writes are refused: another node of 'cluster.members' has data of another "
+                      "writes are refused: another node has data of another "
                       "cluster; GET /readyz names it",
                       why);
     }
     return err == OK ? OK : refuse(call, err, NULL, why);
 }
 
-/* If this node is the only voter, refuses a command that needs a damaged row: once it is logged, it would stop the
- * slot. */
-static enum err check_rows(struct node *node, struct node_call *call, struct why *why)
-{
-    if (call->kind != NODE_CALL_COMMAND || !atomic_load(&node->groups[call->slot].is_only_voter)) {
-        return OK;
-    }
-    struct why found = {0};
-    enum err err = msg_check_needed(node->msg, call->slot, blob_bytes(call->command), &found);
-    if (err == ERR_DISK_FAILED) {
-        atomic_store(&node->read_failed, true); /* the next turn ends the node */
-    }
-    if (err != ERR_CORRUPT) {
-        return OK;
-    }
-    damage_found(node, call->slot);
-    blob_unref(call->command);
-    call->command = NULL;
-    return why_set(
-        why, ERR_UNREADY,
-        "not stored: a row that it needs is damaged, and no other node can lead the slot: %s",
-        found.text);
-}
-
 enum err node_call_start(struct node *node, struct node_call *call, struct why *why)
 {
     enum err err = check(node, call, why);
-    if (err == OK) {
-        err = check_rows(node, call, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     if (!admission_take(node, call)) {
         STAT_ADD(node, proposals_refused_total, 1);
         return refuse(call, ERR_QUEUE_FULL, "too many writes are under way at this node", why);
     }
-    call->started_us = node_now_us(node);
+    call->priv.started_us = node_now_us(node);
     size_t bytes = sizeof(*call) + (call->command == NULL ? 0 : call->command->len);
     err = queue_push(node->calls->queue, call, bytes);
     if (err != OK) {
@@ -110,14 +80,10 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
 {
     ASSERT_THREAD(&node->loop);
     enum err err = check(node, call, why);
-    if (err == OK) {
-        err = check_rows(node, call, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
-    call->is_admitted = false;
-    call->started_us = node_now_us(node);
+    call->priv.is_admitted = false;
+    call->priv.started_us = node_now_us(node);
     route_call(node, call);
     return OK;
 }
@@ -125,19 +91,16 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
 void calls_take(struct node *node)
 {
     struct calls *calls = node->calls;
-    if (!queue_pop_all(calls->queue, &calls->taken)) {
+    if (!queue_pop_all(calls->queue, &calls->taken))
         return;
-    }
-    for (size_t i = 0; i < calls->taken.count; i++) {
+    for (size_t i = 0; i < calls->taken.count; i++)
         route_call(node, calls->taken.items[i]);
-    }
 }
 
 void calls_tick(struct node *node)
 {
-    for (uint32_t i = 0; i < node->groups_count && node->calls->leaderless_count > 0; i++) {
+    for (uint32_t i = 0; i < node->groups_count && node->calls->leaderless_count > 0; i++)
         leaderless_retry(&node->groups[i]);
-    }
     admission_tick(node);
     query_tick(node);
 }
@@ -166,12 +129,10 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret)
 void calls_follow_options(struct node *node, const struct node_options *before)
 {
     const struct node_options *now = &node->options;
-    if (now->submit_max_bytes != before->submit_max_bytes) {
+    if (now->submit_max_bytes != before->submit_max_bytes)
         queue_set_max_bytes(node->calls->queue, now->submit_max_bytes);
-    }
-    if (now->submit_max_commands != before->submit_max_commands) {
+    if (now->submit_max_commands != before->submit_max_commands)
         atomic_store(&node->calls->window, now->submit_max_commands);
-    }
 }
 
 /* ---- made and freed -------------------------------------------------------------------------- */
@@ -180,6 +141,8 @@ static void group_calls_init(struct group_calls *calls, struct group *group)
 {
     calls->group = group;
     list_init(&calls->asking);
+    list_init(&calls->checking);
+    list_init(&calls->unchecked);
     list_init(&calls->commands);
     list_init(&calls->reads_new);
     list_init(&calls->reads_asked);
@@ -188,7 +151,7 @@ static void group_calls_init(struct group_calls *calls, struct group *group)
     list_init(&calls->transfers);
 }
 
-void calls_new(struct node *node, const struct call_row *table)
+void calls_new(struct node *node, call_handler *const *table)
 {
     struct calls *calls = alloc_zero(sizeof(*calls));
     node->calls = calls;
@@ -205,9 +168,12 @@ void calls_new(struct node *node, const struct call_row *table)
     atomic_store(&calls->window, node->options.submit_max_commands);
     heap_init(&calls->deadlines);
     list_init(&calls->pending);
+    list_init(&calls->checking);
     list_init(&calls->forwarded);
     list_init(&calls->asking);
     calls->forwarded_by_id = map_new();
+    calls->withheld = map_new();
+    mutex_init(&calls->withheld_lock);
     /* Responses to requests of an earlier process of this node may still arrive: no id is used
      * twice. */
     calls->last_request_id = store_identity(node->store)->boot << 32;
@@ -220,6 +186,7 @@ void calls_free(struct node *node)
     queue_batch_done(&calls->taken);
     heap_done(&calls->deadlines);
     map_free(calls->forwarded_by_id, NULL);
+    withheld_free(calls);
     free(calls->groups);
     free(calls);
 }

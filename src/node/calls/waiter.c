@@ -2,28 +2,30 @@
 /* Open calls and their deadlines. The stage of a call decides how it may end: before
  * WAITER_PROPOSED it was certainly not applied, so it is refused. After that only the log knows, so
  * at its deadline the outcome is unknown. */
+#include <string.h>
+
 #include "node/calls/state.h"
 #include "node/engine/news.h"
 
 void waiter_open(struct node *node, struct node_call *call)
 {
-    call->stage = WAITER_NEW;
-    list_init(&call->link);
-    heap_push(&node->calls->deadlines, &call->deadline, call->deadline_ms);
+    assert(call->on_done != NULL);
+    assert(call->slot < node->groups_count);
+    call->priv.stage = WAITER_NEW;
+    list_init(&call->priv.link);
+    heap_push(&node->calls->deadlines, &call->priv.deadline, call->deadline_ms);
     node->calls->open_count++;
-    if (call->command != NULL) {
+    if (call->command != NULL)
         node->calls->open_bytes += call->command->len;
-    }
 }
 
 void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms)
 {
-    if (call->deadline_ms <= by_ms) {
+    if (call->deadline_ms <= by_ms)
         return;
-    }
     call->deadline_ms = by_ms;
-    heap_remove(&node->calls->deadlines, &call->deadline);
-    heap_push(&node->calls->deadlines, &call->deadline, by_ms);
+    heap_remove(&node->calls->deadlines, &call->priv.deadline);
+    heap_push(&node->calls->deadlines, &call->priv.deadline, by_ms);
 }
 
 static void explain(const struct node *node, struct node_call *call, enum err err, const char *text)
@@ -31,32 +33,37 @@ static void explain(const struct node *node, struct node_call *call, enum err er
     char down[64];
     peers_list_down(node, node->now_ms, down, sizeof(down));
     text = text == NULL ? err_sentence(err) : text;
-    if (err == ERR_NO_LEADER && !call->is_remote && strcmp(down, "none") != 0) {
+    if (err == ERR_NO_LEADER && !call->priv.is_remote && strcmp(down, "none") != 0)
         (void)why_set(&call->why, err, "%s; nodes that are down: %s", text, down);
-    } else {
+    else
         (void)why_set(&call->why, err, "%s", text);
-    }
 }
 
 void waiter_finish(struct node *node, struct node_call *call, enum err err, const char *text)
 {
     struct calls *calls = node->calls;
+    assert(calls->open_count > 0);
+    assert(call->command == NULL || calls->open_bytes >= call->command->len);
+    assert(call->priv.stage != WAITER_LEADERLESS || calls->leaderless_count > 0);
     if (!MUTANT(fail_goes_on) && node->is_failed && err == OK) { /* it has failed in this turn */
         err = ERR_OUTCOME_UNKNOWN;
         text = "this node has failed and is about to stop";
     }
-    heap_remove(&calls->deadlines, &call->deadline);
-    list_remove(&call->link);
-    if (call->stage == WAITER_FORWARDED) {
+    heap_remove(&calls->deadlines, &call->priv.deadline);
+    list_remove(&call->priv.link);
+    if (call->priv.stage == WAITER_FORWARDED)
         forward_forget(node, call);
-    }
-    calls->leaderless_count -= call->stage == WAITER_LEADERLESS;
+    if (call->priv.stage == WAITER_UNCHECKED)
+        checked_forget(call);
+    calls->leaderless_count -= call->priv.stage == WAITER_LEADERLESS;
     calls->open_count--;
     if (call->command != NULL) {
         calls->open_bytes -= call->command->len;
         blob_unref(call->command);
         call->command = NULL;
     }
+    msg_screened_free(call->priv.screened);
+    call->priv.screened = NULL;
     admission_note(node, call);
     admission_release(node, call);
     const struct group *group = &node->groups[call->slot];
@@ -66,25 +73,18 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         call->applied_index = group->applied;
     }
     call->leader = atomic_load(&group->holds) ? group->leader : group_route(group);
-    if (err == OK && call->kind == NODE_CALL_TRANSFER && call->to != 0) {
-        call->leader = call->to; /* this node may not know it yet */
-    }
+    if (err == OK && call->kind == NODE_CALL_TRANSFER && call->transfer.to != 0)
+        call->leader = call->transfer.to; /* this node may not know it yet */
     if (err != OK) {
-        free(call->admin);
-        call->admin = NULL;
-        blob_unref(call->answer);
-        call->answer = NULL;
+        node_call_free_result(call);
         explain(node, call, err, text);
     }
-    if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_TELL &&
-        call->kind != NODE_CALL_GONE) {
+    if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_TELL && call->kind != NODE_CALL_GONE)
         STAT_ADD(node, outcome_unknown_total, 1);
-    } else if (err != OK && call->kind == NODE_CALL_COMMAND) {
+    else if (err != OK && call->kind == NODE_CALL_COMMAND)
         STAT_ADD(node, proposals_refused_total, 1);
-    }
-    if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ) {
+    if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish(node); /* an operator's next request sees the effects of this one */
-    }
     news_call_ended(node);
     call->on_done(call, call->arg);
 }
@@ -92,26 +92,24 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
 void waiter_add(struct list *list, struct node_call *call)
 {
     struct list *before = list->previous;
-    while (before != list && WAITER_OF(before)->index > call->index) {
+    while (before != list && WAITER_OF(before)->priv.index > call->priv.index)
         before = before->previous;
-    }
-    list_append(before->next, &call->link);
+    list_append(before->next, &call->priv.link);
 }
 
 /* What can be said when a call ends before its answer is known. */
 static void waiter_end(struct node *node, struct node_call *call, bool by_deadline)
 {
     const char *late = "the deadline passed";
-    if (call->stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
+    if (call->priv.stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
         waiter_finish(node, call,
-                      !by_deadline           ? ERR_DRAINING
-                      : call->min_index != 0 ? ERR_TOO_STALE
-                                             : ERR_NO_LEADER,
-                      by_deadline ? "the member that was asked did not answer before the deadline"
-                                  : NULL);
+                      !by_deadline                ? ERR_DRAINING
+                      : call->read.min_index != 0 ? ERR_TOO_STALE
+                                                  : ERR_NO_LEADER,
+                      by_deadline ? "the member that was asked did not answer before the deadline" : NULL);
         return;
     }
-    switch ((enum waiter_stage)call->stage) {
+    switch ((enum waiter_stage)call->priv.stage) {
     case WAITER_PROPOSED:
     case WAITER_FORWARDED:
         if (MUTANT(late_is_refused)) {
@@ -129,13 +127,15 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
         waiter_finish(node, call, by_deadline ? ERR_NO_LEADER : ERR_DRAINING,
                       by_deadline ? "no leader answered before the deadline" : NULL);
         return;
+    case WAITER_UNCHECKED:
+        waiter_finish(node, call, by_deadline ? ERR_BUSY : ERR_DRAINING,
+                      by_deadline ? "the rows that the command needs were not read before the deadline" : NULL);
+        return;
     case WAITER_PENDING:
-        waiter_finish(node, call, by_deadline ? ERR_TIMEOUT : ERR_DRAINING,
-                      by_deadline ? late : NULL);
+        waiter_finish(node, call, by_deadline ? ERR_TIMEOUT : ERR_DRAINING, by_deadline ? late : NULL);
         return;
     case WAITER_APPLYING:
-        waiter_finish(node, call, by_deadline ? ERR_TOO_STALE : ERR_DRAINING,
-                      by_deadline ? late : NULL);
+        waiter_finish(node, call, by_deadline ? ERR_TOO_STALE : ERR_DRAINING, by_deadline ? late : NULL);
         return;
     }
 }
@@ -143,7 +143,7 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
 static struct node_call *soonest(const struct node *node)
 {
     struct heap_node *first = heap_peek(&node->calls->deadlines);
-    return first == NULL ? NULL : CONTAINER_OF(first, struct node_call, deadline);
+    return first == NULL ? NULL : CONTAINER_OF(first, struct node_call, priv.deadline);
 }
 
 uint64_t calls_next_deadline_ms(const struct node *node)
@@ -154,30 +154,29 @@ uint64_t calls_next_deadline_ms(const struct node *node)
 
 void calls_expire(struct node *node)
 {
-    while (calls_next_deadline_ms(node) <= node->now_ms) {
+    while (calls_next_deadline_ms(node) <= node->now_ms)
         waiter_end(node, soonest(node), true);
-    }
 }
 
 void waiter_end_all(struct node *node)
 {
-    for (struct node_call *call = soonest(node); call != NULL; call = soonest(node)) {
+    for (struct node_call *call = soonest(node); call != NULL; call = soonest(node))
         waiter_end(node, call, false);
-    }
 }
 
 void waiter_end_list(struct node *node, struct list *list)
 {
-    for (struct list *item = list_first(list); item != NULL; item = list_first(list)) {
+    for (struct list *item = list_first(list); item != NULL; item = list_first(list))
         waiter_end(node, WAITER_OF(item), false);
-    }
 }
 
 /* ---- commands of this node in the log -------------------------------------------------------- */
 
 void waiter_add_command(struct group *group, struct node_call *call)
 {
-    call->stage = WAITER_PROPOSED;
+    assert(raft_role(group->raft) == RAFT_LEADER);
+    assert(call->slot == group->slot && call->priv.index > 0);
+    call->priv.stage = WAITER_PROPOSED;
     waiter_add(&group->calls->commands, call);
 }
 
@@ -189,26 +188,24 @@ struct node_call *waiter_first_command(const struct group *group)
 
 struct node_call *waiter_next_command(const struct group *group, const struct node_call *call)
 {
-    return call->link.next == &group->calls->commands ? NULL : WAITER_OF(call->link.next);
+    return call->priv.link.next == &group->calls->commands ? NULL : WAITER_OF(call->priv.link.next);
 }
 
 /* ---- calls that wait for another folder, or for other nodes ---------------------------------- */
 
 void waiter_pend(struct node *node, struct node_call *call)
 {
-    call->stage = WAITER_PENDING;
-    list_append(&node->calls->pending, &call->link);
+    call->priv.stage = WAITER_PENDING;
+    list_append(&node->calls->pending, &call->priv.link);
 }
 
-struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind,
-                                      uint64_t id)
+struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id)
 {
     const struct list *pending = &node->calls->pending;
     for (struct list *item = pending->next; item != pending; item = item->next) {
         struct node_call *call = WAITER_OF(item);
-        if (call->kind == kind && call->id == id) {
+        if (call->kind == kind && call->priv.id == id)
             return call;
-        }
     }
     return NULL;
 }

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/catchup/state.h"
 
@@ -15,9 +17,8 @@ void catchup_free(struct node *node)
 {
     struct catchup *catchup = node->catchup;
     sender_free(node);
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         receiver_free(&catchup->slots[i]);
-    }
     free(catchup->slots);
     free(catchup);
 }
@@ -35,11 +36,10 @@ void catchup_tick(struct node *node)
 
 void catchup_receive(struct node *node, node_id from, const struct chunk *chunk, struct bytes body)
 {
-    if (chunk->kind == CHUNK_FETCH) {
+    if (chunk->kind == CHUNK_FETCH)
         sender_fetch(node, from, chunk);
-    } else {
+    else
         receiver_chunk(node, from, chunk, body);
-    }
 }
 
 void catchup_get_metrics(const struct node *node, struct node_metrics *ret)

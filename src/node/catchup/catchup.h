@@ -21,13 +21,12 @@ void catchup_run(struct node *node);  /* each turn */
 void catchup_tick(struct node *node);
 /* An INSTALL frame of a peer. body contains the chunk, and is borrowed. */
 void catchup_receive(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
-void catchup_get_metrics(const struct node *node,
-                         struct node_metrics *ret); /* catchups_running, catchups_waiting */
+void catchup_get_metrics(const struct node *node, struct node_metrics *ret); /* catchups_running, catchups_waiting */
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 /* The core reports that a peer needs an install. */
 void sender_need(struct group *group, const struct raft_need *need);
-/* After each update of the core: ends the sessions that it has dropped. */
+/* After each update of the core: ends the sessions that it has dropped. After a quarantine: ends all. */
 void sender_check(struct group *group);
 void sender_lost(struct node *node, node_id peer); /* the link broke */
 /* Orders a full install for a member of the slot, whatever state it has. Errors: as raft_order_install */
@@ -43,8 +42,7 @@ void sender_get_progress(const struct group *group, struct node_replica *ret); /
 /* The store has a marker, read at the start. */
 void receiver_boot(struct group *group, const struct marker *marker);
 /* The core accepted an install that leader `from` offers in `term`. */
-void receiver_begin(struct group *group, const struct raft_install *install, node_id from,
-                    raft_term term);
+void receiver_begin(struct group *group, const struct raft_install *install, node_id from, raft_term term);
 /* The core has set its log to the install's target: adds the last rows to the next job of the disk thread. */
 void receiver_installed(struct group *group, const struct raft_update *update);
 void receiver_wrote_last(struct group *group); /* these rows are written, not synced */
@@ -52,8 +50,7 @@ void receiver_is_durable(struct group *group, struct raft_pos target);
 /* Removes the slot's state from this node and leaves `marker`. on_removed is called when that is
  * written, or has failed. */
 typedef void receiver_removed(struct group *group, enum err err, const char *text);
-void receiver_remove(struct group *group, const struct marker *marker,
-                     receiver_removed *on_removed);
+void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed);
 /* No more entries can be applied: ends the calls that wait for them. */
 void receiver_halt(struct group *group);
 bool receiver_is_idle(const struct group *group); /* it has no work with the disk thread */

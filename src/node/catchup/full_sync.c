@@ -8,29 +8,23 @@
 void full_sync_call(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    if (route_to_leader(group, call)) {
+    if (route_to_leader(group, call))
         return;
-    }
-    if (call->to == node->options.id) {
-        waiter_finish(node, call, ERR_CONFLICT,
-                      "this node leads the slot: transfer its leadership first");
+    if (call->full_sync.node == node->options.id) {
+        waiter_finish(node, call, ERR_CONFLICT, "this node leads the slot: transfer its leadership first");
         return;
     }
     struct raft_status status;
     raft_status(group->raft, &status);
-    bool is_member = false;
-    for (uint32_t i = 0; i < status.peers_count; i++) {
-        is_member |= status.peers[i].peer == call->to;
-    }
-    enum err err = is_member ? sender_order(group, call->to, NODE_WHY_OPERATOR) : ERR_NOT_FOUND;
+    bool is_member = group_find_progress(&status, call->full_sync.node) != NULL;
+    enum err err = is_member ? sender_order(group, call->full_sync.node, NODE_WHY_OPERATOR) : ERR_NOT_FOUND;
     if (err == OK) {
         group_touch(group);
-        log_info("node", "full sync requested", "slot=%u peer=%" PRIu64 " " ORIGIN_FIELDS,
-                 group->slot, call->to, ORIGIN_ARGS(node_origin_id(call), node_origin_trace(call)));
+        log_info("node", "full sync requested", "slot=%u peer=%" PRIu64 " " ORIGIN_FIELDS, group->slot,
+                 call->full_sync.node, ORIGIN_ARGS(node_origin_id(call), node_origin_trace(call)));
     }
     const char *text = err == ERR_NOT_FOUND ? "no such member of this slot"
-                       : err == ERR_BUSY
-                           ? "the other replicas do not have all committed entries yet"
+                       : err == ERR_BUSY    ? "the other replicas do not have all committed entries yet"
                        : err == ERR_IGNORED ? "a sync of that replica is already running"
                                             : NULL;
     waiter_finish(node, call, err == ERR_IGNORED ? ERR_CONFLICT : err, text);

@@ -40,10 +40,8 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
     install->config_pos.index = reader_le64(&reader);
     bool is_good = version == VERSION && !reader.failed && install->session != 0 &&
                    (install->kind == RAFT_DELTA || install->kind == RAFT_FULL);
-    if (!is_good || wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config,
-                                       NULL) != OK) {
+    if (!is_good || wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, NULL) != OK)
         return why_set(why, ERR_CORRUPT, "the marker of an unfinished install is damaged");
-    }
     *ret = marker;
     return OK;
 }
@@ -53,8 +51,7 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
 
 struct marker marker_of_removed(const struct raft_config *config)
 {
-    return (struct marker){
-        .install = {.session = SESSION_REMOVED, .kind = RAFT_FULL, .config = *config}};
+    return (struct marker){.install = {.session = SESSION_REMOVED, .kind = RAFT_FULL, .config = *config}};
 }
 
 bool marker_is_removed(const struct marker *marker)

@@ -14,10 +14,14 @@
  * A chunk counts only if its session, term and sender are those that the core accepted, and if it is the next
  * one. After a restart the marker names the install. It continues from the cursor if its sender still offers
  * the session; otherwise another install begins. Only a successful install ends this state. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/catchup/state.h"
 #include "node/engine/alarm.h"
+#include "node/engine/background.h"
 #include "node/engine/news.h"
 #include "node/engine/disk.h"
 #include "node/engine/limits.h"
@@ -34,6 +38,15 @@ static const char *mode_of(const struct raft_install *install)
 
 enum sink_kind { SINK_BEGIN, SINK_RESUME, SINK_ROWS, SINK_FINISH, SINK_REMOVE };
 
+/* A part of the rows that a chunk of a delta is merged with, for a read thread. */
+struct chunk_reads {
+    struct node_background_job job;
+    struct list link;   /* in op->reads */
+    struct sink_op *op; /* NULL: it was dropped */
+    struct blob *body;  /* owned */
+    uint32_t share, shares;
+};
+
 /* Work of the disk thread on a slot's sink, which writes the rows of an install. */
 struct sink_op {
     struct disk_task task;
@@ -44,6 +57,7 @@ struct sink_op {
     struct raft_install install;  /* BEGIN */
     struct buf marker;            /* owned: BEGIN, REMOVE */
     struct blob *body;            /* owned: ROWS, the chunk */
+    struct list reads;            /* ROWS: struct chunk_reads. The task is held until they have ended */
     struct chunk_end end;         /* FINISH */
     receiver_removed *on_removed; /* REMOVE */
     /* results */
@@ -58,6 +72,10 @@ struct sink_op {
 
 static void sink_op_free(struct sink_op *op)
 {
+    LIST_EACH (item, &op->reads) {
+        list_remove(item);
+        CONTAINER_OF(item, struct chunk_reads, link)->op = NULL;
+    }
     buf_done(&op->marker);
     blob_unref(op->body);
     buf_done(&op->cursor);
@@ -88,6 +106,7 @@ static enum err sink_remove(struct node *node, struct sink_op *op, struct store_
 
 static enum err sink_finish(struct node *node, struct sink_op *op)
 {
+    assert(*op->sink != NULL && op->batch == NULL);
     FAILPOINT("receiver.finish");
     op->batch = store_batch_new(node->store);
     enum err err = msg_sink_finish(*op->sink, &op->end, op->batch, &op->why);
@@ -103,8 +122,11 @@ static enum err sink_finish(struct node *node, struct sink_op *op)
 
 static enum err sink_rows(struct sink_op *op)
 {
+    assert(*op->sink != NULL && op->body != NULL);
     struct chunk chunk;
     FAILPOINT("receiver.rows");
+    if (!store_has_room(op->group->node->store, op->body->len) && !MUTANT(install_fills_disk))
+        return why_set(&op->why, ERR_DISK_FULL, "the copy would leave less than storage.hard_free_bytes free");
     enum err err = chunk_decode(blob_bytes(op->body), &chunk, &op->why);
     err = err == OK ? msg_sink_rows(*op->sink, &chunk.rows, &op->why) : err;
     FAILPOINT("receiver.wrote");
@@ -135,9 +157,8 @@ static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, s
 {
     struct sink_op *op = CONTAINER_OF(task, struct sink_op, task);
     op->err = sink_do(op->group->node, op, batch);
-    if (op->err == ERR_DISK_FAILED) {
+    if (op->err == ERR_DISK_FAILED)
         return why_set(why, op->err, "%s", op->why.text);
-    }
     if (*op->sink != NULL && op->err == OK) {
         msg_sink_info(*op->sink, &op->info);
         buf_clear(&op->cursor);
@@ -157,15 +178,15 @@ static void sink_op_forget(struct disk_task *task)
 
 static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
 {
+    assert(group->state == (kind == SINK_REMOVE ? REPLICA_REMOVING : REPLICA_INSTALLING));
     struct sink_op *op = alloc_zero(sizeof(*op));
-    *op = (struct sink_op){.task = {.slot = group->slot,
-                                    .run = sink_op_run,
-                                    .done = sink_op_reported,
-                                    .forget = sink_op_forget},
-                           .group = group,
-                           .kind = kind,
-                           .session = catchup_of(group)->receiver.install.session,
-                           .sink = &catchup_of(group)->sink};
+    *op = (struct sink_op){
+        .task = {.slot = group->slot, .run = sink_op_run, .done = sink_op_reported, .forget = sink_op_forget},
+        .group = group,
+        .kind = kind,
+        .session = catchup_of(group)->receiver.install.session,
+        .sink = &catchup_of(group)->sink};
+    list_init(&op->reads);
     bool is_first = kind == SINK_BEGIN || kind == SINK_REMOVE;
     disk_add_task(group->node, is_first ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.ops++;
@@ -176,18 +197,16 @@ static struct sink_op *receiver_op(struct group *group, enum sink_kind kind)
 static uint32_t choose_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
-    if (catchup->favoured == NULL) {
+    if (catchup->favoured == NULL)
         catchup->favoured = group;
-    }
     return catchup->favoured == group ? NODE_CATCHUP_CREDITS : 1;
 }
 
 static void return_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
-    if (catchup->favoured == group) {
+    if (catchup->favoured == group)
         catchup->favoured = NULL;
-    }
 }
 
 static void receiver_fetch(struct group *group)
@@ -205,22 +224,21 @@ static void receiver_fetch(struct group *group)
     sender_send(node, receiver->from, &chunk);
 }
 
-static void receiver_refuse(struct group *group, const struct chunk *chunk, node_id from,
-                            const char *why)
+static void receiver_refuse(struct group *group, const struct chunk *chunk, node_id from, const char *why)
 {
     STAT_ADD(group->node, refused_chunks_total, 1);
     log_every(5000, LOG_LEVEL_WARN, "node", "refused a chunk of a catch-up",
-              "slot=%u peer=%" PRIu64 " session=%" PRIx64 " term=%" PRIu64 " why=%s", group->slot,
-              from, chunk->session, chunk->term, LOG_QUOTED(why));
+              "slot=%u peer=%" PRIu64 " session=%" PRIx64 " term=%" PRIu64 " why=%s", group->slot, from, chunk->session,
+              chunk->term, LOG_QUOTED(why));
 }
 
 /* The core reports the failure to the leader, which then offers another install. */
 static void receiver_fail(struct group *group, const char *what, const char *detail)
 {
+    assert(group->state == REPLICA_INSTALLING);
     struct receiver *receiver = &catchup_of(group)->receiver;
-    log_error("node", what, "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " detail=%s",
-              group->slot, receiver->from, mode_of(&receiver->install), receiver->install.session,
-              LOG_QUOTED(detail));
+    log_error("node", what, "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " detail=%s", group->slot,
+              receiver->from, mode_of(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
     receiver->is_stopped = true;
     return_credits(group);
     raft_install_received(group->raft, receiver->install.session, false);
@@ -248,10 +266,10 @@ void receiver_halt(struct group *group)
 }
 
 /* The slot's state is about to be replaced: stops everything that uses it. */
-static void stop_using(struct group *group)
+static void stop_using(struct group *group, enum replica_state next)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
-    atomic_store(&group->is_replacing, true);
+    replica_enter(group, next);
     disk_drop_applies(group);
     disk_drop_tasks(group);
     end_calls(group);
@@ -262,25 +280,24 @@ static void stop_using(struct group *group)
 
 void receiver_boot(struct group *group, const struct marker *marker)
 {
+    assert(group->raft == NULL);
     struct receiver *receiver = &catchup_of(group)->receiver;
     receiver->is_marked = true;
     receiver->install = marker->install;
-    atomic_store(&group->is_replacing, true);
     if (!marker_is_removed(marker)) {
-        log_info("node", "found an unfinished catch-up", "slot=%u session=%" PRIx64 " mode=%s",
-                 group->slot, marker->install.session, mode_of(&marker->install));
+        log_info("node", "found an unfinished catch-up", "slot=%u session=%" PRIx64 " mode=%s", group->slot,
+                 marker->install.session, mode_of(&marker->install));
     }
 }
 
-void receiver_begin(struct group *group, const struct raft_install *install, node_id from,
-                    raft_term term)
+void receiver_begin(struct group *group, const struct raft_install *install, node_id from, raft_term term)
 {
+    assert(install->session != 0 && (install->kind == RAFT_DELTA || install->kind == RAFT_FULL));
     struct receiver *receiver = &catchup_of(group)->receiver;
     struct node *node = group->node;
     FAILPOINT("receiver.accept");
     bool continues = receiver->is_marked && receiver->install.session == install->session;
-    stop_using(group);
-    group->is_installing = true;
+    stop_using(group, REPLICA_INSTALLING);
     *receiver = (struct receiver){.is_marked = continues,
                                   .from = from,
                                   .term = term,
@@ -295,17 +312,16 @@ void receiver_begin(struct group *group, const struct raft_install *install, nod
         marker_encode(&op->marker, &(struct marker){*install, term, from});
     }
     log_info("node", continues ? "catch-up continues after a restart" : "catch-up accepted",
-             "slot=%u leader=%" PRIu64 " mode=%s session=%" PRIx64 " from=%" PRIu64
-             " target=%" PRIu64,
-             group->slot, from, mode_of(install), install->session, install->base,
-             install->target.index);
+             "slot=%u leader=%" PRIu64 " mode=%s session=%" PRIx64 " from=%" PRIu64 " target=%" PRIu64, group->slot,
+             from, mode_of(install), install->session, install->base, install->target.index);
 }
 
 void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed)
 {
+    assert(receiver_is_idle(group));
+    assert(marker_is_removed(marker));
     struct receiver *receiver = &catchup_of(group)->receiver;
-    stop_using(group);
-    group->is_installing = false;
+    stop_using(group, REPLICA_REMOVING);
     *receiver = (struct receiver){.install = marker->install, .is_marked = true};
     struct sink_op *op = receiver_op(group, SINK_REMOVE);
     marker_encode(&op->marker, marker);
@@ -323,27 +339,64 @@ bool receiver_is_idle(const struct group *group)
 static void receiver_try_finish(struct group *group)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
-    if (!receiver->has_end || receiver->ops > 0 || receiver->is_finishing ||
-        receiver->end.number != receiver->written) {
+    if (!receiver->has_end || receiver->ops > 0 || receiver->is_finishing || receiver->end.number != receiver->written)
         return;
-    }
     receiver->is_finishing = true;
     receiver_op(group, SINK_FINISH)->end = receiver->end;
 }
 
-static void receiver_rows(struct group *group, const struct chunk *chunk, node_id from,
-                          struct bytes body)
+static void chunk_reads_run(struct node_background_job *job)
+{
+    const struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
+    struct chunk chunk;
+    if (chunk_decode(blob_bytes(reads->body), &chunk, NULL) == OK)
+        msg_sink_read_ahead(job->node->msg, &chunk.rows, reads->share, reads->shares);
+}
+
+static void chunk_reads_done(struct node_background_job *job)
+{
+    struct chunk_reads *reads = CONTAINER_OF(job, struct chunk_reads, job);
+    list_remove(&reads->link);
+    if (reads->op != NULL)
+        reads->op->task.is_held = !list_is_empty(&reads->op->reads);
+    blob_unref(reads->body);
+    free(reads);
+}
+
+/* A delta reads a row for nearly each one that it writes, and the disk thread must not wait for tables. */
+static void read_ahead(struct sink_op *op, uint32_t rows_count)
+{
+    uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
+    for (uint32_t i = 0; i < shares; i++) {
+        struct chunk_reads *reads = alloc(sizeof(*reads));
+        *reads = (struct chunk_reads){.job = {.lane = NODE_BACKGROUND_READ,
+                                              .run = chunk_reads_run,
+                                              .done = chunk_reads_done,
+                                              .forget = chunk_reads_done},
+                                      .op = op,
+                                      .body = blob_ref(op->body),
+                                      .share = i,
+                                      .shares = shares};
+        list_append(&op->reads, &reads->link);
+        op->task.is_held = true;
+        background_submit(op->group->node, &reads->job);
+    }
+}
+
+static void receiver_rows(struct group *group, const struct chunk *chunk, node_id from, struct bytes body)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     uint64_t number = chunk->rows.number;
-    if (number < receiver->wanted) {
+    if (number < receiver->wanted)
         return; /* a duplicate */
-    }
     if (number > receiver->wanted || receiver->ops > NODE_CATCHUP_CREDITS) {
         receiver_refuse(group, chunk, from, "an earlier chunk is missing");
         return; /* receiver_tick fetches the missing one */
     }
-    receiver_op(group, SINK_ROWS)->body = blob_copy(body);
+    struct sink_op *op = receiver_op(group, SINK_ROWS);
+    op->body = blob_copy(body);
+    if (receiver->install.kind == RAFT_DELTA && !MUTANT(delta_waits))
+        read_ahead(op, chunk->rows.count);
     receiver->wanted++;
     receiver->moved_ms = group->node->now_ms;
     STAT_ADD(group->node, catchup_received_bytes_total, body.len);
@@ -353,14 +406,12 @@ static void receiver_end(struct group *group, const struct chunk *chunk, node_id
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     const struct chunk_end *end = &chunk->end;
-    if (end->target.index != receiver->install.target.index ||
-        end->target.term != receiver->install.target.term) {
+    if (end->target.index != receiver->install.target.index || end->target.term != receiver->install.target.term) {
         receiver_refuse(group, chunk, from, "it ends at another target");
         return;
     }
-    if (end->number != receiver->wanted) {
+    if (end->number != receiver->wanted)
         return; /* chunks are missing: receiver_tick fetches them */
-    }
     receiver->has_end = true;
     receiver->end = *end;
     receiver_try_finish(group);
@@ -370,12 +421,10 @@ static void receiver_end(struct group *group, const struct chunk *chunk, node_id
 static bool is_expected(struct group *group, const struct chunk *chunk, node_id from)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
-    if (!group->is_installing || !receiver->is_ready || receiver->is_stopped) {
+    if (group->state != REPLICA_INSTALLING || !receiver->is_ready || receiver->is_stopped)
         return false;
-    }
-    return MUTANT(no_session_check) ||
-           (chunk->session == receiver->install.session && chunk->term == receiver->term &&
-            chunk->term == raft_current_term(group->raft) && from == receiver->from);
+    return MUTANT(no_session_check) || (chunk->session == receiver->install.session && chunk->term == receiver->term &&
+                                        chunk->term == raft_current_term(group->raft) && from == receiver->from);
 }
 
 void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body)
@@ -386,17 +435,16 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
         receiver_refuse(group, chunk, from, "it belongs to another session");
         return;
     }
-    if (receiver->is_finishing) {
+    if (receiver->is_finishing)
         return; /* a duplicate */
-    }
     if (chunk->kind == CHUNK_ROWS) {
         receiver_rows(group, chunk, from, body);
     } else if (chunk->kind == CHUNK_END) {
         receiver_end(group, chunk, from);
     } else {
         log_warn("node", "the sender ended the catch-up: waiting for another one",
-                 "slot=%u peer=%" PRIu64 " session=%" PRIx64 " error=%s", group->slot, from,
-                 chunk->session, err_slug(chunk->stop));
+                 "slot=%u peer=%" PRIu64 " session=%" PRIx64 " error=%s", group->slot, from, chunk->session,
+                 err_slug(chunk->stop));
         receiver->is_stopped = true;
         return_credits(group);
         if (MUTANT(skip_on_limit)) {
@@ -432,16 +480,13 @@ static void receiver_wrote(struct group *group, struct sink_op *op)
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
         STAT_ADD(group->node, refused_chunks_total, 1);
-        log_every(5000, LOG_LEVEL_WARN, "node", "cannot write a chunk: fetching it again",
-                  "slot=%u error=%s detail=%s", group->slot, err_slug(op->err),
-                  LOG_QUOTED(op->why.text));
+        log_every(5000, LOG_LEVEL_WARN, "node", "cannot write a chunk: fetching it again", "slot=%u error=%s detail=%s",
+                  group->slot, err_slug(op->err), LOG_QUOTED(op->why.text));
         receiver->has_end = false;
-        if (receiver->ops == 0) {
+        if (receiver->ops == 0)
             receiver->wanted = receiver->written;
-        }
-        if (op->err == ERR_CORRUPT && ++receiver->damaged > DAMAGED_MAX) {
+        if (op->err == ERR_CORRUPT && ++receiver->damaged > DAMAGED_MAX)
             receiver_fail(group, "the rows of a catch-up are damaged", op->why.text);
-        }
         return;
     }
     receiver->damaged = 0;
@@ -453,11 +498,10 @@ static void receiver_wrote(struct group *group, struct sink_op *op)
     op->cursor = cursor;
     receiver->moved_ms = group->node->now_ms;
     group_touch(group);
-    if (receiver->has_end) {
+    if (receiver->has_end)
         receiver_try_finish(group);
-    } else if (!receiver->is_stopped) {
+    else if (!receiver->is_stopped)
         receiver_fetch(group);
-    }
 }
 
 static void receiver_finished(struct group *group, struct sink_op *op)
@@ -469,8 +513,7 @@ static void receiver_finished(struct group *group, struct sink_op *op)
         if (receiver->install.kind == RAFT_FULL) {
             atomic_store(&group->is_diverged, true);
             alarm_raise(group->node, NODE_ALARM_DIVERGED,
-                        "slot %u: a full copy ended with another state than its leader's",
-                        group->slot);
+                        "slot %u: a full copy ended with another state than its leader's", group->slot);
         }
         receiver_fail(group, "a catch-up ended with another state than its leader's", op->why.text);
         return;
@@ -489,9 +532,8 @@ static void receiver_reported(struct group *group, struct sink_op *op)
         op->on_removed(group, op->err, op->why.text);
         return;
     }
-    if (!group->is_installing || receiver->install.session != op->session) {
+    if (group->state != REPLICA_INSTALLING || receiver->install.session != op->session)
         return; /* another install has started meanwhile */
-    }
     receiver->ops--;
     switch ((enum sink_kind)op->kind) {
     case SINK_BEGIN:
@@ -526,17 +568,15 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     uint32_t kept = 0;
     for (uint32_t i = 0; i < group->config_rows_count; i++) {
         raft_index index = group->config_rows[i];
-        if (keeps_log && index > install->target.index) {
+        if (keeps_log && index > install->target.index)
             group->config_rows[kept++] = index;
-        } else if (index != install->config_pos.index) {
+        else if (index != install->config_pos.index)
             store_remove_config(batch, group->slot, index);
-        }
     }
     group->config_rows_count = kept;
     struct buf encoded = BUF_INIT;
     wire_config_encode(&encoded, &install->config);
-    store_put_config(batch, group->slot, install->config_pos.index, install->config_pos.term,
-                     buf_bytes(&encoded));
+    store_put_config(batch, group->slot, install->config_pos.index, install->config_pos.term, buf_bytes(&encoded));
     buf_done(&encoded);
     group_add_config_row(group, 0); /* makes room for one more at the front */
     memmove(group->config_rows + 1, group->config_rows, kept * sizeof(raft_index));
@@ -550,11 +590,10 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
     raft_status(group->raft, &status);
     bool keeps_log = status.last.index > target.index;
     assert(status.base.index == target.index);
-    if (keeps_log) {
+    if (keeps_log)
         store_compact_prefix(batch, group->slot, target.index, target.term);
-    } else {
+    else
         store_reset_log(batch, group->slot, target.index, target.term);
-    }
     receiver_put_configs(group, batch, keeps_log);
     if (keeps_log) {
         tail_evict(&group->tail, target.index);
@@ -572,39 +611,40 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     struct node *node = group->node;
     struct raft_pos target = receiver->install.target;
     FAILPOINT("receiver.installed");
-    assert(group->is_installing && update->install_in.session == receiver->install.session);
+    assert(group->state == REPLICA_INSTALLING && update->install_in.session == receiver->install.session);
     struct store_batch *batch = receiver->last;
     receiver->last = NULL;
-    if (MUTANT(skip_on_limit)) {
+    if (MUTANT(skip_on_limit))
         batch = batch == NULL ? store_batch_new(node->store) : batch;
-    }
     assert(batch != NULL);
     receiver_reset_log(group, batch);
-    store_put_hard_state(batch, group->slot,
-                         &(struct raftlog_state){update->term, update->vote, update->commit});
+    store_put_hard_state(batch, group->slot, &(struct raftlog_state){update->term, update->vote, update->commit});
     /* The next batch may contain an older hard state. */
     store_put_hard_state(disk_batch(node), group->slot,
                          &(struct raftlog_state){update->term, update->vote, update->commit});
-    store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
-    /* It may also contain a quarantine of this turn, which was about the old rows. */
-    store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
+    if (!group_is_quarantined(group)) { /* a delta does not end a quarantine */
+        store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
+        /* It may also contain a quarantine of this turn, which was about the old rows. */
+        store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
+    }
+    if (receiver->install.kind == RAFT_FULL)
+        store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
     disk_add_installed(node, group->slot, target, batch);
     list_remove(&group->undurable);
     group->applying = group->applied = target.index;
-    if (group->durable_applied > target.index) {
+    if (group->durable_applied > target.index)
         group->durable_applied = target.index;
-    }
-    group->is_installing = receiver->is_marked = false;
+    receiver->is_marked = false;
+    replica_enter(group, REPLICA_FINISHING);
     return_credits(group);
-    group->is_halted = false;
     news_applied(group);
 }
 
 void receiver_wrote_last(struct group *group)
 {
-    if (!group->is_installing) {
-        atomic_store(&group->is_replacing, false);
-    }
+    assert(group->state == REPLICA_FINISHING || group->state == REPLICA_INSTALLING);
+    if (group->state == REPLICA_FINISHING) /* else the next install has begun */
+        replica_enter(group, group_is_quarantined(group) ? REPLICA_QUARANTINED : REPLICA_NORMAL);
 }
 
 void receiver_is_durable(struct group *group, struct raft_pos target)
@@ -615,15 +655,13 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
     FAILPOINT("receiver.durable");
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
-    atomic_store(&group->is_diverged, false);
+    atomic_store(&group->is_diverged, group_is_quarantined(group));
     log_info("node", "catch-up done: this replica equals the leader",
-             "slot=%u mode=%s session=%" PRIx64 " applied=%" PRIu64 " bytes=%" PRIu64
-             " rows=%" PRIu64 " ms=%" PRIu64,
-             group->slot, is_full ? "full" : "delta", receiver->install.session, target.index,
-             receiver->bytes, receiver->rows, node->now_ms - receiver->started_ms);
-    if (target.index > group->durable_applied && target.index <= group->applied) {
+             "slot=%u mode=%s session=%" PRIx64 " applied=%" PRIu64 " bytes=%" PRIu64 " rows=%" PRIu64 " ms=%" PRIu64,
+             group->slot, is_full ? "full" : "delta", receiver->install.session, target.index, receiver->bytes,
+             receiver->rows, node->now_ms - receiver->started_ms);
+    if (target.index > group->durable_applied && target.index <= group->applied)
         group->durable_applied = target.index;
-    }
     raft_applied(group->raft, target.index, true);
     group_dirty(group);
     group_touch(group);
@@ -637,7 +675,7 @@ void receiver_tick(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct receiver *receiver = &catchup_of(group)->receiver;
-        if (!group->is_installing || !receiver->is_ready || receiver->is_stopped ||
+        if (group->state != REPLICA_INSTALLING || !receiver->is_ready || receiver->is_stopped ||
             receiver->is_finishing || receiver->ops > 0) {
             continue;
         }

@@ -15,11 +15,15 @@
  * T. It is not enough that all chunks were sent. A session fails if the peer is silent for 10 s, after an hour, when
  * the log has twice its upper bound, and on errors of the store. Then the peer receives STOP, and the core
  * tries again later. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/catchup/state.h"
 #include "node/engine/alarm.h"
 #include "node/engine/background.h"
 #include "node/engine/limits.h"
+#include "node/engine/rates.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
 #include "wire/config.h"
@@ -94,6 +98,7 @@ static enum node_catchup_mode session_mode(const struct session *session)
 
 static void session_free(struct session *session)
 {
+    assert(!session->is_busy);
     session->group->node->catchup->has_room = true;
     list_remove(&session->link);
     msg_source_close(session->source);
@@ -108,9 +113,8 @@ static void session_close(struct session *session)
 {
     session->state = SESSION_ENDED;
     group_touch(session->group);
-    if (!session->is_busy) {
+    if (!session->is_busy)
         session_free(session);
-    }
 }
 
 /* Returns false if the frame was certainly not sent. */
@@ -124,17 +128,14 @@ void sender_send(struct node *node, node_id to, const struct chunk *chunk)
 {
     struct buf frame = BUF_INIT;
     chunk_encode(&frame, chunk);
-    if (!send_body(node, to, &frame)) {
+    if (!send_body(node, to, &frame))
         STAT_ADD(node, packets_dropped_total, 1); /* the peer fetches it again */
-    }
     buf_done(&frame);
 }
 
-static void send_stop(struct node *node, node_id to, slot_id slot, uint64_t session, raft_term term,
-                      enum err err)
+static void send_stop(struct node *node, node_id to, slot_id slot, uint64_t session, raft_term term, enum err err)
 {
-    struct chunk chunk = {
-        .kind = CHUNK_STOP, .slot = slot, .session = session, .term = term, .stop = err};
+    struct chunk chunk = {.kind = CHUNK_STOP, .slot = slot, .session = session, .term = term, .stop = err};
     sender_send(node, to, &chunk);
 }
 
@@ -156,18 +157,17 @@ static void send_end(struct session *session)
 
 static void session_fail(struct session *session, enum err err, const char *text)
 {
+    assert(session->state != SESSION_ENDED);
     struct group *group = session->group;
     struct node *node = group->node;
     if (session->state != SESSION_OPENING) {
         log_warn("node", "catch-up failed",
-                 "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " bytes=%" PRIu64
-                 " rows=%" PRIu64 " why=%s",
-                 group->slot, session->peer, mode_names[session_mode(session)],
-                 session->install.session, session->bytes, session->rows, LOG_QUOTED(text));
+                 "slot=%u peer=%" PRIu64 " mode=%s session=%" PRIx64 " bytes=%" PRIu64 " rows=%" PRIu64 " why=%s",
+                 group->slot, session->peer, mode_names[session_mode(session)], session->install.session,
+                 session->bytes, session->rows, LOG_QUOTED(text));
         STAT_ADD(node, catchup_failed_total, 1);
-        if (MUTANT(skip_on_limit) && err == ERR_TIMEOUT) {
+        if (MUTANT(skip_on_limit) && err == ERR_TIMEOUT)
             send_end(session);
-        }
         send_stop(node, session->peer, group->slot, session->install.session, session->term, err);
         raft_install_failed(group->raft, session->peer, session->install.session);
         group_dirty(group);
@@ -177,18 +177,18 @@ static void session_fail(struct session *session, enum err err, const char *text
 
 static void session_succeed(struct session *session)
 {
+    assert(session->state == SESSION_OFFERED || session->state == SESSION_STREAMING);
     struct group *group = session->group;
     struct node *node = group->node;
     enum node_catchup_mode mode = session_mode(session);
     FAILPOINT("sender.done");
     uint64_t took_ms = node->now_ms - session->started_ms;
     log_info("node", "catch-up ended: the peer continues by log",
-             "slot=%u peer=%" PRIu64 " mode=%s reason=%s target=%" PRIu64 " bytes=%" PRIu64
-             " rows=%" PRIu64 " ms=%" PRIu64,
-             group->slot, session->peer, mode_names[mode], reason_names[session->reason],
-             session->install.target.index, session->bytes, session->rows, took_ms);
-    atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1,
-                              memory_order_relaxed);
+             "slot=%u peer=%" PRIu64 " mode=%s reason=%s target=%" PRIu64 " bytes=%" PRIu64 " rows=%" PRIu64
+             " ms=%" PRIu64,
+             group->slot, session->peer, mode_names[mode], reason_names[session->reason], session->install.target.index,
+             session->bytes, session->rows, took_ms);
+    atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1, memory_order_relaxed);
     STAT_ADD(node, catchup_ms_total, took_ms);
     /* The peer reads the log after T next. */
     catchup_of(group)->kept_from = session->install.target.index;
@@ -199,58 +199,43 @@ static void session_succeed(struct session *session)
 static void end_sessions(struct group *group, enum err err, const char *text)
 {
     struct node *node = group->node;
-    struct list *item = node->catchup->sessions.next;
-    while (item != &node->catchup->sessions) {
+    LIST_EACH (item, &node->catchup->sessions) {
         struct session *session = CONTAINER_OF(item, struct session, link);
-        item = item->next;
-        if (session->group == group && session->state != SESSION_ENDED) {
+        if (session->group == group && session->state != SESSION_ENDED)
             session_fail(session, err, text);
-        }
     }
 }
 
-static const struct raft_progress_status *progress_of(const struct raft_status *status,
-                                                      node_id peer)
+/* A quarantined replica still leads while it hands over, but its rows must not spread. */
+static bool may_send(const struct group *group)
 {
-    for (uint32_t i = 0; i < status->peers_count; i++) {
-        if (status->peers[i].peer == peer) {
-            return &status->peers[i];
-        }
-    }
-    return NULL;
+    return group->role == RAFT_LEADER && (replica_may(group, REPLICA_LEAD) || MUTANT(quarantined_leader_sends));
 }
 
 void sender_check(struct group *group)
 {
     struct node *node = group->node;
-    if (list_is_empty(&node->catchup->sessions)) {
+    if (list_is_empty(&node->catchup->sessions))
         return;
-    }
-    if (group->role != RAFT_LEADER) {
+    if (!may_send(group)) {
         end_sessions(group, ERR_NOT_LEADER, "this node no longer leads the slot");
         return;
     }
     struct raft_status status;
     raft_status(group->raft, &status);
-    struct list *item = node->catchup->sessions.next;
-    while (item != &node->catchup->sessions) {
+    LIST_EACH (item, &node->catchup->sessions) {
         struct session *session = CONTAINER_OF(item, struct session, link);
-        item = item->next;
-        if (session->group != group || session->state == SESSION_ENDED) {
+        if (session->group != group || session->state == SESSION_ENDED)
             continue;
-        }
-        const struct raft_progress_status *peer = progress_of(&status, session->peer);
-        if (status.term != session->term || peer == NULL) {
+        const struct raft_progress_status *peer = group_find_progress(&status, session->peer);
+        if (status.term != session->term || peer == NULL)
             session_fail(session, ERR_NOT_LEADER, "the term changed, or the peer left the slot");
-        } else if (session->state == SESSION_OPENING ||
-                   peer->install_session == session->install.session) {
+        else if (session->state == SESSION_OPENING || peer->install_session == session->install.session)
             continue;
-        } else if (peer->match >= session->install.target.index) {
+        else if (peer->match >= session->install.target.index)
             session_succeed(session);
-        } else {
-            session_fail(session, ERR_CONFLICT,
-                         "the peer refused it, or had another state at its end");
-        }
+        else
+            session_fail(session, ERR_CONFLICT, "the peer refused it, or had another state at its end");
     }
 }
 
@@ -258,12 +243,10 @@ void sender_check(struct group *group)
 
 static struct session *session_find(struct node *node, slot_id slot, node_id peer)
 {
-    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions;
-         item = item->next) {
+    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
         struct session *session = CONTAINER_OF(item, struct session, link);
-        if (session->group->slot == slot && session->peer == peer) {
+        if (session->group->slot == slot && session->peer == peer)
             return session;
-        }
     }
     return NULL;
 }
@@ -279,9 +262,8 @@ static void session_choose(struct session *session)
 {
     const struct msg_source_estimate *estimate = &session->estimate;
     session->install.kind = RAFT_FULL;
-    if (session->is_ordered) {
+    if (session->is_ordered)
         return; /* open_done sets the reason */
-    }
     if (!estimate->delta_possible) {
         session->reason = NODE_WHY_FLOOR;
     } else if (estimate->delta_bytes >= estimate->full_bytes / 2) {
@@ -295,24 +277,21 @@ static void session_choose(struct session *session)
 static void open_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
+    assert(session->source == NULL);
     struct msg *msg = job->node->msg;
     session->err = msg_source_open(msg, session->group->slot, &session->source, &session->why);
-    if (session->err != OK) {
+    if (session->err != OK)
         return;
-    }
     FAILPOINT("sender.open");
     msg_source_info(session->source, &session->info);
-    session->err =
-        msg_source_estimate(session->source, session->applied, &session->estimate, &session->why);
-    if (session->err != OK) {
+    session->err = msg_source_estimate(session->source, session->applied, &session->estimate, &session->why);
+    if (session->err != OK)
         return;
-    }
     session_choose(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
     session->install.base = is_delta ? session->applied : 0;
-    session->err =
-        msg_source_start(session->source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
-                         session->install.base, &session->why);
+    session->err = msg_source_start(session->source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
+                                    session->install.base, &session->why);
 }
 
 /* Finds the newest configuration at or before the target. It is committed, because the target is applied. */
@@ -339,17 +318,16 @@ static bool session_offer(struct session *session)
 {
     struct group *group = session->group;
     struct node *node = group->node;
+    assert(group->role == RAFT_LEADER && session->term == raft_current_term(group->raft));
     uint64_t counter = ++node->catchup->started & ((1u << SESSION_COUNTER_BITS) - 1);
     uint64_t boot = store_identity(node->store)->boot & ((1u << SESSION_BOOT_BITS) - 1);
     /* No other session of any node has this number: a marker may outlive the leader that it names. */
-    session->install.session = node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) |
-                               boot << SESSION_COUNTER_BITS | counter;
-    session->install.target =
-        (struct raft_pos){session->info.applied_term, session->info.applied_index};
+    session->install.session =
+        node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) | boot << SESSION_COUNTER_BITS | counter;
+    session->install.target = (struct raft_pos){session->info.applied_term, session->info.applied_index};
     struct why why = {0};
     if (session->info.applied_index == 0 || session_config(session, &why) != OK) {
-        log_error("node", "cannot offer a catch-up", "slot=%u detail=%s", group->slot,
-                  LOG_QUOTED(why.text));
+        log_error("node", "cannot offer a catch-up", "slot=%u detail=%s", group->slot, LOG_QUOTED(why.text));
         return false;
     }
     FAILPOINT("sender.offer");
@@ -357,22 +335,21 @@ static bool session_offer(struct session *session)
     group_dirty(group);
     struct raft_status status;
     raft_status(group->raft, &status);
-    const struct raft_progress_status *peer = progress_of(&status, session->peer);
+    const struct raft_progress_status *peer = group_find_progress(&status, session->peer);
     return peer != NULL && peer->install_session == session->install.session;
 }
 
 static void session_note_damage(struct session *session)
 {
     struct group *group = session->group;
-    if (session->err != ERR_CORRUPT) {
+    if (session->err != ERR_CORRUPT)
         return;
-    }
     damage_found(group->node, group->slot);
-    if (atomic_load(&group->has_only_copy)) {
+    if (group_has_only_copy(group)) {
         group->is_uncopyable = true;
         alarm_raise(group->node, NODE_ALARM_CORRUPT,
-                    "slot %u cannot be copied to node %" PRIu64 ", and no other node has it: %s",
-                    group->slot, session->peer, session->why.text);
+                    "slot %u cannot be copied to node %" PRIu64 ", and no other node has it: %s", group->slot,
+                    session->peer, session->why.text);
     }
 }
 
@@ -381,18 +358,17 @@ static void open_done(struct node_background_job *job)
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct group *group = session->group;
     struct node *node = group->node;
+    assert(session->is_busy);
     session->is_busy = false;
-    if (session->err == ERR_DISK_FAILED) {
+    if (session->err == ERR_DISK_FAILED)
         node_fail(node, session->err, session->why.text);
-    }
     if (session->err != OK) {
-        log_error("node", "cannot read the state of a slot for a catch-up", "slot=%u detail=%s",
-                  group->slot, LOG_QUOTED(session->why.text));
+        log_error("node", "cannot read the state of a slot for a catch-up", "slot=%u detail=%s", group->slot,
+                  LOG_QUOTED(session->why.text));
         session_note_damage(session);
     }
     if (session->err != OK || session->state == SESSION_ENDED || group->role != RAFT_LEADER ||
-        raft_current_term(group->raft) != session->term || node->is_failed ||
-        !session_offer(session)) {
+        raft_current_term(group->raft) != session->term || node->is_failed || !session_offer(session)) {
         session_close(session);
         return;
     }
@@ -405,23 +381,19 @@ static void open_done(struct node_background_job *job)
         session->reason = is_ours ? catchup->ordered_reason : NODE_WHY_REFUSED;
     }
     log_info("node", "catch-up started",
-             "slot=%u peer=%" PRIu64 " mode=%s reason=%s session=%" PRIx64 " from=%" PRIu64
-             " target=%" PRIu64 " floor=%" PRIu64 " about_bytes=%" PRIu64,
-             group->slot, session->peer, mode_names[session_mode(session)],
-             reason_names[session->reason], session->install.session, session->applied,
-             session->install.target.index, session->info.floor,
-             session->install.kind == RAFT_FULL ? session->estimate.full_bytes
-                                                : session->estimate.delta_bytes);
+             "slot=%u peer=%" PRIu64 " mode=%s reason=%s session=%" PRIx64 " from=%" PRIu64 " target=%" PRIu64
+             " floor=%" PRIu64 " about_bytes=%" PRIu64,
+             group->slot, session->peer, mode_names[session_mode(session)], reason_names[session->reason],
+             session->install.session, session->applied, session->install.target.index, session->info.floor,
+             session->install.kind == RAFT_FULL ? session->estimate.full_bytes : session->estimate.delta_bytes);
     group_touch(group);
 }
 
 uint32_t sender_count(const struct node *node)
 {
     uint32_t count = 0;
-    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions;
-         item = item->next) {
+    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next)
         count++;
-    }
     return count;
 }
 
@@ -434,12 +406,10 @@ static bool peer_is_silent(struct group *group, node_id peer)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    const struct raft_progress_status *progress = progress_of(&status, peer);
-    for (uint32_t i = 0; i < group->node->peers_count; i++) {
-        if (group->node->peers[i].member.id == peer && group->node->peers[i].lost) {
+    const struct raft_progress_status *progress = group_find_progress(&status, peer);
+    for (uint32_t i = 0; i < group->node->peers_count; i++)
+        if (group->node->peers[i].member.id == peer && group->node->peers[i].lost)
             return true;
-        }
-    }
     return progress == NULL || !progress->active ||
            progress->silent_ticks * (uint64_t)group->node->options.tick_ms > NODE_PEER_SILENT_MS;
 }
@@ -451,9 +421,8 @@ static void wait_for_room(struct group *group, const struct raft_need *need)
     struct catchup *catchup = group->node->catchup;
     for (uint32_t i = 0; i < catchup->waiting_count; i++) {
         const struct waiting_need *other = &catchup->waiting[i];
-        if (other->slot == group->slot && other->need.peer == need->peer) {
+        if (other->slot == group->slot && other->need.peer == need->peer)
             return;
-        }
     }
     if (catchup->waiting_count < NODE_CATCHUP_NEEDS_MAX) {
         catchup->waiting[catchup->waiting_count++] =
@@ -469,9 +438,8 @@ void sender_run(struct node *node)
         catchup->waiting_count--;
         memmove(catchup->waiting, catchup->waiting + 1, catchup->waiting_count * sizeof(next));
         struct group *group = node_group(node, next.slot);
-        if (group->role == RAFT_LEADER && raft_current_term(group->raft) == next.term) {
+        if (group->role == RAFT_LEADER && raft_current_term(group->raft) == next.term)
             sender_need(group, &next.need);
-        }
     }
     catchup->has_room = false;
 }
@@ -479,7 +447,7 @@ void sender_run(struct node *node)
 void sender_need(struct group *group, const struct raft_need *need)
 {
     struct node *node = group->node;
-    if (session_find(node, group->slot, need->peer) != NULL || node->is_ending ||
+    if (!may_send(group) || session_find(node, group->slot, need->peer) != NULL || node->is_ending ||
         peer_is_silent(group, need->peer)) { /* when the peer is back, the core reports it again */
         return;
     }
@@ -519,27 +487,23 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
 static void chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
+    assert(session->source != NULL);
     struct chunk_out out;
     FAILPOINT("sender.chunk");
-    chunk_out_init(&out, session->group->slot, session->install.session, session->term,
-                   session->next);
+    chunk_out_init(&out, session->group->slot, session->install.session, session->term, session->next);
     buf_clear(&session->frame);
     buf_clear(&session->next_cursor);
-    session->err = msg_source_next(session->source, buf_bytes(&session->cursor),
-                                   job->node->options.catchup_chunk_rows, 0, &out,
-                                   &session->next_cursor, &session->is_done, &session->why);
+    session->err = msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
+                                   0, &out, &session->next_cursor, &session->is_done, &session->why);
     if (session->err == OK) {
         session->frame_rows = out.head.rows.count;
         chunk_out_end(&out, buf_bytes(&session->next_cursor), &session->frame);
     }
-    if (session->err == OK && session->is_done) {
-        session->err = msg_source_end(session->source, buf_bytes(&session->next_cursor),
-                                      &session->end, &session->why);
-    }
+    if (session->err == OK && session->is_done)
+        session->err = msg_source_end(session->source, buf_bytes(&session->next_cursor), &session->end, &session->why);
     chunk_out_done(&out);
-    if (session->err == OK && FAILPOINT_FAILS("sender.failed")) {
+    if (session->err == OK && FAILPOINT_FAILS("sender.failed"))
         session->err = why_set(&session->why, ERR_DISK_FAILED, "failed by failpoint");
-    }
 }
 
 static void session_pump(struct session *session);
@@ -548,6 +512,7 @@ static void chunk_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct node *node = session->group->node;
+    assert(session->is_busy);
     session->is_busy = false;
     if (session->state == SESSION_ENDED) {
         session_free(session);
@@ -566,9 +531,8 @@ static void chunk_done(struct node_background_job *job)
         session_fail(session, session->err, session->why.text);
         return;
     }
-    if (!send_body(node, session->peer, &session->frame)) {
+    if (!send_body(node, session->peer, &session->frame))
         STAT_ADD(node, packets_dropped_total, 1); /* the peer fetches it again */
-    }
     node->catchup->tokens -= (int64_t)session->frame.len;
     session->bytes += session->frame.len;
     session->rows += session->frame_rows;
@@ -577,9 +541,8 @@ static void chunk_done(struct node_background_job *job)
     session->cursor = session->next_cursor;
     session->next_cursor = cursor;
     session->next++;
-    if (session->is_done) {
+    if (session->is_done)
         send_end(session);
-    }
     group_touch(session->group);
     session_pump(session);
 }
@@ -588,9 +551,8 @@ static void chunk_done(struct node_background_job *job)
 static void session_pump(struct session *session)
 {
     struct node *node = session->group->node;
-    if (session->is_busy || session->state != SESSION_STREAMING) {
+    if (session->is_busy || session->state != SESSION_STREAMING)
         return;
-    }
     if (session->must_rewind) {
         session->must_rewind = false;
         session->is_done = false;
@@ -598,10 +560,8 @@ static void session_pump(struct session *session)
         buf_clear(&session->cursor);
         buf_append_bytes(&session->cursor, buf_bytes(&session->rewind_cursor));
     }
-    if (session->is_done || session->next >= session->limit || node->catchup->tokens <= 0 ||
-        node->is_ending) {
+    if (session->is_done || session->next >= session->limit || node->catchup->tokens <= 0 || node->is_ending)
         return;
-    }
     session->job.run = chunk_run;
     session->job.done = chunk_done;
     session->is_busy = true;
@@ -613,9 +573,8 @@ static void session_pump(struct session *session)
 static bool session_is_in_transit(const struct session *session)
 {
     const struct node_world *world = &session->group->node->world;
-    if (MUTANT(slow_is_lost)) {
+    if (MUTANT(slow_is_lost))
         return false;
-    }
     return world->is_sending(world->arg, session->peer);
 }
 
@@ -629,15 +588,13 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
     session->limit = fetch->number + fetch->credits;
     session->was_fetched = true;
     session->is_lost = false;
-    if (is_patient) {
+    if (is_patient)
         return;
-    }
     if (is_end) {
         send_end(session);
         return;
     }
-    if (is_again || fetch->number > session->next ||
-        (session->next == 0 && fetch->cursor.len != 0)) {
+    if (is_again || fetch->number > session->next || (session->next == 0 && fetch->cursor.len != 0)) {
         session->must_rewind = true;
         session->rewind_to = fetch->number;
         buf_clear(&session->rewind_cursor);
@@ -649,8 +606,8 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
 void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
 {
     struct session *session = session_find(node, chunk->slot, from);
-    if (session == NULL || session->install.session != chunk->session ||
-        session->term != chunk->term || session->state == SESSION_ENDED) {
+    if (session == NULL || session->install.session != chunk->session || session->term != chunk->term ||
+        session->state == SESSION_ENDED) {
         send_stop(node, from, chunk->slot, chunk->session, chunk->term, ERR_NOT_FOUND);
         return;
     }
@@ -661,48 +618,38 @@ void sender_fetch(struct node *node, node_id from, const struct chunk *chunk)
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-/* Allows catchup_bytes_per_s, in portions of at most a quarter of a second. */
+/* Allows rate_of_copies, in portions of at most a quarter of a second. */
 static void refill_tokens(struct node *node)
 {
     struct catchup *catchup = node->catchup;
-    uint64_t rate = node->options.catchup_bytes_per_s;
+    uint64_t rate = rate_of_copies(node);
     uint64_t passed_ms = node->now_ms - catchup->refilled_ms;
     catchup->refilled_ms = node->now_ms;
-    if (rate == 0) {
-        catchup->tokens = INT64_MAX / 2;
-        return;
-    }
     int64_t most = (int64_t)(rate / 4) + 1;
-    passed_ms = passed_ms > 1000 ? 1000 : passed_ms;
+    passed_ms = MIN(passed_ms, 1000);
     catchup->tokens += (int64_t)(rate * passed_ms / 1000);
-    catchup->tokens = catchup->tokens > most ? most : catchup->tokens;
+    catchup->tokens = MIN(catchup->tokens, most);
 }
 
 void sender_tick(struct node *node)
 {
     refill_tokens(node);
-    struct list *item = node->catchup->sessions.next;
-    while (item != &node->catchup->sessions) {
+    LIST_EACH (item, &node->catchup->sessions) {
         struct session *session = CONTAINER_OF(item, struct session, link);
-        item = item->next;
-        if (session->state == SESSION_ENDED || session->state == SESSION_OPENING) {
+        if (session->state == SESSION_ENDED || session->state == SESSION_OPENING)
             continue;
-        }
-        if (node->now_ms - session->heard_ms > NODE_CATCHUP_IDLE_MS) {
+        if (node->now_ms - session->heard_ms > NODE_CATCHUP_IDLE_MS)
             session_fail(session, ERR_TIMEOUT, "the peer fetched nothing for too long");
-        } else if (node->now_ms - session->started_ms > NODE_CATCHUP_PIN_MS) {
-            session_fail(session, ERR_TIMEOUT,
-                         "it took too long: it keeps the log from being compacted");
-        } else {
+        else if (node->now_ms - session->started_ms > NODE_CATCHUP_PIN_MS)
+            session_fail(session, ERR_TIMEOUT, "it took too long: it keeps the log from being compacted");
+        else
             session_pump(session);
-        }
     }
 }
 
 void sender_lost(struct node *node, node_id peer)
 {
-    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions;
-         item = item->next) {
+    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
         struct session *session = CONTAINER_OF(item, struct session, link);
         session->is_lost |= session->peer == peer;
     }
@@ -720,24 +667,18 @@ raft_index sender_pin(const struct group *group)
 {
     const struct node *node = group->node;
     raft_index pin = UINT64_MAX;
-    if (MUTANT(no_pin)) {
+    if (MUTANT(no_pin))
         return pin;
-    }
-    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions;
-         item = item->next) {
+    for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
         const struct session *session = CONTAINER_OF(item, struct session, link);
-        if (session->group != group || session->state == SESSION_ENDED) {
+        if (session->group != group || session->state == SESSION_ENDED)
             continue;
-        }
-        raft_index at =
-            session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
-        pin = at < pin ? at : pin;
+        raft_index at = session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
+        pin = MIN(at, pin);
     }
     const struct slot_catchup *catchup = catchup_of(group);
-    if (catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms &&
-        catchup->kept_from < pin) {
+    if (catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms && catchup->kept_from < pin)
         pin = catchup->kept_from;
-    }
     return pin;
 }
 
@@ -752,17 +693,14 @@ void sender_unpin(struct group *group, const char *text)
 void sender_get_progress(const struct group *group, struct node_replica *ret)
 {
     const struct session *session = session_find(group->node, group->slot, ret->node);
-    if (session == NULL || session->state == SESSION_OPENING || session->state == SESSION_ENDED) {
+    if (session == NULL || session->state == SESSION_OPENING || session->state == SESSION_ENDED)
         return;
-    }
     bool is_full = session->install.kind == RAFT_FULL;
     uint64_t total = is_full ? session->estimate.full_bytes : session->estimate.delta_bytes;
     uint64_t passed_ms = group->node->now_ms - session->started_ms;
     ret->transfer_bytes = session->bytes;
     ret->transfer_rows = session->rows;
-    ret->transfer_total_bytes = total > session->bytes ? total : session->bytes;
-    if (session->bytes > 0) {
-        ret->transfer_eta_ms =
-            (ret->transfer_total_bytes - session->bytes) * passed_ms / session->bytes;
-    }
+    ret->transfer_total_bytes = MAX(total, session->bytes);
+    if (session->bytes > 0)
+        ret->transfer_eta_ms = (ret->transfer_total_bytes - session->bytes) * passed_ms / session->bytes;
 }

@@ -9,7 +9,7 @@
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
 
-/* The install that this replica receives, or received last. group->is_installing: it has not ended yet. */
+/* The install that this replica receives, or received last. In REPLICA_INSTALLING it has not ended yet. */
 struct receiver {
     bool is_ready;     /* the marker is durable: chunks may be fetched */
     bool is_stopped;   /* the sender ended the session: wait for another offer */

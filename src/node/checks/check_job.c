@@ -4,6 +4,10 @@
  * has a result; "unchecked" comes with the reason.
  *
  * Once per check_interval_ms each node also starts a job of its own, for the slots that it leads. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/checks/state.h"
@@ -35,6 +39,7 @@ static void slot_answered(struct node_call *call, void *arg)
 {
     struct job_slot *slot = arg;
     (void)call;
+    assert(slot->is_called);
     slot->is_called = false;
     slot->node->checks->has_moved = true;
     slot->node->world.wake(slot->node->world.arg);
@@ -42,13 +47,15 @@ static void slot_answered(struct node_call *call, void *arg)
 
 static void slot_call(struct node *node, struct job_slot *slot)
 {
+    assert(slot->is_used && !slot->is_called);
     uint32_t number = slot->call.slot;
-    slot->call = (struct node_call){.kind = NODE_CALL_CHECK,
-                                    .slot = number,
-                                    .deadline_ms = node->now_ms + NODE_CHECK_SLOT_MS,
-                                    .on_done = slot_answered,
-                                    .arg = slot,
-                                    .started_us = node_now_us(node)};
+    slot->call =
+        (struct node_call){.kind = NODE_CALL_CHECK,
+                           .slot = number,
+                           .deadline_ms = node->now_ms + MAX(NODE_CHECK_SLOT_MS, node->options.check_interval_ms),
+                           .on_done = slot_answered,
+                           .arg = slot,
+                           .priv.started_us = node_now_us(node)};
     slot->is_called = true;
     slot->tries++;
     route_call(node, &slot->call);
@@ -64,19 +71,16 @@ static void slot_report(struct node *node, const struct check_job *job, struct j
         (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(slot->call.err));
     }
     uint32_t counts[ARRAY_LEN(result_slugs)] = {0};
-    for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++) {
+    for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++)
         counts[admin->items[i].checked]++;
-    }
-    if (counts[NODE_DIVERGED] > 0) {
+    if (counts[NODE_DIVERGED] > 0)
         whole.result = "diverged";
-    } else if (counts[NODE_UNCHECKED] > 0) {
+    else if (counts[NODE_UNCHECKED] > 0)
         whole.result = "unchecked";
-    }
     jobs_add_item(node->job_table, job->id, &whole);
     for (uint32_t i = 0; slot->call.err == OK && i < admin->items_count; i++) {
         const struct node_admin_item *from = &admin->items[i];
-        struct node_job_item item = {
-            .slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
+        struct node_job_item item = {.slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
         (void)snprintf(item.reason, sizeof(item.reason), "%s", from->skipped_reason);
         jobs_add_item(node->job_table, job->id, &item);
     }
@@ -90,9 +94,9 @@ static bool is_worth_a_retry(enum err err)
 
 static void slot_ended(struct node *node, struct check_job *job, struct job_slot *slot)
 {
+    assert(slot->is_used && !slot->is_called);
     enum err err = slot->call.err;
-    if (err != OK && is_worth_a_retry(err) && slot->tries < NODE_CHECK_TRIES &&
-        err != ERR_DRAINING) {
+    if (err != OK && is_worth_a_retry(err) && slot->tries < NODE_CHECK_TRIES && err != ERR_DRAINING) {
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
         return;
     }
@@ -126,12 +130,10 @@ static bool continue_job(struct node *node, struct check_job *job, bool is_cance
     bool is_busy = false;
     for (uint32_t i = 0; i < NODE_CHECK_SLOTS; i++) {
         struct job_slot *slot = &job->slots[i];
-        if (slot->is_used && !slot->is_called && slot->retry_ms == 0) {
+        if (slot->is_used && !slot->is_called && slot->retry_ms == 0)
             slot_ended(node, job, slot);
-        }
-        if (slot->is_used && !slot->is_called && is_cancelled) {
+        if (slot->is_used && !slot->is_called && is_cancelled)
             slot->is_used = false;
-        }
         bool is_new = !slot->is_used && !is_cancelled && take_slot(node, job, slot);
         bool is_due = slot->is_used && slot->retry_ms != 0 && slot->retry_ms <= node->now_ms;
         if (is_new || is_due) {
@@ -148,42 +150,35 @@ static void start_queued(struct node *node)
     struct checks *checks = node->checks;
     char id[NODE_JOB_ID_BYTES];
     int64_t slot = -1;
-    if (!atomic_exchange(&checks->is_wanted, false)) {
+    if (!atomic_exchange(&checks->is_wanted, false))
         return;
-    }
     bool is_own = checks->is_own;
     checks->is_own = false;
-    if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot)) {
+    if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
         return;
-    }
     struct check_job *job = checks->job = alloc_zero(sizeof(*job));
     memcpy(job->id, id, sizeof(job->id));
     job->next = slot < 0 ? 0 : (uint32_t)slot;
     job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
     job->is_own = is_own;
     checks->has_moved = true;
-    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id,
-             job->end - job->next, job->is_own);
+    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
 }
 
 void check_job_run(struct node *node)
 {
     struct checks *checks = node->checks;
-    if (checks->job == NULL) {
+    if (checks->job == NULL)
         start_queued(node);
-    }
     struct check_job *job = checks->job;
-    if (job == NULL || !checks->has_moved) {
+    if (job == NULL || !checks->has_moved)
         return;
-    }
     checks->has_moved = false;
     bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
-    if (continue_job(node, job, is_cancelled)) {
+    if (continue_job(node, job, is_cancelled))
         return;
-    }
     jobs_end(node->job_table, job->id, NODE_JOB_DONE, NULL, node_time_ms(node));
-    log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->ended,
-             is_cancelled);
+    log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->ended, is_cancelled);
     free(job);
     checks->job = NULL;
 }
@@ -197,13 +192,11 @@ static void queue_own(struct node *node)
         checks->interval_ms = interval_ms;
         checks->due_ms = 0;
     }
-    if (interval_ms == 0) {
+    if (interval_ms == 0 || MUTANT(no_periodic_check))
         return;
-    }
     if (checks->due_ms == 0) {
         checks->due_ms =
-            node->now_ms +
-            (interval_ms < NODE_CHECK_FIRST_MS ? interval_ms : (uint64_t)NODE_CHECK_FIRST_MS);
+            node->now_ms + (interval_ms < NODE_CHECK_FIRST_MS ? interval_ms : (uint64_t)NODE_CHECK_FIRST_MS);
     }
     if (node->now_ms < checks->due_ms || checks->job != NULL ||
         atomic_load_explicit(&node->draining, memory_order_relaxed)) {
@@ -212,8 +205,7 @@ static void queue_own(struct node *node)
     checks->due_ms = node->now_ms + interval_ms;
     char id[NODE_JOB_ID_BYTES];
     /* On ERR_CONFLICT an operator's check is queued already, which does the same. */
-    if (jobs_add(node->job_table, NODE_JOB_CHECK, -1, node->groups_count, node_time_ms(node), id,
-                 NULL) == OK) {
+    if (jobs_add(node->job_table, NODE_JOB_CHECK, -1, node->groups_count, node_time_ms(node), id, NULL) == OK) {
         checks->is_own = true;
         atomic_store(&checks->is_wanted, true);
     }
@@ -221,10 +213,9 @@ static void queue_own(struct node *node)
 
 void check_job_second(struct node *node)
 {
-    node->checks->has_moved = true; /* a retry may be due */
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    node->checks->has_moved |= !MUTANT(check_never_retried); /* a retry may be due */
+    for (uint32_t i = 0; i < node->groups_count; i++)
         check_slot_second(&node->groups[i]);
-    }
     queue_own(node);
 }
 
@@ -247,11 +238,10 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
         return why_set(why, ERR_NOT_FOUND, "there is no slot %" PRId64 ": the last one is %u", slot,
                        node->groups_count - 1);
     }
-    if (atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+    if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
-    }
-    enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot,
-                            slot < 0 ? node->groups_count : 1, node_time_ms(node), ret_id, why);
+    enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
+                            node_time_ms(node), ret_id, why);
     if (err == OK) {
         atomic_store(&node->checks->is_wanted, true);
         node->world.wake(node->world.arg);

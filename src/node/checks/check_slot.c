@@ -3,7 +3,7 @@
  *
  *   1. The leader proposes a CHECK command and asks every member for its digest at that log index.
  *   2. When a replica has applied the command, it takes a snapshot. So all snapshots are of the same state.
- *   3. A background thread reads all rows of the snapshot, without the cache and at most check_bytes_per_s, and
+ *   3. A background thread reads all rows of the snapshot, without the cache and at rate_of_checks, and
  *      computes their digest. If it differs from the stored digest, which is updated with each entry, the rows
  *      of this replica are damaged. The replica then reports the stored digest, because that one is still right.
  *   4. The leader compares. A digest is right if a majority of the voters report it and the rows of at least
@@ -11,12 +11,17 @@
  *      not count: they could not serve in place of the voters that would be quarantined.
  *
  * A member that could not answer is unchecked, with the reason. A slot with an unchecked member is not ok. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/checks/state.h"
 #include "node/engine/alarm.h"
 #include "node/engine/background.h"
 #include "node/engine/limits.h"
+#include "node/engine/rates.h"
 #include "sys/log.h"
 #include "wire/command.h"
 
@@ -35,6 +40,7 @@ struct replica_check {
     enum err err;
     struct why why;
     uint64_t began_us, counted_bytes;
+    struct pace pace;
     atomic_bool must_end; /* Thread: any */
 
     raft_index result_index; /* of the last result; 0: none, or its rows were replaced */
@@ -55,47 +61,42 @@ static struct replica_check *check_of(struct group *group)
 
 static void drop_snapshot(struct replica_check *check)
 {
+    assert(!check->is_running);
     store_snapshot_free(check->group->node->store, check->snapshot);
     check->snapshot = NULL;
 }
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
-/* Waits so that at most check_bytes_per_s are read. Returns false if reading must end. */
+/* Waits so that the rate is kept. Returns false if reading must end. */
 static bool pace(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
     struct node *node = check->group->node;
     STAT_ADD(node, check_bytes_total, bytes - check->counted_bytes);
+    pace_add(node, &check->pace, bytes - check->counted_bytes, rate_of_checks(node));
     check->counted_bytes = bytes;
-    uint64_t rate = TUNED(node, check_bytes_per_s);
-    while (!atomic_load(&check->must_end) && rate != 0) {
-        uint64_t due_us = check->began_us + bytes * 1000000 / rate;
-        uint64_t now_us = node_now_us(node);
-        if (now_us >= due_us) {
-            break;
-        }
-        uint64_t left_us = due_us - now_us;
-        node->world.pause_us(node->world.arg,
-                             left_us < NODE_CHECK_PAUSE_US ? left_us : NODE_CHECK_PAUSE_US);
-    }
+    while (!atomic_load(&check->must_end) && pace_wait(node, &check->pace))
+        continue;
     return !atomic_load(&check->must_end);
 }
 
 static void rows_run(struct node_background_job *job)
 {
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
+    assert(check->snapshot != NULL);
     struct node *node = check->group->node;
     struct checks *checks = node->checks;
     check->began_us = node_now_us(node);
     check->counted_bytes = 0;
+    check->pace = (struct pace){0};
     if (checks->cache_cleared_us == 0 ||
         check->began_us - checks->cache_cleared_us >= NODE_CHECK_UNCACHED_MS * 1000ull) {
         checks->cache_cleared_us = check->began_us;
         store_forget_cached(node->store);
     }
-    check->err = msg_recompute_paced(node->msg, check->group->slot, check->snapshot, pace, check,
-                                     &check->found, &check->why);
+    check->err =
+        msg_recompute_paced(node->msg, check->group->slot, check->snapshot, pace, check, &check->found, &check->why);
 }
 
 static void rows_forget(struct node_background_job *job)
@@ -106,8 +107,8 @@ static void rows_forget(struct node_background_job *job)
 
 /* ---- a replica: loop ------------------------------------------------------------------------- */
 
-static void answer(struct node *node, struct node_call *call, raft_index index,
-                   enum node_checked checked, struct hash128 digest, const char *reason)
+static void answer(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
+                   struct hash128 digest, const char *reason)
 {
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
@@ -127,27 +128,20 @@ static void answer_unchecked(struct node *node, struct node_call *call, const ch
 /* Does a call wait for the digest of the snapshot? */
 static bool is_wanted(const struct replica_check *check)
 {
-    for (struct list *item = check->calls.next; item != &check->calls; item = item->next) {
-        if (WAITER_OF(item)->through_index == check->index &&
-            WAITER_OF(item)->keep == check->term) {
+    for (struct list *item = check->calls.next; item != &check->calls; item = item->next)
+        if (WAITER_OF(item)->check.index == check->index && WAITER_OF(item)->check.term == check->term)
             return true;
-        }
-    }
     return false;
 }
 
 /* Returns what is wrong with the rows that were read, or NULL. */
 static const char *find_fault(const struct replica_check *check)
 {
-    if (check->err != OK) {
+    if (check->err != OK)
         return check->why.text;
-    }
-    if (!check->found.counts_fit) {
-        return check->found.misfit;
-    }
-    return hash128_is_equal(check->found.stored, check->found.recomputed)
-               ? NULL
-               : "the rows do not match their digest";
+    if (!check->found.is_consistent)
+        return check->found.inconsistency;
+    return hash128_is_equal(check->found.stored, check->found.recomputed) ? NULL : "the rows do not match their digest";
 }
 
 static void rows_done(struct node_background_job *job)
@@ -155,6 +149,7 @@ static void rows_done(struct node_background_job *job)
     struct replica_check *check = CONTAINER_OF(job, struct replica_check, job);
     struct group *group = check->group;
     struct node *node = group->node;
+    assert(check->is_running);
     check->is_running = false;
     drop_snapshot(check);
     if (check->err == ERR_DISK_FAILED) {
@@ -169,19 +164,16 @@ static void rows_done(struct node_background_job *job)
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};
     }
     if (has_result && fault != NULL) {
-        alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a check found damaged rows: %s",
-                    group->slot, fault);
-        log_error("node", "a check found damaged rows", "slot=%u index=%" PRIu64 " detail=%s",
-                  group->slot, check->index, LOG_QUOTED(fault));
+        alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a check found damaged rows: %s", group->slot, fault);
+        log_error("node", "a check found damaged rows", "slot=%u index=%" PRIu64 " detail=%s", group->slot,
+                  check->index, LOG_QUOTED(fault));
     }
-    struct list *item = check->calls.next;
-    while (item != &check->calls) {
+    LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
-        item = item->next;
-        if (call->through_index == check->index && has_result) {
+        if (call->check.index == check->index && has_result) {
             answer(node, call, check->index, fault == NULL ? NODE_CHECKED_OK : NODE_DIVERGED,
                    fault == NULL ? check->digest : check->found.stored, fault == NULL ? "" : fault);
-        } else if (call->through_index == check->index) {
+        } else if (call->check.index == check->index) {
             answer_unchecked(node, call, err_slug(check->err));
         }
     }
@@ -190,9 +182,8 @@ static void rows_done(struct node_background_job *job)
 /* Reads the snapshot if a call waits for it. */
 static void try_start(struct replica_check *check)
 {
-    if (check->is_running || check->snapshot == NULL || !is_wanted(check)) {
+    if (check->is_running || check->snapshot == NULL || !is_wanted(check))
         return;
-    }
     check->is_running = true;
     atomic_store(&check->must_end, false);
     check->job = (struct node_background_job){
@@ -200,9 +191,9 @@ static void try_start(struct replica_check *check)
     background_submit(check->group->node, &check->job);
 }
 
-void check_snapshot(struct group *group, raft_index index, raft_term term,
-                    struct store_snapshot *snapshot)
+void check_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot)
 {
+    assert(snapshot != NULL && index <= group->applied);
     struct replica_check *check = check_of(group);
     if (check->is_running) {
         store_snapshot_free(group->node->store, snapshot); /* its call will be answered "busy" */
@@ -217,13 +208,12 @@ void check_snapshot(struct group *group, raft_index index, raft_term term,
 }
 
 /* Returns why this replica has no state of its own to check, or NULL. */
-static const char *find_hindrance(struct group *group)
+static const char *why_unchecked(struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (group->is_installing || atomic_load(&group->is_replacing) || status.installing) {
+    if (!replica_is_complete(group) || status.installing)
         return "installing";
-    }
     return status.amnesia ? "amnesia" : NULL;
 }
 
@@ -231,18 +221,18 @@ static void check_replica(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct replica_check *check = check_of(group);
-    const char *hindrance = find_hindrance(group);
-    if (hindrance != NULL) {
-        answer_unchecked(node, call, hindrance);
+    const char *reason = why_unchecked(group);
+    if (reason != NULL) {
+        answer_unchecked(node, call, reason);
         return;
     }
     if (atomic_load(&group->is_diverged)) {
         answer(node, call, 0, NODE_DIVERGED, (struct hash128){0}, "quarantined");
         return;
     }
-    call->stage = WAITER_PENDING;
-    call->index = node->now_ms; /* start of its wait */
-    list_append(&check->calls, &call->link);
+    call->priv.stage = WAITER_PENDING;
+    call->priv.asked_ms = node->now_ms;
+    list_append(&check->calls, &call->priv.link);
     try_start(check);
 }
 
@@ -250,30 +240,23 @@ static void check_replica(struct group *group, struct node_call *call)
 void check_slot_second(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
-    if (check == NULL) {
+    if (check == NULL)
         return;
-    }
     struct node *node = group->node;
-    if (check->is_running && !is_wanted(check)) {
+    if (check->is_running && !is_wanted(check))
         atomic_store(&check->must_end, true);
-    }
-    if (!check->is_running && check->snapshot != NULL &&
-        node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS) {
+    if (!check->is_running && check->snapshot != NULL && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
-    }
-    struct list *item = check->calls.next;
-    while (item != &check->calls) {
+    LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
-        item = item->next;
-        bool is_read = check->snapshot != NULL && call->through_index == check->index;
-        const char *hindrance = is_read ? NULL : find_hindrance(group);
-        if (hindrance != NULL) {
-            answer_unchecked(node, call, hindrance);
-        } else if (!is_read && group->applied >= call->through_index) {
+        bool is_read = check->snapshot != NULL && call->check.index == check->index;
+        const char *reason = is_read ? NULL : why_unchecked(group);
+        if (reason != NULL)
+            answer_unchecked(node, call, reason);
+        else if (!is_read && group->applied >= call->check.index)
             answer_unchecked(node, call, check->is_running ? "busy" : "restarted");
-        } else if (!is_read && node->now_ms - call->index > NODE_CHECK_WAIT_MS) {
+        else if (!is_read && node->now_ms - call->priv.asked_ms > NODE_CHECK_WAIT_MS)
             answer_unchecked(node, call, "behind");
-        }
     }
 }
 
@@ -287,9 +270,8 @@ bool check_disagrees(const struct group *group, raft_index index, struct hash128
 void check_slot_forget(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
-    if (check != NULL) {
+    if (check != NULL)
         check->result_index = 0;
-    }
 }
 
 void checks_end(struct node *node)
@@ -317,8 +299,7 @@ void check_slot_free(struct group *group)
 /* ---- the leader ------------------------------------------------------------------------------ */
 
 /* Did a majority of the voters report this digest? */
-static bool has_majority(const struct group *group, const struct node_admin *admin,
-                         struct hash128 digest)
+static bool has_majority(const struct group *group, const struct node_admin *admin, struct hash128 digest)
 {
     uint32_t voters = 0, holders = 0;
     for (uint32_t i = 0; i < admin->items_count; i++) {
@@ -332,8 +313,7 @@ static bool has_majority(const struct group *group, const struct node_admin *adm
 }
 
 /* Finds the digest that a majority of the voters reported and that the rows of one of them match. */
-static bool find_right(const struct group *group, const struct node_admin *admin,
-                       struct hash128 *ret)
+static bool find_right(const struct group *group, const struct node_admin *admin, struct hash128 *ret)
 {
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
@@ -348,11 +328,9 @@ static bool find_right(const struct group *group, const struct node_admin *admin
 
 static bool has_one(const struct node_admin *admin, enum node_checked checked)
 {
-    for (uint32_t i = 0; i < admin->items_count; i++) {
-        if (admin->items[i].checked == checked) {
+    for (uint32_t i = 0; i < admin->items_count; i++)
+        if (admin->items[i].checked == checked)
             return true;
-        }
-    }
     return false;
 }
 
@@ -362,12 +340,10 @@ static bool is_split(const struct node_admin *admin)
     const struct node_admin_item *first = NULL;
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
-        if (item->checked != NODE_CHECKED_OK) {
+        if (item->checked != NODE_CHECKED_OK)
             continue;
-        }
-        if (first != NULL && !hash128_is_equal(first->digest, item->digest)) {
+        if (first != NULL && !hash128_is_equal(first->digest, item->digest))
             return true;
-        }
         first = item;
     }
     return false;
@@ -383,32 +359,26 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
 static bool compare(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
 {
     if (MUTANT(no_compare)) {
-        for (uint32_t i = 0; i < admin->items_count; i++) {
-            if (admin->items[i].checked == NODE_DIVERGED) {
+        for (uint32_t i = 0; i < admin->items_count; i++)
+            if (admin->items[i].checked == NODE_DIVERGED)
                 set_result(&admin->items[i], NODE_CHECKED_OK, "");
-            }
-        }
         return find_right(group, admin, ret_right);
     }
     bool is_decided = find_right(group, admin, ret_right);
     bool was_split = is_split(admin);
     for (uint32_t i = 0; i < admin->items_count; i++) {
         struct node_admin_item *item = &admin->items[i];
-        if (item->checked != NODE_CHECKED_OK) {
+        if (item->checked != NODE_CHECKED_OK)
             continue;
-        }
-        if (is_decided && !hash128_is_equal(item->digest, *ret_right)) {
+        if (is_decided && !hash128_is_equal(item->digest, *ret_right))
             set_result(item, NODE_DIVERGED, "digest differs from a majority's");
-        } else if (!is_decided) {
+        else if (!is_decided)
             set_result(item, was_split ? NODE_DIVERGED : NODE_UNCHECKED, "no_majority");
-        }
     }
     if (MUTANT(unreachable_ok)) {
-        for (uint32_t i = 0; i < admin->items_count; i++) {
-            if (admin->items[i].checked == NODE_UNCHECKED) {
+        for (uint32_t i = 0; i < admin->items_count; i++)
+            if (admin->items[i].checked == NODE_UNCHECKED)
                 set_result(&admin->items[i], NODE_CHECKED_OK, "");
-            }
-        }
     }
     return is_decided;
 }
@@ -430,24 +400,21 @@ static void all_answered(struct group *group, struct node_call *call, struct nod
     STAT_ADD(node, checks_diverged_total, has_diverged);
     STAT_ADD(node, checks_unchecked_total, !has_diverged && has_unchecked);
     STAT_ADD(node, checks_ok_total, !has_diverged && !has_unchecked);
-    for (uint32_t i = 0; i < admin->items_count && is_decided; i++) {
-        if (admin->items[i].checked == NODE_DIVERGED) {
-            digest_member_is_wrong(group, admin->items[i].node, call->through_index, right);
-        }
-    }
+    for (uint32_t i = 0; i < admin->items_count && is_decided; i++)
+        if (admin->items[i].checked == NODE_DIVERGED)
+            digest_member_is_wrong(group, admin->items[i].node, call->check.index, right);
     waiter_finish(node, call, OK, NULL);
 }
 
 void check_slot(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    if (call->only_here) {
+    if (call->priv.is_part) {
         check_replica(group, call);
         return;
     }
-    if (route_to_leader(group, call)) {
+    if (route_to_leader(group, call))
         return;
-    }
     struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);
@@ -455,7 +422,7 @@ void check_slot(struct group *group, struct node_call *call)
         waiter_finish(node, call, err, NULL);
         return;
     }
-    call->through_index = pos.index;
-    call->keep = pos.term;
+    call->check.index = pos.index;
+    call->check.term = pos.term;
     fan_out(group, call, all_answered);
 }

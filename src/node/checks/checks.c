@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/checks/state.h"
+#include "node/engine/space.h"
 
 struct checks *checks_new(uint32_t slots)
 {
     struct checks *checks = alloc_zero(sizeof(*checks));
     checks->slots = alloc_array(slots, sizeof(struct slot_checks));
     checks->repair = repair_new(slots);
-    checks->has_damage = true; /* the store may remember some */
     return checks;
 }
 
@@ -44,4 +46,23 @@ void checks_forget(struct group *group)
     atomic_store(&group->is_damaged, false);
     digest_forget(group);
     check_slot_forget(group);
+}
+
+void checks_get_overdue(const struct node *node, struct node_metrics *ret)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct group *group = &node->groups[i];
+        struct slot_checks *checks = checks_of(group);
+        struct raft_status status;
+        raft_status(group->raft, &status);
+        bool is_copying = !replica_is_complete(group) && !replica_is_removed(group);
+        bool is_owed = checks->needs_block || replica_is_halted(group) || atomic_load(&group->is_diverged) ||
+                       is_copying || (status.amnesia && group->holds);
+        const char *blocked_by = group_is_only_voter(group)           ? "only_copy"
+                                 : space_is_low(node)                 ? "disk"
+                                 : group->state == REPLICA_INSTALLING ? "installing"
+                                                                      : "no_source";
+        owed_set(&checks->repair, node->now_ms, is_owed ? blocked_by : NULL);
+        overdue_offer_owed(ret, NODE_WORK_REPAIR, (int32_t)i, &checks->repair, node->now_ms);
+    }
 }

@@ -27,29 +27,26 @@ static bool was_checked(const struct group *group)
     return checks->checked_ms != 0 && group->node->now_ms - checks->checked_ms < checks->wait_ms;
 }
 
-/* Hands leadership over, once before each check. Returns true while that is in progress. */
+/* Hands leadership over, before each check. An attempt can fail, so it is repeated while the check cannot start: the
+ * running one may take hours. Returns true while a transfer is in progress. */
 static bool hand_over(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
-    if (MUTANT(rotten_leads_on)) {
+    if (MUTANT(rotten_leads_on))
         return false;
-    }
-    if (group->role != RAFT_LEADER) {
+    if (group->role != RAFT_LEADER)
         return false;
-    }
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (status.transferring || checks->was_handed_over) {
+    if (status.transferring || group->node->now_ms < checks->hand_over_ms)
         return status.transferring;
-    }
-    checks->was_handed_over = true;
+    checks->hand_over_ms = MUTANT(rotten_hands_over_once) ? UINT64_MAX : group->node->now_ms + NODE_RECHECK_MS;
     node_id to = route_successor(group);
-    if (to == 0 || raft_transfer(group->raft, to) != OK) {
+    if (to == 0 || raft_transfer(group->raft, to) != OK)
         return false;
-    }
     group_dirty(group);
-    log_warn("node", "a row is damaged: handing leadership of its slot to another node",
-             "slot=%u to=%" PRIu64, group->slot, to);
+    log_warn("node", "a row is damaged: handing leadership of its slot to another node", "slot=%u to=%" PRIu64,
+             group->slot, to);
     return true;
 }
 
@@ -58,14 +55,12 @@ static void note_check(struct group *group, const char *job)
 {
     struct slot_checks *checks = checks_of(group);
     uint64_t now_ms = group->node->now_ms;
-    bool is_new = checks->checked_ms == 0 || now_ms - checks->checked_ms > 2 * NODE_ROT_CHECK_MS;
-    checks->wait_ms = is_new ? NODE_ROT_AGAIN_MS : checks->wait_ms * 2;
-    if (MUTANT(rot_checked_once) || checks->wait_ms > NODE_ROT_CHECK_MS) {
-        checks->wait_ms = NODE_ROT_CHECK_MS;
-    }
+    bool is_new = checks->checked_ms == 0 || now_ms - checks->checked_ms > 2 * NODE_RECHECK_MAX_MS;
+    checks->wait_ms = is_new ? NODE_RECHECK_MS : checks->wait_ms * 2;
+    if (MUTANT(rot_checked_once) || checks->wait_ms > NODE_RECHECK_MAX_MS)
+        checks->wait_ms = NODE_RECHECK_MAX_MS;
     checks->checked_ms = now_ms;
-    log_warn("node", "a row is damaged: checking the replicas of its slot", "slot=%u job=%s",
-             group->slot, job);
+    log_warn("node", "a row is damaged: checking the replicas of its slot", "slot=%u job=%s", group->slot, job);
 }
 
 /* Does the slot have intact rows above a damaged block that is about to be cut? */
@@ -81,43 +76,72 @@ static void look_at(struct group *group)
 {
     struct node *node = group->node;
     struct slot_checks *checks = checks_of(group);
-    if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed) && !checks->needs_block) {
+    if (!atomic_load_explicit(&group->is_damaged, memory_order_relaxed) && !checks->needs_block)
         return;
-    }
-    if (MUTANT(rot_is_kept)) {
+    if (MUTANT(rot_is_kept))
         return;
-    }
-    bool needs_check = !group->is_installing && !atomic_load(&group->is_replacing) &&
-                       !atomic_load(&group->is_diverged) && !group->is_alone &&
+    bool needs_check = replica_is_complete(group) && !atomic_load(&group->is_diverged) && !group_is_alone(group) &&
                        !was_checked(group) && !was_replaced(group);
     if (needs_check) {
         char job[NODE_JOB_ID_BYTES];
-        if (hand_over(group) || node_start_check(node, group->slot, job, NULL) != OK) {
+        if (hand_over(group) || node_start_check(node, group->slot, job, NULL) != OK)
             return; /* the next second tries again */
-        }
         note_check(group, job);
     }
     atomic_store(&group->is_damaged, false);
-    checks->was_handed_over = false;
+    checks->hand_over_ms = 0;
 }
 
 void damage_look(struct node *node)
 {
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         look_at(&node->groups[i]);
+}
+
+/* A replica in amnesia votes again when its log is as long as it had promised. If the lost entries were never committed,
+ * the leader's log is shorter, and in an idle slot nothing else makes it longer. */
+static void lengthen_log(struct group *group)
+{
+    if (group->role != RAFT_LEADER || group->commit != group->last.index || MUTANT(amnesia_needs_client))
+        return;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    bool is_needed = false;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        is_needed |= peer->amnesia && peer->active && peer->match == status.last.index;
     }
+    struct raft_entry entry = {.kind = RAFT_ENTRY_EMPTY};
+    struct raft_pos pos;
+    if (is_needed && raft_propose(group->raft, &entry, 1, &pos) == OK) /* else in the next second */
+        group_dirty(group);
+}
+
+/* Only a leader can end amnesia, and the slot will never have one. */
+static void report_lost_log(struct group *group)
+{
+    struct slot_checks *checks = checks_of(group);
+    if (!group->has_amnesia || !group_is_only_voter(group) || checks->has_reported_lost_log)
+        return;
+    checks->has_reported_lost_log = true;
+    alarm_raise(group->node, NODE_ALARM_CORRUPT,
+                "slot %u is stopped: its Raft log has lost entries that no other node has; use 'lethed recover'",
+                group->slot);
 }
 
 void damage_second(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        if (group->is_halted && !group->is_only_voter) { /* now another voter can lead */
+        if (group->state == REPLICA_HALTED && !group_is_only_voter(group)) /* now another voter can lead */
             digest_quarantine_damaged(group, "a committed entry needs a damaged row");
-        }
+        lengthen_log(group);
+        report_lost_log(group);
     }
     damage_look(node);
-    if (node->checks->has_damage) {
+    /* The store remembers a damaged block, whoever has met it. */
+    if (node->checks->has_damage ||
+        (!node->checks->is_unrepairable && store_has_damage(node->store) && !MUTANT(repair_needs_reader))) {
         repair_start(node);
     }
 }
@@ -136,9 +160,12 @@ void damage_stops_apply(struct group *group, const char *text)
         node_fail(group->node, ERR_CORRUPT, text);
         return;
     }
-    group->is_halted = true;
+    if (group->state != REPLICA_INSTALLING) /* else the entry was handed to the disk before the install began */
+        replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
+    if (group_is_only_voter(group))
+        withheld_load(group);
     receiver_halt(group);
-    if (!group->is_only_voter) {
+    if (!group_is_only_voter(group)) {
         digest_quarantine_damaged(group, text);
         return;
     }
@@ -146,7 +173,6 @@ void damage_stops_apply(struct group *group, const char *text)
     log_error("node",
               "a committed entry needs a damaged row, and no other node has it: the slot refuses "
               "writes",
-              "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied,
-              LOG_QUOTED(text));
+              "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(text));
     group_touch(group);
 }

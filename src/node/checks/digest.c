@@ -16,6 +16,8 @@
  * slot refuses appends.
  *
  * A member that does not answer is unchecked, not ok. */
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/catchup/catchup.h"
 #include "node/checks/state.h"
@@ -29,15 +31,15 @@
 struct answer {
     node_id peer;
     bool is_voter;
-    bool has_answered;     /* this round, with a digest */
-    bool is_judged;        /* this round it was quarantined */
-    struct hash128 digest; /* valid if has_answered */
-    uint32_t silent;       /* rounds without an answer */
-    uint8_t checked;       /* enum node_checked */
-    raft_index index;      /* of the last answer */
-    bool was_behind;       /* it was down or far behind, and has not caught up yet */
-    bool had_install;      /* an install is bringing it up to date */
-    bool is_replaced;      /* this round an install began: its answer may be about the old rows */
+    bool has_answered;      /* this round, with a digest */
+    bool is_repair_ordered; /* this round it was quarantined */
+    struct hash128 digest;  /* valid if has_answered */
+    uint32_t silent;        /* rounds without an answer */
+    uint8_t checked;        /* enum node_checked */
+    raft_index index;       /* of the last answer */
+    bool was_behind;        /* it was down or far behind, and has not caught up yet */
+    bool had_install;       /* an install is bringing it up to date */
+    bool is_replaced;       /* this round an install began: its answer may be about the old rows */
 };
 
 /* The last states that this replica has applied. */
@@ -68,9 +70,8 @@ struct comparison {
 static struct comparison *comparison_of(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
-    if (checks->comparison == NULL) {
+    if (checks->comparison == NULL)
         checks->comparison = alloc_zero(sizeof(*checks->comparison));
-    }
     return checks->comparison;
 }
 
@@ -83,11 +84,9 @@ static void ring_add(struct ring *ring, const struct row_applied *state)
 
 static const struct row_applied *ring_find(const struct ring *ring, raft_index index)
 {
-    for (uint32_t i = 0; i < ring->count; i++) {
-        if (ring->states[i].index == index) {
+    for (uint32_t i = 0; i < ring->count; i++)
+        if (ring->states[i].index == index)
             return &ring->states[i];
-        }
-    }
     return NULL;
 }
 
@@ -102,9 +101,8 @@ static void send(struct node *node, node_id to, const struct wire_digest *digest
     struct buf frame = BUF_INIT;
     digest_encode(&frame, digests, count);
     struct bytes body = bytes_of(frame.data + FRAME_HEADER_BYTES, frame.len - FRAME_HEADER_BYTES);
-    if (!node->world.send_frame(node->world.arg, to, FRAME_DIGESTS, body)) {
+    if (!node->world.send_frame(node->world.arg, to, FRAME_DIGESTS, body))
         STAT_ADD(node, packets_dropped_total, 1); /* the next round asks again */
-    }
     buf_done(&frame);
 }
 
@@ -116,8 +114,7 @@ static void send_answer(struct group *group, node_id to, const struct wire_diges
         answer.verdict = DIGEST_UNKNOWN;
     } else {
         answer.digest = own->digest;
-        answer.verdict =
-            hash128_is_equal(own->digest, question->digest) ? DIGEST_EQUAL : DIGEST_DIFFERENT;
+        answer.verdict = hash128_is_equal(own->digest, question->digest) ? DIGEST_EQUAL : DIGEST_DIFFERENT;
     }
     send(group->node, to, &answer, 1);
 }
@@ -128,29 +125,25 @@ void digest_applied(struct group *group, const struct row_applied *state)
 {
     struct comparison *comparison = comparison_of(group);
     ring_add(&comparison->recent, state);
-    if (state->index % NODE_DIGEST_STRIDE == 0) {
+    if (state->index % NODE_DIGEST_STRIDE == 0)
         ring_add(&comparison->strides, state);
-    }
     struct wire_digest pending = comparison->pending;
     if (pending.index != 0 && state->index >= pending.index) {
         comparison->pending.index = 0;
-        send_answer(group, comparison->pending_from, &pending,
-                    find_state(comparison, pending.index));
+        send_answer(group, comparison->pending_from, &pending, find_state(comparison, pending.index));
     }
 }
 
 raft_index digest_pause(const struct group *group, raft_index from, raft_index to)
 {
+    assert(from > 0 && from <= to);
     const struct comparison *comparison = checks_of(group)->comparison;
-    if (group->is_alone) {
+    if (group_is_alone(group))
         return to;
-    }
     raft_index stride = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
-    raft_index pause = stride < to ? stride : to;
-    if (comparison != NULL && comparison->pending.index >= from &&
-        comparison->pending.index < pause) {
+    raft_index pause = MIN(stride, to);
+    if (comparison != NULL && comparison->pending.index >= from && comparison->pending.index < pause)
         pause = comparison->pending.index;
-    }
     return pause;
 }
 
@@ -167,11 +160,9 @@ void digest_forget(struct group *group)
 
 static struct answer *find_answer(struct comparison *comparison, node_id peer)
 {
-    for (uint32_t i = 0; i < comparison->answers_count; i++) {
-        if (comparison->answers[i].peer == peer) {
+    for (uint32_t i = 0; i < comparison->answers_count; i++)
+        if (comparison->answers[i].peer == peer)
             return &comparison->answers[i];
-        }
-    }
     return NULL;
 }
 
@@ -179,30 +170,25 @@ void digest_note_install(struct group *group, node_id peer)
 {
     struct comparison *comparison = checks_of(group)->comparison;
     struct answer *answer = comparison == NULL ? NULL : find_answer(comparison, peer);
-    if (answer != NULL) {
+    if (answer != NULL)
         answer->had_install = answer->is_replaced = true;
-    }
 }
 
 /* Counts a catch-up by log: the member was away, and log entries alone have brought it up to date. */
-static void count_catchup_by_log(struct group *group, struct answer *answer,
-                                 const struct raft_progress_status *peer, raft_index last)
+static void count_catchup_by_log(struct group *group, struct answer *answer, const struct raft_progress_status *peer,
+                                 raft_index last)
 {
     struct node *node = group->node;
     uint64_t lag = last - peer->match;
     answer->was_behind |= (!peer->active && lag > 0) || lag > node->options.replica_lag_threshold;
-    if (!answer->was_behind && lag == 0) {
+    if (!answer->was_behind && lag == 0)
         answer->had_install = false;
-    }
-    if (!answer->was_behind || peer->state != RAFT_REPLICATE || !peer->active || lag > 0) {
+    if (!answer->was_behind || peer->state != RAFT_REPLICATE || !peer->active || lag > 0)
         return;
-    }
     if (!answer->had_install) {
-        atomic_fetch_add_explicit(&node->stats.catchups[NODE_BY_LOG][NODE_WHY_BEHIND], 1,
-                                  memory_order_relaxed);
-        log_info("node", "catch-up ended: the log was enough",
-                 "slot=%u peer=%" PRIu64 " mode=log match=%" PRIu64, group->slot, peer->peer,
-                 peer->match);
+        atomic_fetch_add_explicit(&node->stats.catchups[NODE_BY_LOG][NODE_WHY_BEHIND], 1, memory_order_relaxed);
+        log_info("node", "catch-up ended: the log was enough", "slot=%u peer=%" PRIu64 " mode=log match=%" PRIu64,
+                 group->slot, peer->peer, peer->match);
     }
     answer->was_behind = answer->had_install = false;
 }
@@ -218,13 +204,12 @@ static void begin_answers(struct group *group, const struct raft_status *status)
         members[count] = known == NULL ? (struct answer){.peer = status->peers[i].peer} : *known;
         struct answer *answer = &members[count++];
         answer->is_voter = raft_is_voter(group->raft, answer->peer);
-        answer->has_answered = answer->is_judged = answer->is_replaced = false;
+        answer->has_answered = answer->is_repair_ordered = answer->is_replaced = false;
         count_catchup_by_log(group, answer, &status->peers[i], status->last.index);
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
         if (++answer->silent > NODE_DIGEST_ROUNDS || is_away) {
-            if (!MUTANT(unreachable_ok)) {
+            if (!MUTANT(unreachable_ok))
                 answer->checked = NODE_UNCHECKED;
-            }
         }
     }
     memcpy(comparison->answers, members, count * sizeof(members[0]));
@@ -239,8 +224,7 @@ static bool has_majority(const struct comparison *comparison, struct hash128 dig
     for (uint32_t i = 0; i < comparison->answers_count; i++) {
         const struct answer *answer = &comparison->answers[i];
         voters += answer->is_voter;
-        holders +=
-            answer->is_voter && answer->has_answered && hash128_is_equal(answer->digest, digest);
+        holders += answer->is_voter && answer->has_answered && hash128_is_equal(answer->digest, digest);
     }
     return holders * 2 > voters;
 }
@@ -265,32 +249,30 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
 /* Ends the round: if digests differ and none has a majority, appends are refused from now on. */
 static void look_for_split(struct group *group)
 {
+    assert(group->role == RAFT_LEADER);
     const struct comparison *comparison = comparison_of(group);
     struct hash128 right;
     bool is_split = false;
     for (uint32_t i = 0; i < comparison->answers_count; i++) {
         const struct answer *answer = &comparison->answers[i];
-        is_split |=
-            answer->has_answered && !hash128_is_equal(answer->digest, comparison->sent.digest);
+        is_split |= answer->has_answered && !hash128_is_equal(answer->digest, comparison->sent.digest);
     }
-    if (!is_split || find_majority(comparison, &right) || group->is_undecided) {
+    if (!is_split || find_majority(comparison, &right) || group->is_undecided)
         return;
-    }
     group->is_undecided = true;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
-                "slot %u: replicas differ at index %" PRIu64 " and no state has a majority",
-                group->slot, comparison->sent.index);
-    log_error("node", "replicas differ, and no majority of them is equal: refusing appends",
-              "slot=%u index=%" PRIu64, group->slot, comparison->sent.index);
+                "slot %u: replicas differ at index %" PRIu64 " and no state has a majority", group->slot,
+                comparison->sent.index);
+    log_error("node", "replicas differ, and no majority of them is equal: refusing appends", "slot=%u index=%" PRIu64,
+              group->slot, comparison->sent.index);
 }
 
 /* Returns false if this node cannot compare the slot now. */
 static bool begin_round(struct group *group, struct wire_digest *ret)
 {
     struct node *node = group->node;
-    if (group->role != RAFT_LEADER || group->is_alone || group->applied == 0) {
+    if (group->role != RAFT_LEADER || group_is_alone(group) || group->applied == 0)
         return false;
-    }
     struct comparison *comparison = comparison_of(group);
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -308,22 +290,19 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     /* Replicas ahead have recorded the newest stride, replicas behind will still reach it. */
     const struct ring *strides = &comparison->strides;
     if (strides->count > 0) {
-        const struct row_applied *newest =
-            &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
+        const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
         own = newest->index > comparison->sent.index ? *newest : own;
     }
     comparison->sent = own;
     comparison->is_quarantined = false;
-    *ret = (struct wire_digest){
-        .slot = group->slot, .verdict = DIGEST_TOLD, .index = own.index, .digest = own.digest};
+    *ret = (struct wire_digest){.slot = group->slot, .verdict = DIGEST_TOLD, .index = own.index, .digest = own.digest};
     return true;
 }
 
 void digest_second(struct node *node)
 {
     struct checks *checks = node->checks;
-    uint32_t most =
-        node->groups_count < NODE_COMPACT_GROUPS ? node->groups_count : NODE_COMPACT_GROUPS;
+    uint32_t most = MIN(node->groups_count, NODE_COMPACT_GROUPS);
     struct wire_digest *digests = arena_alloc(&node->scratch, most * sizeof(*digests));
     uint32_t count = 0;
     for (uint32_t i = 0; i < most && !node->is_failed; i++) {
@@ -332,31 +311,28 @@ void digest_second(struct node *node)
         count += begin_round(group, &digests[count]);
         group_touch(group);
     }
-    for (uint32_t p = 0; p < node->peers_count && count > 0; p++) {
-        if (node->peers[p].member.id != node->options.id) {
+    for (uint32_t p = 0; p < node->peers_count && count > 0; p++)
+        if (node->peers[p].member.id != node->options.id)
             send(node, node->peers[p].member.id, digests, count);
-        }
-    }
 }
 
 /* ---- the leader compares --------------------------------------------------------------------- */
 
 /* Quarantines another member and orders a full install for it. */
-static void condemn(struct group *group, struct answer *answer, raft_index index,
-                    struct hash128 right)
+static void quarantine_member(struct group *group, struct answer *answer, raft_index index, struct hash128 right)
 {
+    assert(group->role == RAFT_LEADER);
+    assert(answer->peer != group->node->options.id);
     struct node *node = group->node;
-    answer->is_judged = true;
+    answer->is_repair_ordered = true;
     if (answer->checked != NODE_DIVERGED) {
         answer->checked = NODE_DIVERGED;
         log_error("node", "a replica has diverged from the majority: replacing it with a full copy",
                   "slot=%u peer=%" PRIu64 " index=%" PRIu64, group->slot, answer->peer, index);
     }
-    struct wire_digest verdict = {
-        .slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right};
+    struct wire_digest verdict = {.slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right};
     send(node, answer->peer, &verdict, 1);
-    (void)sender_order(group, answer->peer,
-                       NODE_WHY_DIVERGED); /* BUSY: the next round tries again */
+    (void)sender_order(group, answer->peer, NODE_WHY_DIVERGED); /* BUSY: the next round tries again */
 }
 
 /* Takes this replica out of service, across restarts, until an install has replaced its rows. */
@@ -364,72 +340,67 @@ static void quarantine(struct group *group)
 {
     if (!MUTANT(forget_quarantine)) {
         static const uint8_t mark = 1;
-        store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE,
-                             bytes_of(&mark, 1));
+        store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
         disk_want_sync(group->node);
     }
     atomic_store(&group->is_diverged, true);
     raft_quarantine(group->raft, true);
-    atomic_store(&group->is_unfit, true);
+    if (group->state == REPLICA_NORMAL && !MUTANT(quarantine_is_read))
+        replica_enter(group, REPLICA_QUARANTINED);
+    else if (group->state == REPLICA_HALTED)
+        replica_enter(group, REPLICA_DAMAGED);
+    sender_check(group);
     group_dirty(group);
     group_touch(group);
 }
 
-static void condemn_self(struct group *group, raft_index index)
+static void quarantine_self(struct group *group, raft_index index)
 {
-    log_error("node",
-              "this replica has diverged from the majority: handing its leadership to another node",
+    assert(group->role == RAFT_LEADER);
+    log_error("node", "this replica has diverged from the majority: handing its leadership to another node",
               "slot=%u index=%" PRIu64, group->slot, index);
     comparison_of(group)->self_checked = NODE_DIVERGED;
     alarm_raise(group->node, NODE_ALARM_DIVERGED,
-                "slot %u: this replica led and differs from a majority at index %" PRIu64,
-                group->slot, index);
+                "slot %u: this replica led and differs from a majority at index %" PRIu64, group->slot, index);
     quarantine(group);
 }
 
 void digest_quarantine_damaged(struct group *group, const char *detail)
 {
-    if (atomic_load(&group->is_diverged)) {
+    if (atomic_load(&group->is_diverged))
         return;
-    }
-    log_error("node",
-              "rows of this replica are damaged: it refuses requests until a full copy replaces it",
-              "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied,
-              LOG_QUOTED(detail));
+    log_error("node", "rows of this replica are damaged: it refuses requests until a full copy replaces it",
+              "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(detail));
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u: %s", group->slot, detail);
-    alarm_raise(group->node, NODE_ALARM_DIVERGED,
-                "slot %u: this replica has damaged rows and waits for a full copy", group->slot);
+    alarm_raise(group->node, NODE_ALARM_DIVERGED, "slot %u: this replica has damaged rows and waits for a full copy",
+                group->slot);
     comparison_of(group)->self_checked = NODE_DIVERGED;
     quarantine(group);
 }
 
-void digest_member_is_wrong(struct group *group, node_id member, raft_index index,
-                            struct hash128 right)
+void digest_member_is_wrong(struct group *group, node_id member, raft_index index, struct hash128 right)
 {
     struct answer *answer = find_answer(comparison_of(group), member);
     struct wire_digest unused;
-    if (answer == NULL && begin_round(group, &unused)) { /* this node has just become leader */
+    if (answer == NULL && begin_round(group, &unused)) /* this node has just become leader */
         answer = find_answer(comparison_of(group), member);
-    }
-    if (member == group->node->options.id) {
-        condemn_self(group, index);
-    } else if (answer != NULL) { /* NULL: it has left the slot */
-        condemn(group, answer, index, right);
-    }
+    if (member == group->node->options.id)
+        quarantine_self(group, index);
+    else if (answer != NULL) /* NULL: it has left the slot */
+        quarantine_member(group, answer, index, right);
 }
 
 static void compare(struct group *group)
 {
     struct comparison *comparison = comparison_of(group);
     struct hash128 right = {0};
-    if (!find_majority(comparison, &right)) {
+    if (!find_majority(comparison, &right))
         return;
-    }
     group->is_undecided = false;
     if (!hash128_is_equal(comparison->sent.digest, right)) {
         if (!comparison->is_quarantined) {
             comparison->is_quarantined = true;
-            condemn_self(group, comparison->sent.index);
+            quarantine_self(group, comparison->sent.index);
         }
         return;
     }
@@ -437,14 +408,12 @@ static void compare(struct group *group)
     comparison->self_index = comparison->sent.index;
     for (uint32_t i = 0; i < comparison->answers_count; i++) {
         struct answer *answer = &comparison->answers[i];
-        if (!answer->has_answered) {
+        if (!answer->has_answered)
             continue;
-        }
-        if (hash128_is_equal(answer->digest, right)) {
+        if (hash128_is_equal(answer->digest, right))
             answer->checked = NODE_CHECKED_OK;
-        } else if (!answer->is_judged) {
-            condemn(group, answer, comparison->sent.index, right);
-        }
+        else if (!answer->is_repair_ordered)
+            quarantine_member(group, answer, comparison->sent.index, right);
     }
 }
 
@@ -457,22 +426,18 @@ static struct hash128 inverse_of(struct hash128 digest)
 /* Handles the answer of a replica that is quarantined already. It does not count for any digest, and no
  * majority is needed to order its install: members may have left since it was quarantined. Returns false for
  * other answers. */
-static bool receive_quarantined(struct group *group, struct answer *answer,
-                                const struct wire_digest *digest)
+static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *digest)
 {
-    if (MUTANT(known_bad_counts)) {
+    if (MUTANT(known_bad_counts))
         return false;
-    }
     const struct row_applied *sent = &comparison_of(group)->sent;
-    if (!hash128_is_equal(digest->digest, inverse_of(sent->digest))) {
+    if (!hash128_is_equal(digest->digest, inverse_of(sent->digest)))
         return false;
-    }
     STAT_ADD(group->node, digests_different_total, 1);
     answer->index = digest->index;
     answer->silent = 0;
-    if (!answer->is_judged) {
-        condemn(group, answer, sent->index, sent->digest);
-    }
+    if (!answer->is_repair_ordered)
+        quarantine_member(group, answer, sent->index, sent->digest);
     group_touch(group);
     return true;
 }
@@ -483,21 +448,18 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     struct comparison *comparison = comparison_of(group);
     struct answer *answer = find_answer(comparison, from);
     if (group->role != RAFT_LEADER || answer == NULL || digest->index != comparison->sent.index ||
-        comparison->term != raft_current_term(group->raft) || answer->has_answered ||
-        answer->is_replaced) {
+        comparison->term != raft_current_term(group->raft) || answer->has_answered || answer->is_replaced) {
         return;
     }
     if (digest->verdict == DIGEST_UNKNOWN) {
         STAT_ADD(node, digests_unknown_total, 1);
         return;
     }
-    if (receive_quarantined(group, answer, digest)) {
+    if (receive_quarantined(group, answer, digest))
         return;
-    }
     bool is_equal = hash128_is_equal(digest->digest, comparison->sent.digest);
-    if (MUTANT(no_compare)) {
+    if (MUTANT(no_compare))
         is_equal = true;
-    }
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
     answer->has_answered = true;
@@ -515,21 +477,18 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 static void receive_verdict(struct group *group, node_id from, const struct wire_digest *digest)
 {
     const struct comparison *comparison = checks_of(group)->comparison;
-    const struct row_applied *own =
-        comparison == NULL ? NULL : find_state(comparison, digest->index);
+    const struct row_applied *own = comparison == NULL ? NULL : find_state(comparison, digest->index);
     bool is_other = (own != NULL && !hash128_is_equal(own->digest, digest->digest)) ||
                     check_disagrees(group, digest->index, digest->digest);
-    if (group->leader != from || !is_other || group->is_installing) {
+    if (group->leader != from || !is_other || group->state == REPLICA_INSTALLING)
         return;
-    }
     if (!atomic_load(&group->is_diverged)) {
         log_error("node",
                   "this replica has diverged from the majority: it refuses requests until a full "
                   "copy replaces it",
                   "slot=%u index=%" PRIu64, group->slot, digest->index);
-        alarm_raise(group->node, NODE_ALARM_DIVERGED,
-                    "slot %u: this replica differs from a majority at index %" PRIu64, group->slot,
-                    digest->index);
+        alarm_raise(group->node, NODE_ALARM_DIVERGED, "slot %u: this replica differs from a majority at index %" PRIu64,
+                    group->slot, digest->index);
     }
     quarantine(group);
 }
@@ -537,7 +496,7 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
 static void receive_question(struct group *group, node_id from, const struct wire_digest *digest)
 {
     struct comparison *comparison = comparison_of(group);
-    if (group->leader != from || group->is_installing) {
+    if (group->leader != from || group->state == REPLICA_INSTALLING) {
         send_answer(group, from, digest, NULL);
         return;
     }
@@ -550,8 +509,7 @@ static void receive_question(struct group *group, node_id from, const struct wir
     const struct row_applied *own = find_state(comparison, digest->index);
     struct row_applied stored;
     if (own == NULL && digest->index == group->applied &&
-        store_get_applied(group->node->store, NULL, group->slot, &stored) == OK &&
-        stored.index == digest->index) {
+        store_get_applied(group->node->store, NULL, group->slot, &stored) == OK && stored.index == digest->index) {
         digest_applied(group, &stored); /* reached before the last restart, or by an install */
         own = &stored;
     }
@@ -563,21 +521,18 @@ static void receive_question(struct group *group, node_id from, const struct wir
     send_answer(group, from, digest, own);
 }
 
-void digest_receive(struct node *node, node_id from, const struct wire_digest *digests,
-                    uint32_t count)
+void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        if (digests[i].slot >= node->groups_count) {
+        if (digests[i].slot >= node->groups_count)
             continue;
-        }
         struct group *group = &node->groups[digests[i].slot];
-        if (digests[i].verdict == DIGEST_TOLD) {
+        if (digests[i].verdict == DIGEST_TOLD)
             receive_question(group, from, &digests[i]);
-        } else if (group->role == RAFT_LEADER) {
+        else if (group->role == RAFT_LEADER)
             receive_answer(group, from, &digests[i]);
-        } else if (digests[i].verdict == DIGEST_DIFFERENT) {
+        else if (digests[i].verdict == DIGEST_DIFFERENT)
             receive_verdict(group, from, &digests[i]);
-        }
     }
 }
 
@@ -587,17 +542,15 @@ enum node_checked digest_checked(const struct group *group, node_id peer, raft_i
 {
     struct comparison *comparison = checks_of(group)->comparison;
     *ret_index = 0;
-    if (comparison == NULL) {
+    if (comparison == NULL)
         return NODE_UNCHECKED;
-    }
     if (peer == group->node->options.id) {
         *ret_index = comparison->self_index;
         return (enum node_checked)comparison->self_checked;
     }
     const struct answer *answer = find_answer(comparison, peer);
-    if (answer == NULL) {
+    if (answer == NULL)
         return NODE_UNCHECKED;
-    }
     *ret_index = answer->index;
     return (enum node_checked)answer->checked;
 }

@@ -9,7 +9,11 @@
  * Until then, the database is not compacted. A node that has the only copy of a slot keeps the block, and with
  * it all rows that can be read.
  *
- * After a restart this begins again, with the blocks that the store remembers. */
+ * The store remembers each block that a reader, a check or a compaction has met, also over a restart. The node asks it
+ * every second. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/checks/state.h"
 #include "node/engine/alarm.h"
@@ -20,10 +24,10 @@ struct repair {
     struct node_background_job job;
     bool is_busy; /* the background thread owns the fields below */
     struct store_damage damage;
-    bool has_damage;  /* damage is the block that is being repaired */
-    bool is_hopeless; /* the block cannot be repaired */
-    bool *slots;      /* owned; by slot: it needed the block when that was found */
-    uint32_t cut;     /* blocks in this run */
+    bool has_damage;   /* damage is the block that is being repaired */
+    const char *alarm; /* why the block cannot be repaired, and what to do; or NULL */
+    bool *slots;       /* owned; by slot: it needed the block when that was found */
+    uint32_t cut;      /* blocks in this run */
     enum err err;
     struct why why;
 };
@@ -51,14 +55,11 @@ static bool needs_block(const struct repair *repair, struct store *store, uint32
 
 static bool is_needed(const struct repair *repair, const struct node *node)
 {
-    if (MUTANT(damage_cut_early)) {
+    if (MUTANT(damage_cut_early))
         return false;
-    }
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (needs_block(repair, node->store, i)) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (needs_block(repair, node->store, i))
             return true;
-        }
-    }
     return false;
 }
 
@@ -71,10 +72,15 @@ static void find_slots(struct repair *repair, struct node *node)
     bool is_known = repair->has_damage && has_damage && found.table == repair->damage.table &&
                     found.offset == repair->damage.offset;
     repair->has_damage = has_damage;
-    repair->is_hopeless = is_found && !is_repairable;
-    if (!has_damage || is_known) {
-        return;
+    repair->alarm = NULL;
+    if (is_found && !is_repairable) {
+        repair->alarm = found.is_untested ? "the database has a damaged table, and its repair has not been tested "
+                                            "with this version of RocksDB: replace this node"
+                                          : "the database has a damaged table that cannot be repaired: replace "
+                                            "this node";
     }
+    if (!has_damage || is_known)
+        return;
     repair->damage = found;
     memset(repair->slots, 0, node->groups_count * sizeof(*repair->slots));
     repair->err = store_damaged_slots(node->store, &found, repair->slots);
@@ -89,11 +95,14 @@ static void repair_run(struct node_background_job *job)
     find_slots(repair, node);
     while (repair->err == OK && repair->has_damage && !is_needed(repair, node)) {
         repair->err = store_cut_damage(node->store, &repair->damage, &repair->why);
+        if (repair->err == ERR_DISK_FULL) { /* again in a second */
+            repair->err = OK;
+            return;
+        }
         repair->has_damage = false;
         repair->cut++;
-        if (repair->err == OK) {
+        if (repair->err == OK)
             find_slots(repair, node);
-        }
     }
 }
 
@@ -104,30 +113,28 @@ static void repair_done(struct node_background_job *job)
     struct repair *repair = CONTAINER_OF(job, struct repair, job);
     struct node *node = job->node;
     struct checks *checks = node->checks;
+    assert(repair->is_busy);
     repair->is_busy = false;
     if (repair->err != OK) {
         node_fail(node, repair->err, repair->why.text);
         return;
     }
-    if (repair->is_hopeless) {
-        alarm_raise(node, NODE_ALARM_CORRUPT,
-                    "the database has a damaged table that cannot be repaired: replace this node");
-    }
-    if (repair->cut > 0) {
+    if (repair->alarm != NULL)
+        alarm_raise(node, NODE_ALARM_CORRUPT, "%s", repair->alarm);
+    if (repair->cut > 0)
         log_info("node", "removed damaged blocks from a table", "blocks=%u", repair->cut);
-    }
     checks->has_damage = repair->has_damage;
+    checks->is_unrepairable = repair->alarm != NULL;
     checks->damage = repair->damage;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool needs = repair->has_damage && needs_block(repair, node->store, i);
         if (needs && !checks->slots[i].needs_block) {
-            log_warn("node", "rows of a slot cannot be read: a table is damaged",
-                     "slot=%u table=%" PRIu64, i, repair->damage.table);
+            log_warn("node", "rows of a slot cannot be read: a table is damaged", "slot=%u table=%" PRIu64, i,
+                     repair->damage.table);
         }
         checks->slots[i].needs_block = needs;
-        if (repair->cut > 0) { /* what readers met was probably that; else they meet it again */
+        if (repair->cut > 0) /* what readers met was probably that; else they meet it again */
             atomic_store(&node->groups[i].is_damaged, false);
-        }
     }
     damage_look(node);
 }
@@ -140,13 +147,10 @@ static void repair_forget(struct node_background_job *job)
 void repair_start(struct node *node)
 {
     struct repair *repair = node->checks->repair;
-    if (repair->is_busy) {
+    if (repair->is_busy)
         return;
-    }
     repair->is_busy = true;
-    repair->job = (struct node_background_job){.lane = NODE_BACKGROUND_COMPACTION,
-                                               .run = repair_run,
-                                               .done = repair_done,
-                                               .forget = repair_forget};
+    repair->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_COMPACTION, .run = repair_run, .done = repair_done, .forget = repair_forget};
     background_submit(node, &repair->job);
 }

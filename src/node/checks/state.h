@@ -5,14 +5,17 @@
 
 #include "node/checks/checks.h"
 #include "node/engine/engine.h"
+#include "node/engine/overdue.h"
 
 struct slot_checks {
     struct comparison *comparison; /* owned, digest.c; NULL: not needed yet */
     struct replica_check *check;   /* owned, check_slot.c; NULL: not needed yet */
-    bool was_handed_over;          /* leadership, before the next check */
-    uint64_t checked_ms; /* last check for a damaged row; 0: none since the last install */
-    uint64_t wait_ms;    /* between checked_ms and the next one */
-    bool needs_block;    /* its rows cannot be read because of checks->damage */
+    uint64_t hand_over_ms;         /* earliest attempt to hand over leadership before the next check */
+    bool has_reported_lost_log;    /* since the start */
+    uint64_t checked_ms;           /* last check for a damaged row; 0: none since the last install */
+    uint64_t wait_ms;              /* between checked_ms and the next one */
+    bool needs_block;              /* its rows cannot be read because of checks->damage */
+    struct owed repair;
 };
 
 struct checks {
@@ -32,6 +35,7 @@ struct checks {
     struct repair *repair;      /* owned, repair.c */
     struct store_damage damage; /* the damaged block that is being repaired; valid if has_damage */
     bool has_damage;
+    bool is_unrepairable; /* the first damaged block cannot be repaired */
 };
 
 static inline struct slot_checks *checks_of(const struct group *group)
@@ -62,8 +66,7 @@ void repair_start(struct node *node);
 void digest_second(struct node *node);
 void digest_forget(struct group *group);
 /* A check found that this member's rows are not the right ones: quarantines it and orders an install. */
-void digest_member_is_wrong(struct group *group, node_id member, raft_index index,
-                            struct hash128 right);
+void digest_member_is_wrong(struct group *group, node_id member, raft_index index, struct hash128 right);
 /* Rows of this replica are damaged: quarantines it. */
 void digest_quarantine_damaged(struct group *group, const char *detail);
 

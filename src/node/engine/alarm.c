@@ -9,6 +9,9 @@
  * since, last, count and detail. The disk thread writes it at most once per second; a node that
  * fails writes it at once. */
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
@@ -42,9 +45,8 @@ void alarm_new(struct node *node)
 {
     node->alarms = alloc_zero(sizeof(*node->alarms));
     mutex_init(&node->alarms->lock);
-    for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
+    for (int kind = 0; kind < NODE_ALARM_KINDS; kind++)
         node->alarms->list[kind].kind = (uint8_t)kind;
-    }
 }
 
 void alarm_free(struct node *node)
@@ -58,11 +60,9 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
 {
     int len = vsnprintf(alarm->detail, sizeof(alarm->detail), format, args);
     assert(len >= 0);
-    for (char *at = alarm->detail; *at != '\0'; at++) {
-        if ((unsigned char)*at < 0x20 || *at == 0x7f) {
+    for (char *at = alarm->detail; *at != '\0'; at++)
+        if ((unsigned char)*at < 0x20 || *at == 0x7f)
             *at = ' ';
-        }
-    }
 }
 
 void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...)
@@ -72,9 +72,8 @@ void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *forma
     va_list args;
     va_start(args, format);
     mutex_lock(&node->alarms->lock);
-    if (alarm->count == 0) {
+    if (alarm->count == 0)
         alarm->since_ms = now_ms;
-    }
     alarm->count++;
     alarm->last_ms = now_ms;
     alarm->active = true;
@@ -101,10 +100,9 @@ static void find_diverged(const struct node *node, struct node_alarm *alarm)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
-        bool is_undecided = atomic_load(&group->is_undecided) && atomic_load(&group->leads);
-        if (!is_undecided && !atomic_load(&group->is_diverged)) {
+        bool is_undecided = atomic_load(&group->is_undecided) && group->role == RAFT_LEADER;
+        if (!is_undecided && !atomic_load(&group->is_diverged))
             continue;
-        }
         if (alarm->slots_count < NODE_ALARM_SLOTS_MAX) {
             alarm->slots[alarm->slots_count] = i;
             alarm->slots_count++;
@@ -120,15 +118,12 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         mutex_lock(&node->alarms->lock);
         struct node_alarm alarm = node->alarms->list[kind];
         mutex_unlock(&node->alarms->lock);
-        if (alarm.count == 0) {
+        if (alarm.count == 0)
             continue;
-        }
-        if (kinds[kind].is_kept) {
+        if (kinds[kind].is_kept)
             alarm.active = false; /* the event is over; find_diverged may know better */
-        }
-        if (kind == NODE_ALARM_DIVERGED) {
+        if (kind == NODE_ALARM_DIVERGED)
             find_diverged(node, &alarm);
-        }
         ret[count] = alarm;
         count++;
     }
@@ -140,17 +135,14 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
     struct node_alarm all[NODE_ALARM_KINDS];
     uint32_t count = node_get_alarms(node, all);
     const struct node_alarm *found = NULL;
-    for (uint32_t i = 0; i < count; i++) {
-        if (all[i].kind == kind) {
+    for (uint32_t i = 0; i < count; i++)
+        if (all[i].kind == kind)
             found = &all[i];
-        }
-    }
-    if (found == NULL) {
+    if (found == NULL)
         return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
-    }
     if (found->active) {
-        return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s",
-                       kinds[kind].slug, found->detail);
+        return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
+                       found->detail);
     }
     mutex_lock(&node->alarms->lock);
     alarm_clear(&node->alarms->list[kind]);
@@ -172,16 +164,14 @@ void alarm_save(struct node *node)
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         const struct node_alarm *alarm = &node->alarms->list[kind];
         if (kinds[kind].is_kept && alarm->count > 0) {
-            buf_printf(&text, "%s %" PRIu64 " %" PRIu64 " %" PRIu64 " %s\n", kinds[kind].slug,
-                       alarm->since_ms, alarm->last_ms, alarm->count, alarm->detail);
+            buf_printf(&text, "%s %" PRIu64 " %" PRIu64 " %" PRIu64 " %s\n", kinds[kind].slug, alarm->since_ms,
+                       alarm->last_ms, alarm->count, alarm->detail);
         }
     }
     mutex_unlock(&node->alarms->lock);
     struct why why = {0};
-    if (has_changed && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK) {
-        log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s",
-                 LOG_QUOTED(why.text));
-    }
+    if (has_changed && node->world.save_alarms(node->world.arg, buf_bytes(&text), &why) != OK)
+        log_warn("node", "cannot save the alarms, a restart will forget them", "detail=%s", LOG_QUOTED(why.text));
     buf_done(&text);
 }
 
@@ -191,8 +181,8 @@ static bool recall_line(struct node *node, const char *line)
     char slug[32];
     unsigned long long since_ms, last_ms, count;
     int used = 0;
-    if (sscanf(line, "%31s %llu %llu %llu %n", slug, &since_ms, &last_ms, &count, &used) != 4 ||
-        used == 0 || count == 0) {
+    if (sscanf(line, "%31s %llu %llu %llu %n", slug, &since_ms, &last_ms, &count, &used) != 4 || used == 0 ||
+        count == 0) {
         return false;
     }
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
@@ -212,20 +202,17 @@ enum err node_recall_alarms(struct node *node, struct bytes text, struct why *wh
 {
     char line[NODE_ALARM_DETAIL_BYTES + 128];
     size_t head = strlen(ALARM_HEAD);
-    if (text.len < head || memcmp(text.data, ALARM_HEAD, head) != 0) {
+    if (text.len < head || memcmp(text.data, ALARM_HEAD, head) != 0)
         return why_set(why, ERR_BAD_FORMAT, "the saved alarms have an unknown format");
-    }
     for (size_t at = head; at < text.len;) {
         const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
         size_t len = end == NULL ? text.len - at : (size_t)(end - (text.data + at));
-        if (len >= sizeof(line)) {
+        if (len >= sizeof(line))
             return why_set(why, ERR_BAD_FORMAT, "a saved alarm is too long: %zu bytes", len);
-        }
         memcpy(line, text.data + at, len);
         line[len] = '\0';
-        if (!recall_line(node, line)) {
+        if (!recall_line(node, line))
             return why_set(why, ERR_BAD_FORMAT, "a saved alarm is malformed: '%.60s'", line);
-        }
         at += len + 1;
     }
     return OK;

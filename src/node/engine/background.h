@@ -21,6 +21,10 @@ struct node_background_job {
 void background_new(struct node *node);
 void background_free(struct node *node); /* forgets the jobs that wait */
 void background_submit(struct node *node, struct node_background_job *job);
+/* Takes back a job that has not begun; none of its functions is called. Returns false if it has begun. */
+bool background_cancel(struct node_background_job *job);
 bool background_is_idle(const struct node *node);
+/* Call it at each tick. Returns for how many ticks the oldest job of a read thread has been running. */
+uint32_t background_tick_reads(struct node *node);
 
 #endif

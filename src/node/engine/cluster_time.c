@@ -4,6 +4,8 @@
  * there is one node, or no majority agrees, the earliest clock that is not behind the time known so far is the best
  * one. If a majority does not answer, the offset stays as it is.
  *
+ * Nodes of a new cluster have no time known so far. For them the time is unknown until a majority agrees.
+ *
  * A small difference is corrected gradually. A large one is a step:
  *
  *   - It counts only after TIME_FRESH_MS. Answers of other nodes can be that old, so two clocks that are wrong one after
@@ -50,13 +52,15 @@ struct cluster_time {
     /* By how much the time may be ahead of what a majority of the clocks says. Thread: any reads */
     atomic_uint_fast64_t doubt_ms;
 
+    /* There is a time to compare clocks with: stored, learned from a member, or agreed. Thread: any reads */
+    atomic_bool has_basis;
+
     bool is_known;       /* a majority of the members has told its clock since the start */
     bool is_stored;      /* there was a time to compare with */
     bool is_same_boot;   /* it was stored since the machine started, so its boot clock continues */
     bool is_last_stored; /* the node is stopping */
     uint64_t started_ms, asked_ms, judged_ms, stored_ms;
-    int64_t
-        start_ms; /* until the time is known: the stored offset, or that of a member that knows it */
+    int64_t start_ms;  /* until the time is known: the stored offset, or that of a member that knows it */
     int64_t before_ms; /* the offset before the last step */
 
     /* What the clocks say, if it differs from the time, and since when; 0: it does not */
@@ -74,7 +78,7 @@ static uint64_t boot_now(const struct node *node)
 /* The offset that this wall clock stands for. */
 static int64_t offset_of(uint64_t wall_ms, uint64_t boot_ms)
 {
-    return (int64_t)(wall_ms < TIME_LAST_MS ? wall_ms : TIME_LAST_MS) - (int64_t)boot_ms;
+    return (int64_t)(MIN(wall_ms, TIME_LAST_MS)) - (int64_t)boot_ms;
 }
 
 static int64_t own_offset(const struct node *node)
@@ -100,13 +104,12 @@ uint64_t node_time_ms(const struct node *node)
 
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
 {
-    uint64_t now_ms = node_time_ms(node);
+    uint64_t now_ms = time_has_basis(node) ? node_time_ms(node) : 0;
     age_ms += atomic_load(&node->time->doubt_ms);
     uint64_t ago_ms = now_ms > age_ms ? now_ms - age_ms : 0;
     uint64_t skipped_ms = atomic_load(&node->time->skipped_ms);
-    if (ago_ms >= atomic_load(&node->time->step_ms) || MUTANT(steps_make_old)) {
+    if (ago_ms >= atomic_load(&node->time->step_ms) || MUTANT(steps_make_old))
         return ago_ms;
-    }
     return ago_ms > skipped_ms ? ago_ms - skipped_ms : 0;
 }
 
@@ -138,9 +141,8 @@ static void ask_all(struct node *node)
     uint64_t boot_ms = boot_now(node);
     for (uint32_t i = 0; i < node->peers_count; i++) {
         struct peer *peer = &node->peers[i];
-        if (peer->member.id != node->options.id && !is_fresh(peer, boot_ms, TIME_ASK_MS)) {
+        if (peer->member.id != node->options.id && !is_fresh(peer, boot_ms, TIME_ASK_MS))
             send_clock(node, peer, 0, true);
-        }
     }
 }
 
@@ -157,6 +159,7 @@ static void learn_time(struct node *node, const struct frame_clock *clock, struc
     }
     if (!time->is_known && peer->knows_time && !MUTANT(start_with_own_time)) {
         time->start_ms = peer->time_ms;
+        atomic_store(&time->has_basis, true);
         atomic_store(&time->offset_ms, peer->time_ms);
     }
 }
@@ -165,9 +168,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
 {
     struct peer *peer = node_find_peer(node, from);
     uint64_t boot_ms = boot_now(node);
-    if (peer == NULL || from == node->options.id) {
+    if (peer == NULL || from == node->options.id)
         return;
-    }
     uint64_t trip_ms = boot_ms - clock->answered_ms;
     if (clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS) {
         peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
@@ -176,9 +178,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
         peer->time_ms = offset_of(clock->time_ms, boot_ms - trip_ms / 2);
         learn_time(node, clock, peer);
     }
-    if (clock->asked_ms != 0) {
+    if (clock->asked_ms != 0)
         send_clock(node, peer, clock->asked_ms, !is_fresh(peer, boot_ms, TIME_ASK_MS));
-    }
 }
 
 static int compare(const void *a, const void *b)
@@ -194,18 +195,17 @@ static uint32_t find_clocks(const struct node *node, int64_t ret[NODE_MEMBERS_MA
     uint32_t count = 0;
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
-        if (peer->member.id == node->options.id) {
+        if (peer->member.id == node->options.id)
             ret[count++] = own_offset(node);
-        } else if (is_fresh(peer, boot_ms, TIME_FRESH_MS)) {
+        else if (is_fresh(peer, boot_ms, TIME_FRESH_MS))
             ret[count++] = peer->clock_ms;
-        }
     }
     qsort(ret, count, sizeof(ret[0]), compare);
     return count;
 }
 
 /* Every member that is up has told its clock. */
-static bool have_all_told(const struct node *node)
+static bool has_all_clocks(const struct node *node)
 {
     uint64_t boot_ms = boot_now(node);
     for (uint32_t i = 0; i < node->peers_count; i++) {
@@ -221,7 +221,12 @@ static bool have_all_told(const struct node *node)
 bool time_is_known(const struct node *node)
 {
     /* The first is nearly always true, and this is asked for each command. */
-    return node->time->is_known || have_all_told(node);
+    return node->time->is_known || (time_has_basis(node) && has_all_clocks(node));
+}
+
+bool time_has_basis(const struct node *node)
+{
+    return atomic_load(&node->time->has_basis) || MUTANT(time_without_majority);
 }
 
 /* ---- the time -------------------------------------------------------------------------------- */
@@ -229,11 +234,9 @@ bool time_is_known(const struct node *node)
 /* clocks: ascending. Returns the earliest that is not behind the time, else the latest. */
 static int64_t most_plausible(const int64_t *clocks, uint32_t count, int64_t offset_ms)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        if (clocks[i] >= offset_ms - TIME_STEP_MS) {
+    for (uint32_t i = 0; i < count; i++)
+        if (clocks[i] >= offset_ms - TIME_STEP_MS)
             return clocks[i];
-        }
-    }
     return clocks[count - 1];
 }
 
@@ -254,8 +257,8 @@ static bool is_known_to_others(const struct node *node, int64_t offset_ms)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
-        if (peer->member.id != node->options.id && peer->knows_time &&
-            is_fresh(peer, boot_now(node), TIME_FRESH_MS) && is_near(peer->time_ms, offset_ms)) {
+        if (peer->member.id != node->options.id && peer->knows_time && is_fresh(peer, boot_now(node), TIME_FRESH_MS) &&
+            is_near(peer->time_ms, offset_ms)) {
             return true;
         }
     }
@@ -272,8 +275,7 @@ static void make_step(struct node *node, int64_t to_ms)
         atomic_store(&time->skipped_ms, skipped_ms > 0 ? (uint64_t)skipped_ms : 0);
         atomic_store(&time->step_ms, at_offset(node, to_ms));
         time->steps++;
-        log_warn("node", "the clock has jumped: this does not change the age of messages",
-                 "step_ms=%" PRId64, by_ms);
+        log_warn("node", "the clock has jumped: this does not change the age of messages", "step_ms=%" PRId64, by_ms);
     }
     time->before_ms = from_ms;
     time->ahead_ms = 0;
@@ -284,9 +286,8 @@ static void make_step(struct node *node, int64_t to_ms)
 /* How long a step must last before it is made. */
 static uint64_t wait_of(const struct cluster_time *time, int64_t to_ms, bool is_agreed)
 {
-    if (is_agreed) {
+    if (is_agreed)
         return time->is_known ? TIME_FRESH_MS : 0;
-    }
     bool is_back = to_ms < atomic_load(&time->offset_ms);
     return is_back && time->is_stored && !is_near(to_ms, time->before_ms) ? TIME_WAIT_MS : 0;
 }
@@ -297,41 +298,37 @@ static void judge(struct node *node)
     int64_t clocks[NODE_MEMBERS_MAX];
     uint32_t count = find_clocks(node, clocks), agreeing = 0;
     bool has_majority = count * 2 > node->peers_count;
-    if (count == 0 || (!has_majority && time->is_known)) {
+    if (count == 0 || (!has_majority && time->is_known))
         return;
-    }
     int64_t offset_ms = time->is_known ? atomic_load(&time->offset_ms) : time->start_ms;
     int64_t median_ms = clocks[count / 2];
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         agreeing += is_near(clocks[i], median_ms);
-    }
     bool is_agreed = agreeing > 1 && agreeing * 2 > node->peers_count;
-    bool has_waited =
-        boot_now(node) - time->started_ms >= TIME_FRESH_MS; /* a link may work in one direction */
-    if (!time->is_known && !is_agreed && !has_waited && !have_all_told(node)) {
+    if (!is_agreed && node->peers_count > 1 && !time_has_basis(node))
+        return;
+    bool has_waited = boot_now(node) - time->started_ms >= TIME_FRESH_MS; /* a link may work in one direction */
+    if (!time->is_known && !is_agreed && !has_waited && !has_all_clocks(node))
         return; /* the next clock may show which one is wrong */
-    }
     int64_t to_ms = is_agreed ? median_ms : most_plausible(clocks, count, offset_ms);
-    if (MUTANT(own_clock_only)) {
+    if (MUTANT(own_clock_only))
         to_ms = own_offset(node);
-    }
     time->judged_ms = boot_now(node);
     time->ahead_ms = is_agreed && !is_near(to_ms, offset_ms) ? offset_ms - to_ms : 0;
     if (is_near(to_ms, offset_ms)) {
         time->said_since_ms = 0;
         atomic_store(&time->offset_ms, offset_ms + (to_ms - offset_ms) / TIME_CORRECTION_PART);
     } else if (!has_majority) { /* too few to believe a step, but this machine may have been off */
-        bool was_off = (agreeing > 1 || !time->is_same_boot) && to_ms > offset_ms &&
-                       to_ms - offset_ms <= TIME_GAP_MS;
+        bool was_off = (agreeing > 1 || !time->is_same_boot) && to_ms > offset_ms && to_ms - offset_ms <= TIME_GAP_MS;
         atomic_store(&time->offset_ms, was_off ? to_ms : offset_ms);
     } else {
         atomic_store(&time->offset_ms, offset_ms);
-        if (has_lasted(node, to_ms, wait_of(time, to_ms, is_agreed))) {
+        if (has_lasted(node, to_ms, wait_of(time, to_ms, is_agreed)))
             make_step(node, to_ms);
-        }
     }
     if (has_majority) {
         time->is_known = time->is_stored = true;
+        atomic_store(&time->has_basis, true);
     }
 }
 
@@ -339,9 +336,8 @@ static void set_doubt(struct cluster_time *time, uint64_t boot_ms)
 {
     uint64_t unheard_ms = time->judged_ms == 0 ? 0 : boot_ms - time->judged_ms;
     uint64_t doubt_ms = time->ahead_ms > 0 ? (uint64_t)time->ahead_ms : 0;
-    if (unheard_ms > TIME_FRESH_MS && unheard_ms > doubt_ms) {
+    if (unheard_ms > TIME_FRESH_MS && unheard_ms > doubt_ms)
         doubt_ms = unheard_ms;
-    }
     atomic_store(&time->doubt_ms, MUTANT(paused_is_right) ? 0 : doubt_ms);
 }
 
@@ -351,9 +347,8 @@ static void report_own(struct node *node)
     struct cluster_time *time = node->time;
     int64_t error_ms = own_offset(node) - atomic_load(&time->offset_ms);
     if (is_near(error_ms, 0)) {
-        if (time->wrong_ms != 0) {
+        if (time->wrong_ms != 0)
             alarm_end(node, NODE_ALARM_CLOCK_WRONG);
-        }
         time->wrong_ms = 0;
     } else if (time->wrong_ms == 0 || !is_near(error_ms, time->wrong_ms)) {
         time->wrong_ms = error_ms;
@@ -361,8 +356,7 @@ static void report_own(struct node *node)
                     "the clock of this node is %" PRId64 " ms %s cluster time, which is used "
                     "instead: correct the clock, for example with NTP",
                     (int64_t)llabs(error_ms), error_ms > 0 ? "ahead of" : "behind");
-        log_warn("node", "the clock of this node differs from cluster time", "error_ms=%" PRId64,
-                 error_ms);
+        log_warn("node", "the clock of this node differs from cluster time", "error_ms=%" PRId64, error_ms);
     }
 }
 
@@ -408,8 +402,7 @@ bool time_is_steady(const struct node *node)
 {
     const struct cluster_time *time = node->time;
     bool is_doubted = time->ahead_ms != 0 || atomic_load(&time->doubt_ms) != 0;
-    return node_time_ms(node) >= atomic_load(&time->step_ms) + TIME_WAIT_MS &&
-           (!is_doubted || MUTANT(paused_is_right));
+    return node_time_ms(node) >= atomic_load(&time->step_ms) + TIME_WAIT_MS && (!is_doubted || MUTANT(paused_is_right));
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
@@ -420,20 +413,6 @@ void time_new(struct node *node)
     node->time->started_ms = boot_now(node);
     node->time->start_ms = own_offset(node);
     atomic_store(&node->time->offset_ms, node->time->start_ms);
-}
-
-bool node_ran_since_boot(struct store *store, uint64_t boot_id)
-{
-    struct store_value value;
-    struct bytes bytes;
-    store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, 0, STORE_SLOT_TIME, &value, &bytes);
-    struct reader reader = reader_of(err == OK ? bytes : BYTES_NONE);
-    (void)reader_le64(&reader);
-    (void)reader_le64(&reader);
-    bool ret = boot_id != 0 && reader_le64(&reader) == boot_id;
-    store_value_done(&value);
-    return ret;
 }
 
 enum err time_boot(struct node *node, struct why *why)
@@ -451,14 +430,14 @@ enum err time_boot(struct node *node, struct why *why)
         atomic_store(&time->step_ms, reader_le64(&reader));
         atomic_store(&time->skipped_ms, reader_le64(&reader));
         time->is_stored = true;
+        atomic_store(&time->has_basis, true);
         time->is_same_boot = boot_id != 0 && boot_id == node->world.boot_id;
         time->start_ms = offset_of(last_ms, time->is_same_boot ? last_boot_ms : boot_now(node));
         atomic_store(&time->offset_ms, time->start_ms);
     }
     store_value_done(&value);
-    return err == OK || err == ERR_NOT_FOUND
-               ? OK
-               : why_set(why, err, "cannot read the time at which this node ran last");
+    return err == OK || err == ERR_NOT_FOUND ? OK
+                                             : why_set(why, err, "cannot read the time at which this node ran last");
 }
 
 void time_free(struct node *node)

@@ -5,9 +5,8 @@
 void stat_observe(struct stat_histogram *histogram, uint64_t us)
 {
     unsigned bucket = 0;
-    while (bucket < NODE_HISTOGRAM_BUCKETS - 1 && us > (16ull << bucket)) {
+    while (bucket < NODE_HISTOGRAM_BUCKETS - 1 && us > (16ull << bucket))
         bucket++;
-    }
     atomic_fetch_add_explicit(&histogram->buckets[bucket], 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&histogram->count, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&histogram->sum_us, us, memory_order_relaxed);
@@ -17,18 +16,15 @@ void stats_appends(struct node *node, const struct msg_result *result, uint64_t 
 {
     for (uint32_t i = 0; i < result->appends_count; i++) {
         const struct msg_append_result *append = &result->appends[i];
-        if (append->err != OK) {
+        if (append->err != OK)
             continue;
-        }
-        if (append->duplicate) {
+        if (append->duplicate)
             STAT_ADD(node, duplicates_total, 1);
-        } else {
+        else
             STAT_ADD(node, appended_messages_total, 1);
-        }
     }
-    if (result->appends_count > 0) {
+    if (result->appends_count > 0)
         STAT_ADD(node, appended_bytes_total, bytes);
-    }
 }
 
 void stats_deletes(struct node *node, const struct msg_result *result)

@@ -3,7 +3,8 @@
  *
  *   INSTALL  rows of installs, not synced. The last rows of an install come before everything else.
  *   APPLY    committed entries of many groups, not synced. Reported before the sync begins, so that
- *            clients do not wait for it.
+ *            clients do not wait for it. An entry that would wait for a table is returned with the later ones of its
+ *            slot. They are parked until other threads have read the rows (reads.c).
  *   WRITE    one batch of all groups (entries, hard states, compactions), synced; then the promise
  *            file. Packets that promise something leave after that.
  *   CARE     once a second: sync of the promise file, health and free space of the disk.
@@ -12,8 +13,11 @@
  * (upkeep/flush.c); until then a crash applies the entries again.
  *
  * If a part fails, the node ends: a failed write is never repeated (R18). */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
+#include "node/engine/background.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
@@ -39,9 +43,9 @@ static bool job_has(const struct node_disk_job *job, enum node_disk_part part)
 
 uint8_t disk_part_from(const struct node_disk_job *job, unsigned part)
 {
-    while (!job_has(job, part)) {
+    assert(part <= NODE_DISK_PARTS);
+    while (!job_has(job, part))
         part++;
-    }
     return (uint8_t)part;
 }
 
@@ -62,9 +66,8 @@ static void job_init(struct node_disk_job *job, struct node *node)
 
 void disk_apply_clear(struct node *node, struct disk_apply *apply)
 {
-    for (uint32_t r = 0; r < apply->runs_count; r++) {
+    for (uint32_t r = 0; r < apply->runs_count; r++)
         free(apply->runs[r].damage);
-    }
     for (uint32_t i = 0; i < apply->entries_count; i++) {
         blob_unref(apply->entries[i].payload);
         msg_result_free(apply->entries[i].result);
@@ -84,9 +87,8 @@ void disk_write_clear(struct disk_write *write)
 
 void disk_installed_clear(struct node_disk_job *job)
 {
-    for (uint32_t i = 0; i < job->installed_count; i++) {
+    for (uint32_t i = 0; i < job->installed_count; i++)
         store_batch_free(job->installed[i].batch);
-    }
     job->installed_count = 0;
 }
 
@@ -99,13 +101,19 @@ static void forget_tasks(struct list *tasks)
     }
 }
 
+static void apply_done(struct node *node, struct disk_apply *apply)
+{
+    disk_apply_clear(node, apply);
+    free(apply->entries);
+    free(apply->runs);
+    *apply = (struct disk_apply){0};
+}
+
 static void job_done(struct node_disk_job *job)
 {
     disk_installed_clear(job);
     free(job->installed);
-    disk_apply_clear(job->node, &job->apply);
-    free(job->apply.entries);
-    free(job->apply.runs);
+    apply_done(job->node, &job->apply);
     store_batch_free(job->write.batch);
     free(job->write.tickets);
     free(job->write.compactions);
@@ -118,6 +126,7 @@ void disk_new(struct node *node)
     job_init(&disk->jobs[0], node);
     job_init(&disk->jobs[1], node);
     disk->filling = &disk->jobs[0];
+    disk->parked = alloc_array(node->groups_count, sizeof(*disk->parked));
     disk->care_due = true; /* look at the free space at once */
 }
 
@@ -134,47 +143,62 @@ void disk_free(struct node *node)
     assert(node->disk->flying == NULL);
     job_done(&node->disk->jobs[0]);
     job_done(&node->disk->jobs[1]);
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        apply_done(node, &node->disk->parked[i]);
+    free(node->disk->parked);
     free(node->disk);
 }
 
 /* ---- filling the next job -------------------------------------------------------------------- */
 
-struct disk_run *disk_add_run(struct node *node, slot_id slot)
+static struct disk_run *add_run(struct disk_apply *apply, slot_id slot)
 {
-    struct disk_apply *apply = &node->disk->filling->apply;
-    apply->runs =
-        alloc_grow(apply->runs, apply->runs_count, &apply->runs_capacity, sizeof(struct disk_run));
+    apply->runs = alloc_grow(apply->runs, apply->runs_count, &apply->runs_capacity, sizeof(struct disk_run));
     struct disk_run *run = &apply->runs[apply->runs_count++];
     *run = (struct disk_run){.slot = slot, .first = apply->entries_count};
     return run;
 }
 
-struct disk_entry *disk_add_entry(struct node *node, struct disk_run *run)
+static void add_entry(struct disk_apply *apply, struct disk_run *run, struct disk_entry entry)
 {
-    struct disk_apply *apply = &node->disk->filling->apply;
     assert(run == &apply->runs[apply->runs_count - 1]);
-    apply->entries = alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity,
-                                sizeof(struct disk_entry));
-    struct disk_entry *entry = &apply->entries[apply->entries_count++];
-    *entry = (struct disk_entry){0};
+    apply->entries =
+        alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity, sizeof(struct disk_entry));
+    apply->entries[apply->entries_count++] = entry;
+    apply->reads_log |= entry.kind == 0;
+    apply->bytes += entry.kind == 0 ? 0 : tail_entry_bytes(&(struct tail_entry){.payload = entry.payload});
     run->count++;
-    return entry;
+}
+
+static struct disk_apply *apply_of(struct node *node, slot_id slot)
+{
+    const struct group *group = node_group(node, slot);
+    return disk_is_parked(group) && !MUTANT(parked_is_overtaken) ? disk_parked(group) : &node->disk->filling->apply;
+}
+
+struct disk_run *disk_add_run(struct node *node, slot_id slot)
+{
+    return add_run(apply_of(node, slot), slot);
+}
+
+void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry)
+{
+    add_entry(apply_of(node, run->slot), run, entry);
 }
 
 static struct disk_write *disk_filling(struct node *node)
 {
     struct disk_write *write = &node->disk->filling->write;
-    if (write->since_ms == 0) {
+    if (write->since_ms == 0)
         write->since_ms = node->now_ms == 0 ? 1 : node->now_ms;
-    }
     return write;
 }
 
 struct disk_ticket *disk_add_ticket(struct node *node)
 {
     struct disk_write *write = disk_filling(node);
-    write->tickets = alloc_grow(write->tickets, write->tickets_count, &write->tickets_capacity,
-                                sizeof(struct disk_ticket));
+    write->tickets =
+        alloc_grow(write->tickets, write->tickets_count, &write->tickets_capacity, sizeof(struct disk_ticket));
     struct disk_ticket *ticket = &write->tickets[write->tickets_count++];
     *ticket = (struct disk_ticket){0};
     return ticket;
@@ -182,23 +206,26 @@ struct disk_ticket *disk_add_ticket(struct node *node)
 
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to)
 {
+    assert(to > node_group(node, slot)->base.index);
     struct disk_write *write = disk_filling(node);
-    write->compactions = alloc_grow(write->compactions, write->compactions_count,
-                                    &write->compactions_capacity, sizeof(struct disk_compaction));
+    write->compactions = alloc_grow(write->compactions, write->compactions_count, &write->compactions_capacity,
+                                    sizeof(struct disk_compaction));
     write->compactions[write->compactions_count++] = (struct disk_compaction){slot, to};
 }
 
-void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target,
-                        struct store_batch *batch)
+void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch)
 {
+    assert(batch != NULL);
     struct node_disk_job *job = node->disk->filling;
-    job->installed = alloc_grow(job->installed, job->installed_count, &job->installed_capacity,
-                                sizeof(struct disk_installed));
+    job->installed =
+        alloc_grow(job->installed, job->installed_count, &job->installed_capacity, sizeof(struct disk_installed));
     job->installed[job->installed_count++] = (struct disk_installed){slot, target, batch};
 }
 
 void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task)
 {
+    assert(part == NODE_DISK_WRITE || part == NODE_DISK_INSTALL);
+    assert(task->run != NULL && task->done != NULL && task->forget != NULL);
     list_init(&task->link);
     if (part == NODE_DISK_WRITE) {
         (void)disk_filling(node);
@@ -208,7 +235,7 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
     }
 }
 
-void disk_drop_applies(struct group *group)
+static void drop_runs(struct group *group)
 {
     struct disk_apply *apply = &group->node->disk->filling->apply;
     uint32_t kept = 0;
@@ -227,13 +254,18 @@ void disk_drop_applies(struct group *group)
     apply->runs_count = kept;
 }
 
+void disk_drop_applies(struct group *group)
+{
+    drop_runs(group);
+    if (!MUTANT(parked_survives_install))
+        apply_done(group->node, disk_parked(group));
+}
+
 void disk_drop_tasks(struct group *group)
 {
     struct list *tasks = &group->node->disk->filling->install_tasks;
-    struct list *item = tasks->next;
-    while (item != tasks) {
+    LIST_EACH (item, tasks) {
         struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
-        item = item->next;
         if (task->slot == group->slot) {
             list_remove(&task->link);
             task->forget(task);
@@ -272,6 +304,59 @@ bool disk_is_full(const struct node *node)
            node->disk->filling->apply.bytes >= NODE_APPLY_SOFT_BYTES;
 }
 
+/* ---- entries that wait for reads ------------------------------------------------------------- */
+
+struct disk_apply *disk_parked(const struct group *group)
+{
+    return &group->node->disk->parked[group->slot];
+}
+
+bool disk_is_parked(const struct group *group)
+{
+    return disk_parked(group)->runs_count > 0;
+}
+
+/* Moves the entries of the slot's runs: all of them, or only those that wait. */
+static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool is_waiting)
+{
+    for (uint32_t r = 0; r < from->runs_count; r++) {
+        struct disk_run *old = &from->runs[r];
+        uint32_t first = old->first + (is_waiting ? old->count : 0), count = is_waiting ? old->waiting : old->count;
+        if (old->slot != slot || count == 0)
+            continue;
+        struct disk_run *run = add_run(to, slot);
+        run->wants_state = old->wants_state;
+        for (uint32_t i = first; i < first + count; i++) {
+            add_entry(to, run, from->entries[i]);
+            from->entries[i].payload = NULL;
+        }
+    }
+}
+
+void disk_park(struct group *group, struct disk_apply *from)
+{
+    struct disk_apply *parked = disk_parked(group);
+    assert(parked->runs_count == 0);
+    move_runs(from, parked, group->slot, true);
+    move_runs(&group->node->disk->filling->apply, parked, group->slot, false);
+    drop_runs(group);
+    assert(parked->entries[0].index == group->applied + 1);
+    parked->entries[0].parkings += !MUTANT(parked_for_ever);
+    STAT_ADD(group->node, apply_pauses_total, 1);
+}
+
+void disk_resume(struct group *group)
+{
+    move_runs(disk_parked(group), &group->node->disk->filling->apply, group->slot, false);
+    apply_done(group->node, disk_parked(group));
+}
+
+bool disk_uses_msg(const struct node *node)
+{
+    const struct node_disk_job *job = node->disk->flying;
+    return job != NULL && (job->delivered <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
+}
+
 /* ---- handing over ---------------------------------------------------------------------------- */
 
 /* A batch that nothing waits for is synced with the next urgent one, after a second, or when the
@@ -279,15 +364,28 @@ bool disk_is_full(const struct node *node)
 static bool disk_write_is_due(const struct node *node)
 {
     const struct disk_write *write = &node->disk->filling->write;
-    return write->since_ms != 0 &&
-           (write->wants_sync || node->now_ms - write->since_ms >= NODE_LAZY_SYNC_MS ||
-            atomic_load_explicit(&node->draining, memory_order_relaxed));
+    return write->since_ms != 0 && (write->wants_sync || node->now_ms - write->since_ms >= NODE_LAZY_SYNC_MS ||
+                                    atomic_load_explicit(&node->draining, memory_order_relaxed));
+}
+
+/* Returns the first task that may run, or NULL. */
+static struct disk_task *find_free_task(const struct list *tasks)
+{
+    for (struct list *item = tasks->next; item != tasks; item = item->next) {
+        struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
+        const struct list *first = tasks->next;
+        while (!task->is_held && CONTAINER_OF(first, struct disk_task, link)->slot != task->slot)
+            first = first->next;
+        if (!task->is_held && first == item)
+            return task;
+    }
+    return NULL;
 }
 
 static bool is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
-    return disk->filling->apply.runs_count > 0 || !list_is_empty(&disk->filling->install_tasks) ||
+    return disk->filling->apply.runs_count > 0 || find_free_task(&disk->filling->install_tasks) != NULL ||
            disk->care_due || disk_write_is_due(node);
 }
 
@@ -296,31 +394,28 @@ bool disk_is_idle(const struct node *node)
     return node->disk->flying == NULL && !is_due(node);
 }
 
-/* Moves all tasks but the first count of from to the end of to. */
-static void move_tasks(struct list *from, struct list *to, unsigned count)
+/* Moves all tasks of from to the end of to, except `kept`, which may be NULL. */
+static void move_tasks(struct list *from, struct list *to, const struct disk_task *kept)
 {
-    struct list *item = from->next;
-    for (; count > 0 && item != from; count--) {
-        item = item->next;
-    }
-    while (item != from) {
-        struct list *next = item->next;
-        list_remove(item);
-        list_append(to, item);
-        item = next;
+    LIST_EACH (item, from) {
+        if (CONTAINER_OF(item, struct disk_task, link) != kept) {
+            list_remove(item);
+            list_append(to, item);
+        }
     }
 }
 
 void disk_hand_over(struct node *node)
 {
     struct disk *disk = node->disk;
-    if (disk->flying != NULL || node->is_failed || !is_due(node)) {
+    if (disk->flying != NULL || node->is_failed || !is_due(node))
         return;
-    }
     struct node_disk_job *job = disk->filling;
     struct node_disk_job *next = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
-    /* A chunk of an install takes milliseconds, and the writes of all groups wait for it. */
-    move_tasks(&job->install_tasks, &next->install_tasks, NODE_DISK_SINKS_MAX);
+    assert(next->apply.runs_count == 0 && next->installed_count == 0);
+    assert(list_is_empty(&next->install_tasks) && list_is_empty(&next->write_tasks));
+    /* A chunk of an install takes milliseconds, and the writes of all groups wait for it. So a job has one. */
+    move_tasks(&job->install_tasks, &next->install_tasks, find_free_task(&job->install_tasks));
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
     job->has_write = disk_write_is_due(node);
@@ -330,7 +425,7 @@ void disk_hand_over(struct node *node)
         struct disk_write write = job->write;
         job->write = next->write;
         next->write = write;
-        move_tasks(&job->write_tasks, &next->write_tasks, 0);
+        move_tasks(&job->write_tasks, &next->write_tasks, NULL);
     }
     disk->care_due = false;
     job->next = job->delivered = disk_part_from(job, NODE_DISK_INSTALL);
@@ -354,17 +449,15 @@ void disk_report(struct node *node)
     bool is_able = !node->disk->is_slow && !node->was_drained;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        bool may_lead = group->is_alone || is_able;
-        uint32_t free_mb = group->is_alone ? UINT32_MAX : space_free_mb(node);
-        if (group->is_alone && may_lead == group->may_lead && free_mb == group->free_mb) {
+        bool may_lead = group_is_alone(group) || is_able;
+        uint32_t free_mb = group_is_alone(group) ? UINT32_MAX : space_free_mb(node);
+        if (group_is_alone(group) && may_lead == group->may_lead && free_mb == group->free_mb)
             continue;
-        }
         raft_may_lead(group->raft, may_lead, free_mb);
         group->may_lead = may_lead;
         group->free_mb = free_mb;
-        if (group->is_alone) {
+        if (group_is_alone(group))
             group_touch(group);
-        }
         group_dirty(group);
     }
 }
@@ -373,7 +466,7 @@ void disk_overslept(struct node *node, uint64_t ms)
 {
     if (!MUTANT(sleep_is_the_disks)) {
         uint64_t age_ms = node->now_ms - node->disk->flying_since_ms;
-        node->disk->flying_since_ms += ms < age_ms ? ms : age_ms;
+        node->disk->flying_since_ms += MIN(ms, age_ms);
     }
 }
 
@@ -384,19 +477,20 @@ void disk_watch(struct node *node)
         node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
         return;
     }
-    if (MUTANT(no_disk_watch)) {
+    if (MUTANT(no_disk_watch))
         return;
-    }
-    if (age_ms > NODE_DISK_SLOW_MS) {
+    /* Not the time that an entry is parked: many reads delay it on all replicas at once, and then none would lead. */
+    uint64_t read_ms = (uint64_t)background_tick_reads(node) * node->options.tick_ms;
+    bool is_write = age_ms > NODE_DISK_SLOW_MS;
+    if (is_write || (read_ms > NODE_READ_HUNG_MS && !MUTANT(no_read_watch))) {
         node->disk->slow_seen_ms = node->now_ms;
         if (!node->disk->is_slow) {
             node->disk->is_slow = true;
             log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
-                     age_ms);
-            alarm_raise(
-                node, NODE_ALARM_SLOW_DISK,
-                "a write has taken more than %d ms: other nodes lead the slots of this node",
-                NODE_DISK_SLOW_MS);
+                     is_write ? age_ms : read_ms);
+            alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                        "%s has taken more than %d ms: other nodes lead the slots of this node",
+                        is_write ? "a write" : "a read", is_write ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
             disk_report(node);
         }
     } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {

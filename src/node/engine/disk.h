@@ -15,9 +15,12 @@ struct group;
 struct disk_entry {
     raft_index index;
     raft_term term;
-    struct blob *payload; /* owned; NULL with kind 0: the disk thread reads it from the store */
-    uint8_t kind;         /* enum raft_entry_kind; 0: unknown */
-    bool is_wanted;       /* a call waits for result */
+    struct blob *payload;            /* owned; NULL with kind 0: the disk thread reads it from the store */
+    uint8_t kind;                    /* enum raft_entry_kind; 0: unknown */
+    bool is_from_log;                /* the disk thread has read it */
+    bool is_wanted;                  /* a call waits for result */
+    bool was_looked_at;              /* by reads_for_parked */
+    uint8_t parkings;                /* how often it was the first parked entry */
     struct msg_result *result;       /* owned; set by the disk thread */
     struct store_snapshot *snapshot; /* owned; CHECK: the state after it; set by the disk thread */
 };
@@ -30,6 +33,8 @@ struct disk_run {
     /* Owned; set by the disk thread: the entry after the last applied one needs a damaged row.
      * count is then the number of entries before it. */
     char *damage;
+    /* Set by the disk thread: so many entries after those of count are not applied, because one would wait for a table */
+    uint32_t waiting;
     struct row_applied applied; /* state after the last entry; set by the disk thread */
 };
 
@@ -78,6 +83,7 @@ struct disk_write {
 struct disk_task {
     struct list link;
     slot_id slot;
+    bool is_held; /* INSTALL: it does not run yet, nor do later tasks of the slot */
     /* Thread: disk. batch: the batch that is written next (a WRITE task), or NULL. An error ends
      * the node. */
     enum err (*run)(struct disk_task *task, struct store_batch *batch, struct why *why);
@@ -96,7 +102,7 @@ struct node_disk_job {
     bool has_install, has_apply, has_write, has_care;
     uint8_t next;      /* enum node_disk_part: the next part to run. Thread: disk */
     uint8_t delivered; /* enum node_disk_part: the next part to report */
-    bool is_spoilt;    /* a part failed; the parts after it are skipped. Thread: disk */
+    bool has_failed;   /* a part failed; the parts after it are skipped. Thread: disk */
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];
@@ -108,6 +114,7 @@ struct disk {
     struct node_disk_job jobs[2];
     struct node_disk_job *filling;
     struct node_disk_job *flying; /* with the disk thread; NULL: none */
+    struct disk_apply *parked;    /* owned array, by slot: entries that wait for reads */
     uint64_t flying_since_ms, slow_seen_ms;
     bool is_slow, care_due;
 };
@@ -118,13 +125,14 @@ void disk_forget_tasks(struct node *node);
 void disk_free(struct node *node);
 
 /* ---- filling the next job -------------------------------------------------------------------- */
+/* Adds an empty run to the next job, or behind the parked entries of the slot. */
 struct disk_run *disk_add_run(struct node *node, slot_id slot);
-struct disk_entry *disk_add_entry(struct node *node, struct disk_run *run); /* to the last run */
+/* To the last run that was added. Takes the payload. */
+void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry);
 struct disk_ticket *disk_add_ticket(struct node *node);
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to);
 /* Takes batch. The ticket of the install must be added in the same turn. */
-void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target,
-                        struct store_batch *batch);
+void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch);
 /* Runs task in that part of a job: INSTALL, or WRITE, where it adds its rows to the batch. Tasks of
  * one part run in the order they were added. */
 void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task *task);
@@ -140,6 +148,15 @@ void disk_want_care(struct node *node); /* look at the free space soon */
 void disk_move_log(struct node *node, slot_id slot);
 void disk_renew_log(struct node *node);     /* leaves no removed entries in its files */
 bool disk_is_full(const struct node *node); /* take no more updates in this turn */
+
+/* ---- entries that wait for reads (reads.h) --------------------------------------------------- */
+/* Takes the waiting entries of the group from a job that has run, and its later ones from the next job. */
+void disk_park(struct group *group, struct disk_apply *from);
+struct disk_apply *disk_parked(const struct group *group); /* entries are in log order */
+bool disk_is_parked(const struct group *group);
+void disk_resume(struct group *group); /* adds them to the next job */
+/* Whether the disk thread may be using the state machine. Otherwise the loop may, until disk_hand_over. */
+bool disk_uses_msg(const struct node *node);
 
 /* ---- handing over ---------------------------------------------------------------------------- */
 /* Gives the filled job to the disk thread, unless that is busy or nothing is due. */

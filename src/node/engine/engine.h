@@ -12,10 +12,11 @@
 #include "node/engine/counters.h"
 #include "node/engine/group.h"
 #include "node/engine/peers.h"
+#include "node/engine/replica.h"
 #include "sys/thread.h"
 
 struct node {
-    struct node_options options; /* the loop changes those of NODE_TUNED_TABLE; members is owned */
+    struct node_options options; /* the loop changes the RELOAD ones; members is owned */
     struct node_world world;
     struct store *store; /* borrowed */
     struct msg *msg;     /* borrowed */
@@ -47,9 +48,8 @@ struct node {
     atomic_bool draining;    /* node_drain was called: new calls are refused */
     atomic_bool has_damage;  /* some group is_damaged */
     atomic_bool read_failed; /* the disk failed a read */
-    atomic_int shut_out;     /* enum err: see node_shut_out. Written by members/ */
-    atomic_bool
-        is_disputed; /* grow.c: another node may have the right data, so writes are refused */
+    atomic_int rejection;    /* enum err: see node_rejection. Written by members/ */
+    atomic_bool is_disputed; /* grow.c: another node may have the right data, so writes are refused */
     struct stats stats;
 
     /* Owned. Each of these structs is visible only in the file or folder named here. */
@@ -58,6 +58,7 @@ struct node {
     struct space *space;           /* engine/space.c */
     struct cluster_time *time;     /* engine/cluster_time.c */
     struct background *background; /* engine/background.c */
+    struct reads *reads;           /* engine/reads.c */
     struct listener *listener;     /* engine/news.c */
     struct alarms *alarms;         /* engine/alarm.c */
     struct calls *calls;           /* calls/ */
@@ -65,9 +66,12 @@ struct node {
     struct checks *checks;         /* checks/ */
     struct membership *membership; /* members/ */
     struct upkeep *upkeep;         /* upkeep/ */
-    struct jobs *job_table;        /* jobs/. Thread: any, as the next two */
+    struct purge *purge;           /* erasure/, as the next one */
+    struct user_deletions_work *user_deletions;
+    struct jobs *job_table; /* jobs/. Thread: any, as the next two */
     struct backups *backups;
     struct compaction *compaction;
+    atomic_uint_fast64_t history; /* node_history */
 
     /* Only the loop changes these, and it does so under view_lock. */
     struct mutex view_lock;
@@ -75,13 +79,14 @@ struct node {
     uint32_t peers_count;
     node_id removed[NODE_REMOVED_MAX]; /* nodes that were removed from the cluster */
     uint32_t removed_count;
-    uint64_t revision_shown; /* of the table of nodes */
+    uint64_t revision_shown; /* of the member table */
     char identity_shown[NODE_IDENTITY_SIZE];
+    uint32_t replica_count_shown;       /* its replicas of each slot */
     uint32_t level_shown;               /* its feature level */
     char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready; "": see members_notice */
 };
 
-/* Reads an option of NODE_TUNED_TABLE on another thread than the loop. */
+/* Reads a RELOAD option of config/options.h on another thread than the loop. */
 #define TUNED(node, field) __atomic_load_n(&(node)->options.field, __ATOMIC_RELAXED)
 
 static inline uint64_t node_now_us(const struct node *node)
@@ -102,7 +107,7 @@ void node_fail(struct node *node, enum err err, const char *text);
  * any */
 void damage_found(struct node *node, slot_id slot);
 /* Returns OK, or why the cluster does not accept this node: ERR_REMOVED, ERR_NEW_DIRECTORY,
- * ERR_OLD_DIRECTORY. Thread: any */
-enum err node_shut_out(const struct node *node);
+ * ERR_OLD_DIRECTORY; ERR_STARTING while that is not known (members/grow.c). Thread: any */
+enum err node_rejection(const struct node *node);
 
 #endif

@@ -30,9 +30,8 @@ static bool mute_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
 
 static void node_mute(struct node_world *world)
 {
-    if (MUTANT(fail_goes_on)) {
+    if (MUTANT(fail_goes_on))
         return;
-    }
     world->send = mute_send;
     world->send_request = mute_request;
     world->send_response = mute_response;
@@ -52,15 +51,14 @@ void node_fail(struct node *node, enum err err, const char *text)
     }
 }
 
-enum err node_shut_out(const struct node *node)
+enum err node_rejection(const struct node *node)
 {
-    return (enum err)atomic_load_explicit(&node->shut_out, memory_order_relaxed);
+    return (enum err)atomic_load_explicit(&node->rejection, memory_order_relaxed);
 }
 
 void damage_found(struct node *node, slot_id slot)
 {
-    alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a row failed its checksum when it was read",
-                slot);
+    alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a row failed its checksum when it was read", slot);
     if (slot < node->groups_count) {
         atomic_store(&node->groups[slot].is_damaged, true);
         atomic_store(&node->has_damage, true);

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The Raft group of one slot, and what the node keeps for it. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
 
 void group_init(struct group *group, struct node *node, slot_id slot)
 {
-    *group = (struct group){.node = node, .slot = slot, .may_lead = true};
+    *group = (struct group){.node = node, .slot = slot, .may_lead = true, .reliance = RELIANCE_SHARED};
     list_init(&group->dirty);
     list_init(&group->touched);
     list_init(&group->undurable);
@@ -16,36 +18,59 @@ void group_init(struct group *group, struct node *node, slot_id slot)
 
 void group_dirty(struct group *group)
 {
-    if (list_is_empty(&group->dirty) && raft_has_update(group->raft)) {
+    if (list_is_empty(&group->dirty) && raft_has_update(group->raft))
         list_append(&group->node->dirty, &group->dirty);
-    }
+}
+
+/* A leader that fails is given up in its own term, because pre-votes come first. So a term that ends while it has a
+ * leader ends by a handover, or by an election that a majority has already agreed to. */
+void group_note_leader(struct group *group, node_id leader, raft_term term)
+{
+    if (group->leader != 0 && leader != group->leader)
+        group->handover_ms = term > group->term ? group->node->now_ms : 0;
+}
+
+bool group_is_quarantined(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    return status.quarantined;
+}
+
+static bool has_amnesia(const struct raft *raft)
+{
+    struct raft_status status;
+    if (raft_is_fit(raft)) /* this runs for each packet, and raft_status is slower */
+        return false;
+    raft_status(raft, &status);
+    return status.amnesia;
 }
 
 void group_touch(struct group *group)
 {
-    atomic_store_explicit(&group->is_unfit, !raft_is_fit(group->raft), memory_order_release);
-    if (list_is_empty(&group->touched)) {
+    atomic_store_explicit(&group->has_amnesia, has_amnesia(group->raft), memory_order_release);
+    if (list_is_empty(&group->touched))
         list_append(&group->node->touched, &group->touched);
-    }
 }
 
 void group_keep_payload(struct group *group, struct blob *blob)
 {
-    group->payloads = alloc_grow(group->payloads, group->payloads_count, &group->payloads_capacity,
-                                 sizeof(struct blob *));
+    assert(blob != NULL);
+    group->payloads =
+        alloc_grow(group->payloads, group->payloads_count, &group->payloads_capacity, sizeof(struct blob *));
     group->payloads[group->payloads_count++] = blob_ref(blob);
 }
 
 void group_release_payloads(struct group *group)
 {
-    for (uint32_t i = 0; i < group->payloads_count; i++) {
+    for (uint32_t i = 0; i < group->payloads_count; i++)
         blob_unref(group->payloads[i]);
-    }
     group->payloads_count = 0;
 }
 
 void group_hold(struct group *group, const struct raft_packet *packet)
 {
+    assert(packet->wait_seq > group->durable_seq);
     assert(packet->entries == NULL);
     if (group->held_count == NODE_HELD_MAX) {
         STAT_ADD(group->node, packets_dropped_total, 1);
@@ -59,15 +84,14 @@ void group_hold(struct group *group, const struct raft_packet *packet)
 
 void group_add_config_row(struct group *group, raft_index index)
 {
-    group->config_rows = alloc_grow(group->config_rows, group->config_rows_count,
-                                    &group->config_rows_capacity, sizeof(raft_index));
+    group->config_rows =
+        alloc_grow(group->config_rows, group->config_rows_count, &group->config_rows_capacity, sizeof(raft_index));
     group->config_rows[group->config_rows_count++] = index;
 }
 
 void group_done(struct group *group)
 {
-    for (struct list *item = list_first(&group->held); item != NULL;
-         item = list_first(&group->held)) {
+    for (struct list *item = list_first(&group->held); item != NULL; item = list_first(&group->held)) {
         list_remove(item);
         free(CONTAINER_OF(item, struct held, link));
     }
@@ -81,13 +105,20 @@ void group_done(struct group *group)
 
 void group_set_voters(struct group *group, const struct raft_config *config)
 {
-    bool is_only_voter = config->voters_count == 1 && config->voters_old_count == 0 &&
-                         config->voters[0] == group->node->options.id;
-    bool is_alone =
-        is_only_voter && config->learners_count == 0 && config->learners_next_count == 0;
-    atomic_store(&group->is_only_voter, is_only_voter);
-    atomic_store(&group->is_alone, is_alone);
-    /* New learners are not complete; reconfigure.c looks at them each second. */
-    atomic_store(&group->has_only_copy,
-                 is_alone || (is_only_voter && atomic_load(&group->has_only_copy)));
+    bool is_only_voter =
+        config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;
+    if (!is_only_voter)
+        group->reliance = RELIANCE_SHARED;
+    else if (config->learners_count == 0 && config->learners_next_count == 0)
+        group->reliance = RELIANCE_ALONE;
+    else /* new learners are not complete; reconfigure.c looks at them each second */
+        group->reliance = group_has_only_copy(group) ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
+}
+
+const struct raft_progress_status *group_find_progress(const struct raft_status *status, node_id id)
+{
+    for (uint32_t i = 0; i < status->peers_count; i++)
+        if (status->peers[i].peer == id)
+            return &status->peers[i];
+    return NULL;
 }

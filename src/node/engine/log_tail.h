@@ -24,12 +24,10 @@ struct tail {
 
 void tail_done(struct tail *tail);
 /* Takes its own reference to payload. index must be tail->next, unless the tail is empty. */
-void tail_append(struct tail *tail, raft_index index, raft_term term, uint8_t kind,
-                 struct blob *payload);
-const struct tail_entry *tail_find(const struct tail *tail,
-                                   raft_index index);   /* NULL: it is only in the store */
-void tail_truncate(struct tail *tail, raft_index from); /* removes entries >= from */
-void tail_evict(struct tail *tail, raft_index through); /* removes entries <= through */
+void tail_append(struct tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload);
+const struct tail_entry *tail_find(const struct tail *tail, raft_index index); /* NULL: it is only in the store */
+void tail_truncate(struct tail *tail, raft_index from);                        /* removes entries >= from */
+void tail_evict(struct tail *tail, raft_index through);                        /* removes entries <= through */
 uint64_t tail_entry_bytes(const struct tail_entry *entry);
 
 #endif

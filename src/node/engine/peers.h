@@ -21,7 +21,7 @@ struct peer {
     bool knows_time; /* cluster time, which it told as well: */
     int64_t time_ms;
 
-    /* by the table of nodes */
+    /* by the member table */
     uint8_t state; /* enum members_state */
     bool learner;
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];

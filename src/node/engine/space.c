@@ -6,6 +6,9 @@
  *   hard mark  Something else fills the disk. The node removes the ballast, a file that only takes
  *              up space, so that deletes continue. As a follower it accepts no appends.
  *
+ * Compactions stop at the hard mark, so they do not cost the ballast. Without a ballast they stop at
+ * half of it, because only they can free the space of deleted messages.
+ *
  * The space of a removed ballast does not count as free when it is compared with the marks. So
  * removing or restoring the ballast never moves the node across a mark.
  *
@@ -14,6 +17,8 @@
  * full disks, with a delete after them, and may need this follower to commit them. So if nothing
  * commits for NODE_SPACE_WAIT_MS, the follower accepts them, as long as the space of the ballast
  * lasts. A leader that sees a majority below the soft mark proposes no further appends. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
 #include "node/engine/disk.h"
@@ -29,10 +34,17 @@ struct space {
     bool is_owed;      /* the ballast was freed: its space is not for appends */
     bool has_given_up; /* this file system cannot have one */
 
-    bool is_hard, is_eaten; /* as the disk thread last reported (struct space_seen) */
-    atomic_bool is_low;     /* below the soft mark. Thread: any reads */
-    atomic_uint free_mb;    /* as raft_may_lead takes it. Thread: any reads */
+    bool is_hard, is_ballast_used;    /* as the disk thread last reported (struct space_seen) */
+    atomic_bool is_low;               /* below the soft mark. Thread: any reads */
+    atomic_uint_fast64_t table_bytes; /* Thread: any reads */
+    atomic_uint free_mb;              /* as raft_may_lead takes it. Thread: any reads */
 };
+
+static void keep_free(struct node *node, uint64_t hard_bytes)
+{
+    if (!MUTANT(purge_takes_reserve))
+        store_keep_free(node->store, node->space->has_ballast ? hard_bytes : hard_bytes / 2);
+}
 
 void space_new(struct node *node, const struct node_boot *boot)
 {
@@ -40,6 +52,7 @@ void space_new(struct node *node, const struct node_boot *boot)
     node->space->has_ballast = boot->has_ballast;
     node->space->is_owed = boot->owes_ballast;
     atomic_init(&node->space->free_mb, UINT32_MAX);
+    keep_free(node, node->options.disk_hard_free_bytes); /* a job may begin before the first look */
 }
 
 void space_free(struct node *node)
@@ -54,8 +67,13 @@ bool space_is_low(const struct node *node)
 
 bool space_refuses_appends(const struct group *group)
 {
-    return group->role == RAFT_LEADER &&
+    return group->role == RAFT_LEADER && !MUTANT(full_takes_appends) &&
            (space_is_low(group->node) || raft_is_disk_low(group->raft));
+}
+
+uint64_t space_table_bytes(const struct node *node)
+{
+    return atomic_load_explicit(&node->space->table_bytes, memory_order_relaxed);
 }
 
 uint32_t space_free_mb(const struct node *node)
@@ -76,9 +94,8 @@ void space_follow_options(struct node *node, const struct node_options *before)
         now->disk_hard_free_bytes == before->disk_hard_free_bytes) {
         return;
     }
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         raft_set_disk_low(node->groups[i].raft, space_low_mb(now));
-    }
     disk_want_care(node);
 }
 
@@ -93,14 +110,12 @@ void space_explain(const struct group *group, struct why *why)
     struct buf nodes = BUF_INIT;
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (space_is_low(group->node)) {
+    if (space_is_low(group->node))
         list_node(&nodes, status.self, space_free_mb(group->node));
-    }
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (!peer->learner && peer->disk_free_mb != 0 && peer->disk_free_mb < low_mb) {
+        if (!peer->learner && peer->disk_free_mb != 0 && peer->disk_free_mb < low_mb)
             list_node(&nodes, peer->peer, peer->disk_free_mb);
-        }
     }
     (void)why_set(why, ERR_DISK_FULL,
                   "free some disk space, or enlarge the disk: appends need %u MiB of free space "
@@ -117,19 +132,18 @@ static void look_free(struct node *node, struct space_seen *ret)
     store_stats(node->store, &stats);
     uint64_t owed = node->space->is_owed ? node->options.disk_ballast_bytes : 0;
     ret->total_bytes = stats.disk_total_bytes;
+    ret->table_bytes = stats.live_sst_bytes;
     ret->free_bytes = stats.disk_free_bytes;
     ret->spare_bytes = ret->free_bytes > owed ? ret->free_bytes - owed : 0;
 }
 
 static void ballast_free(struct node *node)
 {
-    if (MUTANT(no_ballast)) {
+    if (MUTANT(no_ballast))
         return;
-    }
     struct why why;
     if (node->world.set_ballast(node->world.arg, 0, &why) != OK) {
-        log_every(60000, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s",
-                  LOG_QUOTED(why.text));
+        log_every(60000, LOG_LEVEL_ERROR, "node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
         return;
     }
     node->space->has_ballast = false;
@@ -147,16 +161,15 @@ static void ballast_make(struct node *node)
     } else if (err != ERR_DISK_FULL) {
         node->space->is_owed = false;
         node->space->has_given_up = true;
-        log_warn("node", "cannot create the ballast file, a full disk will stop deletes too",
-                 "detail=%s", LOG_QUOTED(why.text));
+        log_warn("node", "cannot create the ballast file, a full disk will stop deletes too", "detail=%s",
+                 LOG_QUOTED(why.text));
     }
 }
 
 static bool may_make(const struct node *node, const struct space_seen *seen)
 {
     uint64_t cost = node->space->is_owed ? 0 : node->options.disk_ballast_bytes;
-    return !node->space->has_given_up &&
-           seen->spare_bytes >= cost + TUNED(node, disk_soft_free_bytes) &&
+    return !node->space->has_given_up && seen->spare_bytes >= cost + TUNED(node, disk_soft_free_bytes) &&
            seen->free_bytes > node->options.disk_ballast_bytes;
 }
 
@@ -179,9 +192,10 @@ void space_look(struct node *node, struct space_seen *ret)
             look_free(node, ret);
         }
     }
+    keep_free(node, hard_bytes);
     ret->is_soft = ret->spare_bytes < soft_bytes;
     ret->is_hard = ret->spare_bytes < hard_bytes;
-    ret->is_eaten = ret->free_bytes < hard_bytes;
+    ret->is_ballast_used = ret->free_bytes < hard_bytes;
 }
 
 /* ---- what follows: loop ---------------------------------------------------------------------- */
@@ -193,14 +207,12 @@ static node_id find_successor(const struct group *group)
     const struct raft_progress_status *best = NULL;
     struct raft_status status;
     raft_status(group->raft, &status);
-    if (status.transferring || status.config_pending) {
+    if (status.transferring || status.config_pending)
         return 0;
-    }
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (peer->peer != status.self && peer->active && !peer->learner &&
-            peer->state == RAFT_REPLICATE && peer->disk_free_mb > soft_mb &&
-            (best == NULL || peer->match > best->match)) {
+        if (peer->peer != status.self && peer->active && peer->may_lead && peer->state == RAFT_REPLICATE &&
+            peer->disk_free_mb > soft_mb && (best == NULL || peer->match > best->match)) {
             best = peer;
         }
     }
@@ -211,24 +223,19 @@ static node_id find_successor(const struct group *group)
  * over to a member that has. If none has, it stays the leader, for deletes. */
 static void hand_over(struct node *node)
 {
-    if (MUTANT(full_leader_stays)) {
+    if (MUTANT(full_leader_stays))
         return;
-    }
     uint32_t moved = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        node_id to = group->role == RAFT_LEADER && !raft_is_disk_low(group->raft)
-                         ? find_successor(group)
-                         : 0;
+        node_id to = group->role == RAFT_LEADER && !raft_is_disk_low(group->raft) ? find_successor(group) : 0;
         if (to != 0 && raft_transfer(group->raft, to) == OK) {
             group_dirty(group);
             moved++;
         }
     }
-    if (moved > 0) {
-        log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32,
-                 moved);
-    }
+    if (moved > 0)
+        log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
 }
 
 /* Logs each change and raises the alarm. The alarm ends above the soft mark. */
@@ -236,23 +243,20 @@ static void report(struct node *node, const struct space_seen *seen, bool was_so
 {
     if (seen->is_hard && !node->space->is_hard) {
         log_warn("node", "the disk is full, accepting no appends as a follower",
-                 "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, seen->free_bytes,
-                 seen->spare_bytes);
+                 "free_bytes=%" PRIu64 " spare_bytes=%" PRIu64, seen->free_bytes, seen->spare_bytes);
         alarm_raise(node, NODE_ALARM_NOSPACE,
                     "%" PRIu64 " MiB are free, less than the %" PRIu64
                     " MiB of storage.hard_free_bytes: this node refuses appends, also as a "
                     "follower; deletes use the space of the ballast file",
                     seen->spare_bytes >> 20, node->options.disk_hard_free_bytes >> 20);
     } else if (!seen->is_hard && node->space->is_hard) {
-        log_info("node", "the disk is no longer full, accepting appends as a follower",
-                 "free_bytes=%" PRIu64, seen->free_bytes);
+        log_info("node", "the disk is no longer full, accepting appends as a follower", "free_bytes=%" PRIu64,
+                 seen->free_bytes);
     }
     if (seen->is_soft && !was_soft) {
-        log_warn("node", "the disk is nearly full, refusing appends", "free_bytes=%" PRIu64,
-                 seen->free_bytes);
+        log_warn("node", "the disk is nearly full, refusing appends", "free_bytes=%" PRIu64, seen->free_bytes);
     } else if (was_soft && !seen->is_soft) {
-        log_info("node", "the disk has free space again, accepting appends", "free_bytes=%" PRIu64,
-                 seen->free_bytes);
+        log_info("node", "the disk has free space again, accepting appends", "free_bytes=%" PRIu64, seen->free_bytes);
         alarm_end(node, NODE_ALARM_NOSPACE);
     }
     if (seen->is_soft && !seen->is_hard && (!was_soft || node->space->is_hard)) {
@@ -265,18 +269,17 @@ static void report(struct node *node, const struct space_seen *seen, bool was_so
 
 void space_seen(struct node *node, const struct space_seen *seen)
 {
-    bool was_soft =
-        atomic_exchange_explicit(&node->space->is_low, seen->is_soft, memory_order_relaxed);
+    bool was_soft = atomic_exchange_explicit(&node->space->is_low, seen->is_soft, memory_order_relaxed);
     uint64_t free_mb = seen->spare_bytes >> 20;
     free_mb = free_mb > UINT32_MAX ? UINT32_MAX : free_mb == 0 ? 1 : free_mb;
     atomic_store_explicit(&node->space->free_mb, (unsigned)free_mb, memory_order_relaxed);
+    atomic_store_explicit(&node->space->table_bytes, seen->table_bytes, memory_order_relaxed);
     report(node, seen, was_soft);
     node->space->is_hard = seen->is_hard;
-    node->space->is_eaten = seen->is_eaten;
+    node->space->is_ballast_used = seen->is_ballast_used;
     disk_report(node);
-    if (seen->is_soft) {
+    if (seen->is_soft)
         hand_over(node);
-    }
 }
 
 /* ---- a follower without free space: loop ----------------------------------------------------- */
@@ -291,9 +294,8 @@ static bool is_append(const struct raft_entry *entry)
 static bool is_needed(struct group *group, raft_index at)
 {
     uint64_t now_ms = group->node->now_ms;
-    if (group->node->space->is_eaten) {
+    if (group->node->space->is_ballast_used)
         return false;
-    }
     if (group->refused == 0) {
         group->refused = at;
         group->refused_ms = now_ms;
@@ -303,32 +305,25 @@ static bool is_needed(struct group *group, raft_index at)
     return now_ms < group->needed_until_ms;
 }
 
-const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet,
-                                      struct raft_packet *cut)
+const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
 {
-    if (MUTANT(full_follower_acks)) {
+    if (MUTANT(full_follower_acks))
         return packet;
-    }
     if (!group->node->space->is_hard) {
         group->refused = 0;
         return packet;
     }
-    if (packet->kind == RAFT_INSTALL && !group->is_installing) {
+    if (packet->kind == RAFT_INSTALL && group->state != REPLICA_INSTALLING)
         return NULL; /* no space for a copy of the slot; the leader offers it again */
-    }
-    if (group->refused != 0 && packet->commit >= group->refused) {
+    if (group->refused != 0 && packet->commit >= group->refused)
         group->refused = 0; /* it was committed without this replica */
-    }
     uint32_t keep = 0;
-    while (keep < packet->entries_count && !is_append(&packet->entries[keep])) {
+    while (keep < packet->entries_count && !is_append(&packet->entries[keep]))
         keep++;
-    }
-    if (keep == packet->entries_count || is_needed(group, packet->pos.index + 1 + keep)) {
+    if (keep == packet->entries_count || is_needed(group, packet->pos.index + 1 + keep))
         return packet;
-    }
-    if (keep == 0) {
+    if (keep == 0)
         return NULL;
-    }
     *cut = *packet;
     cut->entries_count = keep;
     return cut;

@@ -11,9 +11,10 @@ struct group;
 /* What the disk thread measured. */
 struct space_seen {
     uint64_t total_bytes, free_bytes; /* total 0: a store in memory, which has no size */
+    uint64_t table_bytes;             /* of the database */
     uint64_t spare_bytes;             /* free_bytes without the space of a removed ballast */
     bool is_soft, is_hard;            /* spare_bytes is below the mark */
-    bool is_eaten; /* free_bytes is below the hard mark: the space of the ballast is used up */
+    bool is_ballast_used;             /* free_bytes is below the hard mark: the space of the ballast is used up */
 };
 
 void space_new(struct node *node, const struct node_boot *boot);
@@ -24,7 +25,8 @@ bool space_is_low(const struct node *node);            /* below the soft mark. T
 bool space_refuses_appends(const struct group *group); /* led here; its disks are full */
 /* Says why space_refuses_appends, and what to do. */
 void space_explain(const struct group *group, struct why *why);
-uint32_t space_free_mb(const struct node *node); /* for raft_may_lead: at least 1. Thread: any */
+uint32_t space_free_mb(const struct node *node);           /* for raft_may_lead: at least 1. Thread: any */
+uint64_t space_table_bytes(const struct node *node);       /* as last measured. Thread: any */
 uint32_t space_low_mb(const struct node_options *options); /* the soft mark in MiB, rounded up */
 
 void space_look(struct node *node, struct space_seen *ret); /* Thread: disk */
@@ -32,7 +34,6 @@ void space_seen(struct node *node, const struct space_seen *seen);
 
 /* Limits what this node accepts as a follower to the free space. Returns packet, or a shortened
  * copy in *cut, or NULL if it accepts nothing. */
-const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet,
-                                      struct raft_packet *cut);
+const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut);
 
 #endif

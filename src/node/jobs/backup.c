@@ -6,100 +6,80 @@
  * unverified.
  *
  * A backup contains messages that are deleted later, so it expires. Copies that were interrupted or removed
- * are swept from the disk.
+ * are swept from the disk. Only that thread uses the backup volume, which may hang; all others use the catalog.
  *
- * When a delete asks for an immediate purge, a new backup replaces all older ones (backups_replace). Messages never
- * change, so the new one has everything that the older ones had, except for what was deleted. */
+ * Deletes never change or remove a backup. An administrator can ask that a new backup replaces all others of this
+ * node. They are removed only after the new one is verified. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "node/jobs/backup.h"
+#include "node/jobs/catalog.h"
 #include "node/jobs/jobs.h"
 
 #include "base/alloc.h"
+#include "certificate/certificate.h"
 #include "node/engine/background.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
+#include "node/engine/overdue.h"
+#include "node/engine/rates.h"
 #include "node/engine/space.h"
+#include "node/erasure/erasure.h"
 #include "store/backup.h"
+#include "sys/file.h"
 #include "sys/log.h"
 
 enum backup_work { WORK_MAKE, WORK_VERIFY, WORK_SWEEP };
 
 struct backups {
-    char *dir; /* owned; NULL: the store is in memory */
-    struct mutex lock;
-    char busy[NODE_BACKUP_ID_BYTES]; /* under lock: being made or verified; "": none */
-    char wanted[WORK_SWEEP][NODE_BACKUP_ID_BYTES]; /* under lock: of the queued job, by work */
+    struct catalog catalog;                        /* its lock is also that of the next three fields */
+    char busy[NODE_BACKUP_ID_BYTES];               /* being made or verified; "": none */
+    char wanted[WORK_SWEEP][NODE_BACKUP_ID_BYTES]; /* of the queued job, by work */
+    bool wants_replace;                            /* of the queued job that makes a backup */
     atomic_bool is_wanted;                         /* a job may be queued */
     atomic_bool must_end;
-    atomic_bool has_removed;          /* a backup was removed, its files are not deleted yet */
-    struct mutex looking;             /* held while the directory is read, before lock */
-    struct backup_list known;         /* under lock: the directory when it was last read */
-    bool is_known;                    /* under lock: it was read */
-    atomic_uint_fast64_t replaced_ms; /* backups from before this time are removed; 0: none */
+    atomic_bool wants_sweep;
 
     bool is_busy; /* the background thread owns the fields after sweep_due_ms */
     uint64_t sweep_due_ms;
 
     struct node_background_job job;
-    uint8_t work; /* enum backup_work */
+    uint8_t work;     /* enum backup_work */
+    bool replaces;    /* WORK_MAKE: the new backup replaces all others */
+    uint64_t *purged; /* WORK_MAKE: owned; as in a record of the catalog, before the copy begins */
+    uint64_t *logged; /* likewise: the last log index of the slot; UINT64_MAX: the files may have rows of later ones */
     char id[NODE_BACKUP_ID_BYTES], job_id[NODE_JOB_ID_BYTES];
-    uint64_t began_us;
     enum err err;
     struct why why;
 };
 
 static const enum node_job_kind kinds[WORK_SWEEP] = {NODE_JOB_BACKUP, NODE_JOB_VERIFY};
 
-struct backups *backups_new(const struct node_options *options)
+struct backups *backups_new(const struct node_options *options, struct store *store)
 {
     struct backups *backups = alloc_zero(sizeof(*backups));
-    mutex_init(&backups->lock);
-    mutex_init(&backups->looking);
-    if (options->backup_dir != NULL && options->backup_dir[0] != '\0') {
-        backups->dir = alloc_string(options->backup_dir);
-    } else if (options->data_dir != NULL) {
-        struct buf path = BUF_INIT;
-        buf_printf(&path, "%s/backups", options->data_dir);
-        backups->dir = alloc_string(buf_string(&path));
-        buf_done(&path);
-    }
+    catalog_init(&backups->catalog, store, options->data_dir, options->backup_dir);
+    backups->purged = alloc_array(store_identity(store)->slot_count, sizeof(*backups->purged));
+    backups->logged = alloc_array(store_identity(store)->slot_count, sizeof(*backups->logged));
     return backups;
+}
+
+enum err backups_boot(struct node *node, struct why *why)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    return catalog->dir == NULL ? OK : catalog_load(catalog, why); /* a simulated node has no directory */
 }
 
 void backups_free(struct backups *backups)
 {
-    if (backups == NULL) {
+    if (backups == NULL)
         return;
-    }
-    backup_list_done(&backups->known);
-    mutex_done(&backups->looking);
-    mutex_done(&backups->lock);
-    free(backups->dir);
+    catalog_done(&backups->catalog);
+    free(backups->purged);
+    free(backups->logged);
     free(backups);
-}
-
-static void set_busy(struct backups *backups, const char *id)
-{
-    mutex_lock(&backups->lock);
-    (void)snprintf(backups->busy, sizeof(backups->busy), "%s", id);
-    mutex_unlock(&backups->lock);
-}
-
-/* Reads which backups there are. Thread: any but the loop. */
-static enum err look(struct backups *backups, struct why *why)
-{
-    struct backup_list list;
-    mutex_lock(&backups->looking);
-    enum err err = backup_list(backups->dir, &list, why);
-    if (err == OK) {
-        mutex_lock(&backups->lock);
-        struct backup_list before = backups->known;
-        backups->known = list;
-        backups->is_known = true;
-        mutex_unlock(&backups->lock);
-        backup_list_done(&before);
-    }
-    mutex_unlock(&backups->looking);
-    return err;
 }
 
 /* ---- verify: background thread --------------------------------------------------------------- */
@@ -107,7 +87,8 @@ static enum err look(struct backups *backups, struct why *why)
 struct reading {
     struct node *node;
     struct backup_manifest *manifest;
-    uint64_t bytes, slot_bytes; /* read so far: of all slots, of this slot */
+    uint64_t slot_bytes; /* read so far of this slot */
+    struct pace pace;
     bool is_cancelled;
 };
 
@@ -118,24 +99,15 @@ static bool is_cancelled(const struct node *node)
     return atomic_load(&backups->must_end) || jobs_is_cancelled(node->job_table, backups->job_id);
 }
 
-/* Waits so that at most check_bytes_per_s are read. Returns false if reading must end. */
+/* Waits so that the rate is that of a daily check. Returns false if reading must end. */
 static bool pace(uint64_t bytes, void *arg)
 {
     struct reading *reading = arg;
     struct node *node = reading->node;
-    reading->bytes += bytes - reading->slot_bytes;
+    pace_add(node, &reading->pace, bytes - reading->slot_bytes, rate_for_check(reading->manifest->bytes, 0));
     reading->slot_bytes = bytes;
-    uint64_t rate = TUNED(node, check_bytes_per_s);
-    while (!is_cancelled(node) && rate != 0) {
-        uint64_t due_us = node->backups->began_us + reading->bytes * 1000000 / rate;
-        uint64_t now_us = node_now_us(node);
-        if (now_us >= due_us) {
-            break;
-        }
-        uint64_t left_us = due_us - now_us;
-        node->world.pause_us(node->world.arg,
-                             left_us < NODE_CHECK_PAUSE_US ? left_us : NODE_CHECK_PAUSE_US);
-    }
+    while (!is_cancelled(node) && pace_wait(node, &reading->pace))
+        continue;
     reading->is_cancelled = is_cancelled(node);
     return !reading->is_cancelled;
 }
@@ -146,26 +118,21 @@ static bool applied_is_equal(const struct row_applied *a, const struct row_appli
 }
 
 /* Returns what is wrong with a slot of the copy, or NULL. */
-static const char *find_fault(struct reading *reading, struct store *copy, struct msg *msg,
-                              uint32_t slot, struct msg_check *found, struct why *why)
+static const char *find_fault(struct reading *reading, struct store *copy, struct msg *msg, uint32_t slot,
+                              struct msg_check *found, struct why *why)
 {
     struct row_applied applied;
     const struct backup_slot *said = &reading->manifest->slots[slot];
-    if (store_get_applied(copy, NULL, slot, &applied) != OK ||
-        !applied_is_equal(&applied, &said->applied)) {
+    if (store_get_applied(copy, NULL, slot, &applied) != OK || !applied_is_equal(&applied, &said->applied))
         return "its state is not the one in the manifest";
-    }
-    if (said->state == BACKUP_SLOT_INCOMPLETE) {
+    if (said->state == BACKUP_SLOT_INCOMPLETE)
         return NULL; /* it has no digest to compare with */
-    }
     reading->slot_bytes = 0;
-    if (msg_recompute_paced(msg, slot, NULL, pace, reading, found, why) != OK) {
+    if (msg_recompute_paced(msg, slot, NULL, pace, reading, found, why) != OK)
         return why->text;
-    }
-    if (!hash128_is_equal(found->recomputed, said->applied.digest)) {
+    if (!hash128_is_equal(found->recomputed, said->applied.digest))
         return "its rows do not match its digest";
-    }
-    return found->counts_fit ? NULL : found->misfit;
+    return found->is_consistent ? NULL : found->inconsistency;
 }
 
 static void report_slot(struct node *node, uint32_t slot, const char *result, const char *reason)
@@ -178,15 +145,14 @@ static void report_slot(struct node *node, uint32_t slot, const char *result, co
 
 static void note_damage(struct backup_manifest *manifest, uint32_t slot, const char *text)
 {
-    if (manifest->damage[0] == '\0') {
+    if (manifest->damage[0] == '\0')
         (void)snprintf(manifest->damage, sizeof(manifest->damage), "slot %u: %.160s", slot, text);
-    }
 }
 
 static void read_slots(struct reading *reading, struct store *copy)
 {
     const struct msg_options options = {
-        .store = copy, .slot_count = store_identity(copy)->slot_count, .cache_channels = 1};
+        .store = copy, .slot_count = store_identity(copy)->slot_count, .memory_bytes = 1};
     struct msg *msg = msg_new(&options);
     struct backup_manifest *manifest = reading->manifest;
     for (uint32_t i = 0; i < manifest->identity.slot_count && !reading->is_cancelled; i++) {
@@ -194,17 +160,14 @@ static void read_slots(struct reading *reading, struct store *copy)
         struct why why = {0};
         const char *fault = find_fault(reading, copy, msg, i, &found, &why);
         reading->is_cancelled |= is_cancelled(reading->node);
-        if (reading->is_cancelled) {
+        if (reading->is_cancelled)
             break;
-        }
         if (fault != NULL) {
             report_slot(reading->node, i, "damaged", fault);
             note_damage(manifest, i, fault);
         } else if (manifest->slots[i].state == BACKUP_SLOT_INCOMPLETE) {
-            report_slot(reading->node, i, "incomplete",
-                        "an install was in progress, or the replica was quarantined");
-            note_damage(manifest, i,
-                        "incomplete: an install was in progress, or it was quarantined");
+            report_slot(reading->node, i, "incomplete", "an install was in progress, or the replica was quarantined");
+            note_damage(manifest, i, "incomplete: an install was in progress, or it was quarantined");
         } else {
             bool has_moved = manifest->slots[i].state == BACKUP_SLOT_MOVED;
             report_slot(reading->node, i, "ok", has_moved ? "the slot moved to other nodes" : "");
@@ -214,145 +177,203 @@ static void read_slots(struct reading *reading, struct store *copy)
 }
 
 /* Reads the whole copy and writes the result to its manifest. */
-static enum err verify(struct node *node, struct backup_manifest *manifest, const char *path,
-                       struct why *why)
+static enum err verify(struct node *node, struct backup_manifest *manifest, const char *dir, struct why *why)
 {
-    struct backups *backups = node->backups;
+    struct buf path = BUF_INIT;
     struct reading reading = {.node = node, .manifest = manifest};
     struct store *copy = NULL;
     struct why own = {0};
-    backups->began_us = node_now_us(node);
     manifest->damage[0] = '\0';
-    enum err err = backup_open(path, &copy, &own);
-    if (err == OK) {
+    buf_printf(&path, "%s/%s", dir, manifest->id);
+    enum err err = backup_open(buf_string(&path), &copy, &own);
+    buf_done(&path);
+    if (err == OK)
         read_slots(&reading, copy);
-    } else {
-        (void)snprintf(manifest->damage, sizeof(manifest->damage), "cannot open it: %.160s",
-                       own.text);
-    }
+    else
+        (void)snprintf(manifest->damage, sizeof(manifest->damage), "cannot open it: %.160s", own.text);
     store_close(copy);
     if (reading.is_cancelled) {
-        return why_set(why, ERR_CONFLICT,
-                       "the verification of backup '%s' was interrupted: verify it again",
+        return why_set(why, ERR_CONFLICT, "the verification of backup '%s' was interrupted: verify it again",
                        manifest->id);
     }
     manifest->verified_ms = node_time_ms(node);
-    err = backup_write_manifest(backups->dir, manifest, why);
-    if (err == OK && manifest->damage[0] != '\0') {
-        err = why_set(why, ERR_CORRUPT, "backup '%s' is damaged: %.120s", manifest->id,
-                      manifest->damage);
-    }
+    err = backup_write_manifest(dir, manifest, why);
+    if (err == OK && manifest->damage[0] != '\0')
+        err = why_set(why, ERR_CORRUPT, "backup '%s' is damaged: %.120s", manifest->id, manifest->damage);
     return err;
-}
-
-static char *path_of(const struct backups *backups, const char *id)
-{
-    struct buf path = BUF_INIT;
-    buf_printf(&path, "%s/%s", backups->dir, id);
-    char *ret = alloc_string(buf_string(&path));
-    buf_done(&path);
-    return ret;
 }
 
 /* ---- expire: background thread --------------------------------------------------------------- */
 
-static bool is_expired(const struct node *node, const struct backup_manifest *manifest)
+/* age_ms 0: never. */
+static bool is_older(const struct node *node, const struct catalog_record *record, uint64_t age_ms)
 {
-    uint64_t expire_ms = TUNED(node, backup_expire_ms);
-    return expire_ms != 0 && manifest->created_ms != 0 &&
-           manifest->created_ms < node_ago_ms(node, expire_ms);
+    return age_ms != 0 && record->created_ms != 0 && record->created_ms < node_ago_ms(node, age_ms);
 }
 
-static bool is_intact(const struct backup_manifest *manifest)
+static bool is_expired(const struct node *node, const struct catalog_record *record)
 {
-    return manifest->verified_ms != 0 && manifest->damage[0] == '\0';
+    return is_older(node, record, TUNED(node, backup_expire_ms));
 }
 
-static void remove_old(struct node *node, const struct backup_manifest *manifest, const char *cause)
+/* Whether its files may still exist, here or where it was downloaded to. */
+static bool may_exist(const struct node *node, const struct catalog_record *record)
 {
-    struct why why = {0};
-    if (backup_remove(node->backups->dir, manifest->id, &why) == OK) {
-        log_info("node", "backup removed", "backup=%s cause=%s", manifest->id, cause);
-    } else {
-        log_warn("node", "cannot remove a backup", "backup=%s detail=%s", manifest->id,
-                 LOG_QUOTED(why.text));
-    }
+    return record->state < CATALOG_GONE || (record->state == CATALOG_INHERITED && !is_expired(node, record)) ||
+           (record->is_downloaded && !is_older(node, record, record->download_expire_ms));
 }
 
-/* Whether it is from before the time, and the list has an intact one since then. */
-static bool is_replaced(const struct backup_manifest *manifest, uint64_t replaced_ms,
-                        const struct backup_list *list)
+static bool is_removable(const struct catalog_record *record)
 {
-    bool has_newer = false;
-    for (uint32_t i = 0; i < list->count; i++) {
-        has_newer |= is_intact(&list->items[i]) && list->items[i].created_ms >= replaced_ms;
-    }
-    return manifest->created_ms < replaced_ms && has_newer;
+    return record->state == CATALOG_KEPT && !record->is_missing && !record->is_unreadable;
 }
 
-/* Removes expired and replaced backups, and the oldest intact ones if there are more than backup_keep. */
-static enum err prune(struct node *node, struct why *why)
+static bool is_intact(const struct catalog_record *record)
 {
-    struct backup_list list;
-    uint64_t replaced_ms = atomic_load(&node->backups->replaced_ms);
-    enum err err = backup_list(node->backups->dir, &list, why);
-    if (err != OK) {
-        return err;
-    }
+    return is_removable(record) && record->verified_ms != 0 && record->damage[0] == '\0';
+}
+
+static void mark_removed(struct node *node, struct catalog_record *record)
+{
+    record->state = CATALOG_REMOVED;
+    record->removed_ms = node_time_ms(node);
+}
+
+/* Marks expired backups as removed, and the oldest intact ones if there are more than backup_keep. successor: a
+ * verified backup that replaces all others, or NULL. */
+static void choose_old(struct node *node, const char *successor)
+{
+    struct catalog *catalog = &node->backups->catalog;
     uint64_t intact = 0, keep = TUNED(node, backup_keep);
-    for (uint32_t i = 0; i < list.count; i++) {
-        intact += is_intact(&list.items[i]) && !is_expired(node, &list.items[i]) &&
-                  !is_replaced(&list.items[i], replaced_ms, &list);
+    for (uint32_t i = catalog->count; i-- > 0;) {
+        struct catalog_record *record = &catalog->records[i];
+        const char *cause = NULL;
+        mutex_lock(&catalog->lock);
+        if (successor != NULL)
+            cause = strcmp(record->id, successor) != 0 ? "replaced" : NULL;
+        else if (is_expired(node, record))
+            cause = "expired";
+        else if (is_intact(record) && ++intact > keep && keep != 0)
+            cause = "more_than_kept";
+        bool removes = cause != NULL && is_removable(record);
+        if (removes)
+            mark_removed(node, record);
+        mutex_unlock(&catalog->lock);
+        if (removes)
+            log_info("node", "backup removed", "backup=%s cause=%s", record->id, cause);
     }
-    for (uint32_t i = 0; i < list.count; i++) {
-        if (is_expired(node, &list.items[i])) {
-            remove_old(node, &list.items[i], "expired");
-        } else if (is_replaced(&list.items[i], replaced_ms, &list)) {
-            remove_old(node, &list.items[i], "has_deleted_messages");
-        } else if (keep != 0 && intact > keep && is_intact(&list.items[i])) {
-            remove_old(node, &list.items[i], "more_than_kept");
-            intact--;
-        }
+}
+
+/* Brings the catalog up to date, and removes old backups. With a successor, it is an error if another backup stays. */
+static enum err prune(struct node *node, const char *successor, struct why *why)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    catalog_look(catalog, node_time_ms(node));
+    choose_old(node, successor);
+    enum err err = catalog_save(catalog, why); /* else a crash would turn removed backups into missing ones */
+    if (err != OK && err != ERR_DISK_FULL)     /* the sweep frees space */
+        return err;
+    catalog_sweep(catalog);
+    uint32_t local = 0;
+    mutex_lock(&catalog->lock);
+    for (uint32_t i = catalog->count; i-- > 0;) {
+        local += catalog->records[i].state < CATALOG_GONE;
+        if (!may_exist(node, &catalog->records[i]))
+            catalog_drop(catalog, i);
     }
-    backup_list_done(&list);
-    return backup_sweep(node->backups->dir, why);
+    mutex_unlock(&catalog->lock);
+    err = catalog_save(catalog, why);
+    if (err == OK && successor != NULL && local > 1) {
+        return why_set(why, ERR_CONFLICT, "%u older backups remain: see the list of backups, and the log of the node",
+                       local - 1);
+    }
+    return err;
 }
 
 /* ---- the jobs: background thread ------------------------------------------------------------- */
 
+/* An entry that the copy has not applied has left no mark yet. In doubt: true. */
+static bool has_unapplied_retry(struct node *node, uint32_t slot, const struct backup_slot *copy)
+{
+    struct store_value value;
+    bool ret = false;
+    store_value_init(&value);
+    for (uint64_t i = copy->applied.index + 1; !ret && i <= copy->log_index; i++) {
+        struct raftlog_entry entry;
+        ret = store_get_entry(node->store, slot, i, &value, &entry) != OK ||
+              (i == copy->log_index && entry.term != copy->log_term) || /* they were replaced meanwhile */
+              (entry.kind == RAFT_ENTRY_DATA && msg_has_retry(node->msg, slot, entry.payload));
+    }
+    store_value_done(&value);
+    return ret;
+}
+
+bool backups_copy_has_retry(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged)
+{
+    struct row_mark mark;
+    return has_unapplied_retry(node, slot, copy) ||
+           store_get_mark(node->store, slot, STORE_SLOT_RETRIED, &mark) != OK || mark.log_index > purged;
+}
+
+/* Until this call the record has zeros, also after a crash: the copy may have anything, for example a retry. */
+static void set_purged(struct node *node, struct catalog_record *record, const struct backup_manifest *made)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct backup_slot *slot = &made->slots[i];
+        uint64_t before = node->backups->purged[i];
+        bool is_empty = slot->applied.index == 0 && slot->state != BACKUP_SLOT_INCOMPLETE;
+        bool went_back = slot->applied.index < before; /* an install of an older state */
+        record->purged[i] = (before == UINT64_MAX ? is_empty : !went_back) ? before : 0;
+        uint64_t logged = node->backups->logged[i];
+        bool is_known = slot->state == BACKUP_SLOT_WHOLE && logged != UINT64_MAX;
+        record->lacks_from[i] = is_known ? MAX(logged, slot->log_index) + 1 : 0;
+    }
+}
+
 static enum err make(struct node *node, struct why *why)
 {
     struct backups *backups = node->backups;
+    struct catalog *catalog = &backups->catalog;
     struct backup_manifest manifest = {0};
-    enum err err =
-        backup_make(node->store, backups->dir, backups->id, node_time_ms(node), &manifest, why);
-    if (err != OK) {
-        struct why swept = {0};
-        if (backup_sweep(backups->dir, &swept) != OK) {
-            log_warn("node", "cannot remove the files of an interrupted backup", "detail=%s",
-                     LOG_QUOTED(swept.text));
-        }
+    enum err err = file_make_dirs(catalog->dir, 0700, why);
+    if (err != OK)
         return err;
-    }
+    catalog_sweep(catalog); /* a removed backup may have had the name */
+    mutex_lock(&catalog->lock);
+    struct catalog_record *record = catalog_add(catalog, backups->id, node_time_ms(node));
+    mutex_unlock(&catalog->lock);
+    err = catalog_save(catalog, why); /* from now on, certificates list it */
+    if (err == OK)
+        err = backup_make(node->store, catalog->dir, backups->id, record->created_ms, &manifest, why);
+    if (err != OK)
+        return err;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (backups_copy_has_retry(node, i, &manifest.slots[i], backups->purged[i]))
+            backups->purged[i] = 0;
+    mutex_lock(&catalog->lock);
+    set_purged(node, record, &manifest);
+    mutex_unlock(&catalog->lock);
+    catalog_look(catalog, node_time_ms(node));
     jobs_report(node->job_table, backups->job_id, 1);
-    char *path = path_of(backups, backups->id);
-    err = verify(node, &manifest, path, why);
-    free(path);
+    err = verify(node, &manifest, catalog->dir, why);
     backup_manifest_done(&manifest);
-    return err == OK ? prune(node, why) : err;
+    return err;
 }
 
 static enum err verify_again(struct node *node, struct why *why)
 {
     struct backups *backups = node->backups;
+    struct catalog *catalog = &backups->catalog;
     struct backup_manifest manifest = {0};
-    char *path = path_of(backups, backups->id);
-    enum err err = backup_read_manifest(path, &manifest, why);
-    if (err == OK) {
-        err = verify(node, &manifest, path, why);
-    }
+    mutex_lock(&catalog->lock);
+    const struct catalog_record *record = catalog_find(catalog, bytes_of_string(backups->id));
+    mutex_unlock(&catalog->lock);
+    if (record == NULL)
+        return why_set(why, ERR_NOT_FOUND, "backup '%s' was removed", backups->id);
+    enum err err = backup_read_own(record->dir, backups->id, store_identity(node->store), &manifest, why);
+    if (err == OK)
+        err = verify(node, &manifest, record->dir, why);
     backup_manifest_done(&manifest);
-    free(path);
     return err;
 }
 
@@ -360,21 +381,16 @@ static void work(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct backups *backups = node->backups;
-    backups->why = (struct why){0};
-    switch ((enum backup_work)backups->work) {
-    case WORK_MAKE:
-        backups->err = make(node, &backups->why);
-        break;
-    case WORK_VERIFY:
-        backups->err = verify_again(node, &backups->why);
-        break;
-    case WORK_SWEEP:
-        backups->err = prune(node, &backups->why);
-        break;
-    }
     struct why why = {0};
-    if (look(backups, &why) != OK) {
-        log_warn("node", "cannot list the backups", "detail=%s", LOG_QUOTED(why.text));
+    backups->why = (struct why){0};
+    backups->err = backups->work == WORK_MAKE     ? make(node, &backups->why)
+                   : backups->work == WORK_VERIFY ? verify_again(node, &backups->why)
+                                                  : OK;
+    bool replaces = backups->work == WORK_MAKE && backups->replaces && backups->err == OK;
+    enum err err = prune(node, replaces ? backups->id : NULL, &why);
+    if (backups->err == OK) {
+        backups->err = err;
+        backups->why = why;
     }
 }
 
@@ -384,25 +400,25 @@ static void worked(struct node_background_job *job)
 {
     struct node *node = job->node;
     struct backups *backups = node->backups;
+    assert(backups->is_busy);
     backups->is_busy = false;
-    set_busy(backups, "");
-    if (backups->work == WORK_SWEEP && backups->err != OK) {
+    mutex_lock(&backups->catalog.lock);
+    backups->busy[0] = '\0';
+    mutex_unlock(&backups->catalog.lock);
+    if (backups->work == WORK_SWEEP && backups->err != OK)
         log_warn("node", "cannot remove old backups", "detail=%s", LOG_QUOTED(backups->why.text));
-    }
-    if (backups->work == WORK_SWEEP) {
+    if (backups->work == WORK_SWEEP)
         return;
-    }
     bool is_done = backups->err == OK;
-    if (!is_done && !is_cancelled(node)) {
+    if (!is_done && !is_cancelled(node))
         STAT_ADD(node, backups_failed_total, 1);
-    }
     jobs_end(node->job_table, backups->job_id, is_done ? NODE_JOB_DONE : NODE_JOB_FAILED,
              is_done ? NULL : backups->why.text, node_time_ms(node));
     if (is_done) {
         log_info("node", "backup verified", "backup=%s job=%s", backups->id, backups->job_id);
     } else {
-        log_warn("node", "backup failed", "backup=%s job=%s code=%s detail=%s", backups->id,
-                 backups->job_id, err_slug(backups->err), LOG_QUOTED(backups->why.text));
+        log_warn("node", "backup failed", "backup=%s job=%s code=%s detail=%s", backups->id, backups->job_id,
+                 err_slug(backups->err), LOG_QUOTED(backups->why.text));
     }
     atomic_store(&backups->is_wanted, true); /* a job of the other kind may be queued */
 }
@@ -415,75 +431,69 @@ static void forgotten(struct node_background_job *job)
 static void submit(struct node *node, enum backup_work what)
 {
     struct backups *backups = node->backups;
+    assert(!backups->is_busy);
     backups->work = (uint8_t)what;
     backups->is_busy = true;
-    backups->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_BACKUP, .run = work, .done = worked, .forget = forgotten};
+    backups->job =
+        (struct node_background_job){.lane = NODE_BACKGROUND_BACKUP, .run = work, .done = worked, .forget = forgotten};
     background_submit(node, &backups->job);
+}
+
+/* As `purged` of a record of the catalog, for a copy that begins after this call. */
+static uint64_t purged_now(const struct group *group)
+{
+    const char *blocked_by;
+    if (!atomic_load(&group->holds) && group->applied == 0 && !purge_has_removed_rows(group))
+        return UINT64_MAX;
+    return purge_get(group, &blocked_by);
 }
 
 void backups_run(struct node *node)
 {
     struct backups *backups = node->backups;
     int64_t slot = -1;
-    if (backups->is_busy || !atomic_exchange(&backups->is_wanted, false)) {
+    bool has_begun = backups->sweep_due_ms != 0; /* the first tick has read the positions of the purge */
+    if (!has_begun || backups->is_busy || !atomic_exchange(&backups->is_wanted, false))
         return;
-    }
     for (unsigned i = 0; i < WORK_SWEEP; i++) {
-        if (!jobs_begin(node->job_table, kinds[i], node_time_ms(node), backups->job_id, &slot)) {
+        if (!jobs_begin(node->job_table, kinds[i], node_time_ms(node), backups->job_id, &slot))
             continue;
-        }
-        mutex_lock(&backups->lock);
+        mutex_lock(&backups->catalog.lock);
         memcpy(backups->id, backups->wanted[i], sizeof(backups->id));
         memcpy(backups->busy, backups->id, sizeof(backups->busy));
-        mutex_unlock(&backups->lock);
+        backups->replaces = backups->wants_replace;
+        mutex_unlock(&backups->catalog.lock);
+        for (uint32_t k = 0; k < node->groups_count; k++) {
+            const struct group *group = &node->groups[k];
+            backups->purged[k] = purged_now(group);
+            backups->logged[k] = purge_has_removed_rows(group) ? UINT64_MAX : MAX(group->last.index, group->applied);
+        }
         jobs_set_subject(node->job_table, backups->job_id, backups->id);
         submit(node, (enum backup_work)i);
         return;
     }
 }
 
+static bool has_expired(struct node *node)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    bool ret = false;
+    mutex_lock(&catalog->lock);
+    for (uint32_t i = 0; i < catalog->count; i++)
+        ret |= is_removable(&catalog->records[i]) && is_expired(node, &catalog->records[i]);
+    mutex_unlock(&catalog->lock);
+    return ret;
+}
+
 void backups_second(struct node *node)
 {
     struct backups *backups = node->backups;
-    if (backups->dir == NULL || backups->is_busy || atomic_load(&backups->must_end)) {
+    if (backups->catalog.dir == NULL || backups->is_busy || atomic_load(&backups->must_end))
         return;
-    }
-    if (!atomic_exchange(&backups->has_removed, false) && node->now_ms < backups->sweep_due_ms) {
+    if (!atomic_exchange(&backups->wants_sweep, false) && node->now_ms < backups->sweep_due_ms && !has_expired(node))
         return;
-    }
     backups->sweep_due_ms = node->now_ms + NODE_BACKUP_SWEEP_MS;
     submit(node, WORK_SWEEP);
-}
-
-bool backups_replace(struct node *node, uint64_t before_ms)
-{
-    struct backups *backups = node->backups;
-    bool has_old = false, has_new = false, is_known;
-    char job[NODE_JOB_ID_BYTES];
-    struct why why = {0};
-    if (backups->dir == NULL) {
-        return true;
-    }
-    mutex_lock(&backups->lock);
-    for (uint32_t i = 0; i < backups->known.count; i++) {
-        const struct backup_manifest *manifest = &backups->known.items[i];
-        has_old |= manifest->created_ms < before_ms;
-        has_new |= manifest->created_ms >= before_ms && is_intact(manifest);
-    }
-    has_old |= backups->known.left_out > 0;
-    is_known = backups->is_known;
-    mutex_unlock(&backups->lock);
-    if (is_known && has_old && has_new) {
-        atomic_store(&backups->replaced_ms, before_ms);
-        atomic_store(&backups->has_removed, true);
-    } else if (is_known && has_old && !backups->is_busy &&
-               node_start_backup(node, BYTES_NONE, job, &why) != OK && why.err != ERR_CONFLICT) {
-        log_every(60000, LOG_LEVEL_WARN, "node",
-                  "cannot replace backups that have deleted messages", "detail=%s",
-                  LOG_QUOTED(why.text));
-    }
-    return is_known && !has_old;
 }
 
 void backups_end(struct node *node)
@@ -495,27 +505,25 @@ void backups_end(struct node *node)
 
 static enum err check_has_files(const struct node *node, struct why *why)
 {
-    return node->backups->dir != NULL
+    return node->backups->catalog.dir != NULL
                ? OK
-               : why_set(why, ERR_NOT_SUPPORTED,
-                         "this node has no data directory, so it has no backups");
+               : why_set(why, ERR_NOT_SUPPORTED, "this node has no data directory, so it has no backups");
 }
 
-static enum err start(struct node *node, enum backup_work what, const char *id, char *ret_job,
+static enum err start(struct node *node, enum backup_work what, const char *id, bool replaces, char *ret_job,
                       struct why *why)
 {
     struct backups *backups = node->backups;
-    if (atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+    if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
-    }
-    mutex_lock(&backups->lock);
-    enum err err = jobs_add(node->job_table, kinds[what], -1, node->groups_count + 1u,
-                            node_time_ms(node), ret_job, why);
-    if (err == OK) {
-        (void)snprintf(backups->wanted[what], NODE_BACKUP_ID_BYTES, "%s",
-                       id[0] != '\0' ? id : ret_job);
-    }
-    mutex_unlock(&backups->lock);
+    mutex_lock(&backups->catalog.lock);
+    enum err err =
+        jobs_add(node->job_table, kinds[what], -1, node->groups_count + 1u, node_time_ms(node), ret_job, why);
+    if (err == OK)
+        (void)snprintf(backups->wanted[what], NODE_BACKUP_ID_BYTES, "%s", id[0] != '\0' ? id : ret_job);
+    if (err == OK && what == WORK_MAKE)
+        backups->wants_replace = replaces;
+    mutex_unlock(&backups->catalog.lock);
     if (err == OK) {
         atomic_store(&backups->is_wanted, true);
         node->world.wake(node->world.arg);
@@ -530,130 +538,190 @@ static void copy_id(struct bytes id, char ret[NODE_BACKUP_ID_BYTES])
     ret[id.len] = '\0';
 }
 
-enum err node_start_backup(struct node *node, struct bytes name, char *ret_job, struct why *why)
+static bool is_listed(struct node *node, struct bytes id)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    mutex_lock(&catalog->lock);
+    bool ret = catalog_find(catalog, id) != NULL;
+    mutex_unlock(&catalog->lock);
+    return ret;
+}
+
+enum err node_start_backup(struct node *node, struct bytes name, bool replaces, char *ret_job, struct why *why)
 {
     char id[NODE_BACKUP_ID_BYTES] = "";
     enum err err = check_has_files(node, why);
-    if (err == OK && name.len > 0) {
+    if (err == OK && name.len > 0)
         err = backup_check_id(name, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     copy_id(name, id);
-    if (id[0] != '\0' && backup_is_there(node->backups->dir, id)) {
+    if (is_listed(node, name))
         return why_set(why, ERR_CONFLICT, "backup '%s' exists already: choose another name", id);
-    }
     if (space_is_low(node)) {
-        return why_set(
-            why, ERR_DISK_FULL,
-            "the disk has %u MiB of free space, less than storage.soft_free_bytes, and a backup "
-            "would keep deleted data on it: free some space",
-            space_free_mb(node));
+        return why_set(why, ERR_DISK_FULL,
+                       "the disk has %u MiB of free space, less than storage.soft_free_bytes, and a backup "
+                       "would keep deleted data on it: free some space",
+                       space_free_mb(node));
     }
-    return start(node, WORK_MAKE, id, ret_job, why);
+    return start(node, WORK_MAKE, id, replaces, ret_job, why);
 }
 
-static enum err find(struct node *node, struct bytes name, char ret[NODE_BACKUP_ID_BYTES],
-                     struct why *why)
+static enum err not_found(const struct node *node, struct bytes id, struct why *why)
 {
-    enum err err = check_has_files(node, why);
-    if (err != OK) {
-        return err;
-    }
-    bool is_name = backup_check_id(name, NULL) == OK;
-    if (is_name) {
-        copy_id(name, ret);
-    }
-    if (!is_name || !backup_is_there(node->backups->dir, ret)) {
-        return why_set(why, ERR_NOT_FOUND,
-                       "node %" PRIu64 " has no backup '%.*s': each node has its own backups",
-                       (uint64_t)node->options.id, (int)(name.len < 64 ? name.len : 64),
-                       name.len == 0 ? "" : (const char *)name.data);
-    }
-    return OK;
+    return why_set(why, ERR_NOT_FOUND, "node %" PRIu64 " has no backup '%.*s': each node has its own backups",
+                   (uint64_t)node->options.id, (int)(MIN(id.len, 64)), id.len == 0 ? "" : (const char *)id.data);
 }
 
 enum err node_start_verify(struct node *node, struct bytes id, char *ret_job, struct why *why)
 {
     char name[NODE_BACKUP_ID_BYTES];
-    enum err err = find(node, id, name, why);
-    return err == OK ? start(node, WORK_VERIFY, name, ret_job, why) : err;
+    if (!is_listed(node, id))
+        return not_found(node, id, why);
+    copy_id(id, name);
+    return start(node, WORK_VERIFY, name, false, ret_job, why);
 }
 
 enum err node_remove_backup(struct node *node, struct bytes id, struct why *why)
 {
     struct backups *backups = node->backups;
     char name[NODE_BACKUP_ID_BYTES];
-    enum err err = find(node, id, name, why);
-    if (err != OK) {
-        return err;
-    }
-    mutex_lock(&backups->lock);
-    if (strcmp(backups->busy, name) == 0) {
+    enum err err = OK;
+    mutex_lock(&backups->catalog.lock);
+    struct catalog_record *record = catalog_find(&backups->catalog, id);
+    if (record == NULL) {
+        err = not_found(node, id, why);
+    } else if (strcmp(backups->busy, record->id) == 0) {
+        err =
+            why_set(why, ERR_CONFLICT, "a job is using backup '%s': cancel the job, or wait for it to end", record->id);
+    } else if (record->is_unreadable) {
         err = why_set(why, ERR_CONFLICT,
-                      "a job is using backup '%s': cancel the job, or wait for it to end", name);
+                      "cannot read the manifest of '%s', so it is unknown who made it: remove the folder yourself",
+                      record->id);
+    } else if (record->is_missing) { /* the administrator answers for the files */
+        record->state = CATALOG_GONE;
     } else {
-        err = backup_remove(backups->dir, name, why);
+        mark_removed(node, record);
     }
-    mutex_unlock(&backups->lock);
-    if (err == OK) {
-        atomic_store(&backups->has_removed, true);
-        log_info("node", "backup removed", "backup=%s cause=asked_for", name);
-    }
-    return err;
+    mutex_unlock(&backups->catalog.lock);
+    if (err != OK)
+        return err;
+    copy_id(id, name);
+    log_info("node", "backup removed", "backup=%s cause=asked_for", name);
+    atomic_store(&backups->wants_sweep, true);
+    err = catalog_save(&backups->catalog, why);
+    return err == ERR_DISK_FULL ? OK : err; /* the sweep frees space, and saves it then */
 }
 
-static void show(const struct node *node, const struct backup_manifest *from, struct arena *arena,
+enum err node_note_download(struct node *node, struct bytes id, struct why *why)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    uint64_t expire_ms = TUNED(node, backup_expire_ms);
+    mutex_lock(&catalog->lock);
+    struct catalog_record *record = catalog_find(catalog, id);
+    if (record != NULL) {
+        uint64_t before_ms = record->is_downloaded ? record->download_expire_ms : expire_ms;
+        record->download_expire_ms = before_ms == 0 || expire_ms == 0 ? 0 : MAX(before_ms, expire_ms);
+        record->is_downloaded = !MUTANT(catalog_forgets_downloads);
+    }
+    mutex_unlock(&catalog->lock);
+    return record == NULL ? not_found(node, id, why) : catalog_save(catalog, why);
+}
+
+/* When the last copy expires; 0: never. */
+static uint64_t expires_ms(const struct node *node, const struct catalog_record *record)
+{
+    uint64_t own_ms = TUNED(node, backup_expire_ms);
+    uint64_t here_ms = record->state == CATALOG_GONE ? record->download_expire_ms : own_ms;
+    uint64_t outside_ms = record->is_downloaded ? record->download_expire_ms : own_ms;
+    return here_ms == 0 || outside_ms == 0 || record->created_ms == 0 ? 0
+                                                                      : record->created_ms + MAX(here_ms, outside_ms);
+}
+
+static void show(const struct node *node, const struct catalog_record *from, struct arena *arena,
                  struct node_backup *ret)
 {
-    uint64_t now_ms = node_time_ms(node), expire_ms = TUNED(node, backup_expire_ms);
-    *ret = (struct node_backup){
-        .state = (uint8_t)(from->damage[0] != '\0'  ? NODE_BACKUP_DAMAGED
-                           : from->verified_ms == 0 ? NODE_BACKUP_UNVERIFIED
-                                                    : NODE_BACKUP_VERIFIED),
-        .node = node->options.id,
-        .incarnation = from->identity.incarnation,
-        .bytes = from->bytes,
-        .created_ms = from->created_ms,
-        .verified_ms = from->verified_ms,
-        .age_ms =
-            now_ms > from->created_ms && from->created_ms != 0 ? now_ms - from->created_ms : 0,
-        .expires_ms = expire_ms != 0 && from->created_ms != 0 ? from->created_ms + expire_ms : 0};
+    const struct store_identity *owner = store_identity(node->store);
+    const char *detail = from->is_missing
+                             ? "its folder is missing: mount the volume, or remove the backup if its files are gone"
+                             : from->damage;
+    uint64_t now_ms = node_time_ms(node);
+    struct buf path = BUF_INIT;
+    buf_printf(&path, "%s/%s", from->dir, from->id);
+    *ret = (struct node_backup){.state = (uint8_t)(detail[0] != '\0'        ? NODE_BACKUP_DAMAGED
+                                                   : from->verified_ms == 0 ? NODE_BACKUP_UNVERIFIED
+                                                                            : NODE_BACKUP_VERIFIED),
+                                .node = node->options.id,
+                                .old_node = from->old_node,
+                                .incarnation = owner->incarnation,
+                                .bytes = from->bytes,
+                                .created_ms = from->created_ms,
+                                .verified_ms = from->verified_ms,
+                                .age_ms =
+                                    now_ms > from->created_ms && from->created_ms != 0 ? now_ms - from->created_ms : 0,
+                                .expires_ms = expires_ms(node, from),
+                                .path = arena_string(arena, buf_bytes(&path))};
     static_assert(sizeof(ret->id) == sizeof(from->id), "names of backups");
     memcpy(ret->id, from->id, sizeof(ret->id));
-    memcpy(ret->cluster_id, from->identity.cluster_id, sizeof(ret->cluster_id));
-    memcpy(ret->detail, from->damage, sizeof(ret->detail));
-    char *path = path_of(node->backups, from->id);
-    ret->path = arena_string(arena, bytes_of_string(path));
-    free(path);
+    memcpy(ret->cluster_id, owner->cluster_id, sizeof(ret->cluster_id));
+    (void)snprintf(ret->detail, sizeof(ret->detail), "%s", detail);
+    buf_done(&path);
 }
 
-void backups_known(struct node *node, struct arena *arena, struct node_backups *ret)
+static bool can_have(const struct node *node, const struct catalog_record *record, const struct certificate_span *spans)
 {
-    struct backups *backups = node->backups;
-    mutex_lock(&backups->lock);
-    const struct backup_list *known = &backups->known;
-    *ret = (struct node_backups){
-        .items = arena_alloc(arena, known->count * sizeof(*ret->items) + 1),
-        .count = known->count,
-        .has_more = known->left_out > 0,
-    };
-    for (uint32_t i = 0; i < known->count; i++) {
-        show(node, &known->items[i], arena, &ret->items[known->count - 1 - i]);
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        bool is_earlier = record->lacks_from[i] != 0 && record->lacks_from[i] <= spans[i].first_index;
+        if (record->purged[i] < spans[i].end_index && !is_earlier)
+            return may_exist(node, record);
     }
-    mutex_unlock(&backups->lock);
+    return false;
 }
 
-enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret,
-                           struct why *why)
+/* deletes: a span for each slot. NULL: the list for administrators. */
+static void collect(struct node *node, const struct certificate_span *deletes, struct arena *arena,
+                    struct node_backups *ret)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    uint32_t max = deletes == NULL ? NODE_BACKUPS_MAX : CERTIFICATE_BACKUPS_MAX;
+    mutex_lock(&catalog->lock);
+    *ret = (struct node_backups){.items = arena_alloc(arena, MIN(catalog->count, max) * sizeof(*ret->items))};
+    for (uint32_t i = catalog->count; i-- > 0;) {
+        const struct catalog_record *record = &catalog->records[i];
+        if (deletes == NULL ? !catalog_is_listed(record) : !can_have(node, record, deletes))
+            continue;
+        if (ret->count < max)
+            show(node, record, arena, &ret->items[ret->count++]);
+        else
+            ret->has_more = true;
+    }
+    mutex_unlock(&catalog->lock);
+}
+
+enum err backups_with_deletes(struct node *node, struct bytes question, struct arena *arena, struct node_backups *ret,
+                              struct why *why)
+{
+    struct certificate_span *deletes = arena_alloc(arena, node->groups_count * sizeof(*deletes));
+    if (!certificate_read_question(question, node->groups_count, deletes))
+        return why_set(why, ERR_BAD_FORMAT, "the question about backups is malformed");
+    collect(node, deletes, arena, ret);
+    return OK;
+}
+
+void backups_append_catalog(struct node *node, struct buf *out)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    mutex_lock(&catalog->lock);
+    catalog_encode(catalog, out);
+    mutex_unlock(&catalog->lock);
+}
+
+enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret, struct why *why)
 {
     enum err err = check_has_files(node, why);
     if (err == OK) {
-        err = look(node->backups, why);
-    }
-    if (err == OK) {
-        backups_known(node, arena, ret);
+        collect(node, NULL, arena, ret);
+        atomic_store(&node->backups->wants_sweep, true); /* the next list shows what has changed on the volume */
     }
     return err;
 }
@@ -661,13 +729,22 @@ enum err node_list_backups(struct node *node, struct arena *arena, struct node_b
 void backups_get_metrics(struct node *node, struct node_metrics *ret)
 {
     struct backups *backups = node->backups;
-    mutex_lock(&backups->lock);
-    for (uint32_t i = 0; i < backups->known.count; i++) {
-        const struct backup_manifest *manifest = &backups->known.items[i];
-        if (is_intact(manifest) && manifest->created_ms / 1000 >= ret->backup_last_s) {
-            ret->backup_last_s = manifest->created_ms / 1000;
-            ret->backup_last_bytes = manifest->bytes;
+    ret->backup_last_s = ret->backup_last_bytes = NODE_UNKNOWN;
+    mutex_lock(&backups->catalog.lock);
+    for (uint32_t i = 0; i < backups->catalog.count; i++) {
+        const struct catalog_record *record = &backups->catalog.records[i];
+        const char *blocked_by = record->is_missing ? "missing" : backups->busy[0] != '\0' ? "backup_job" : "error";
+        if (record->state < CATALOG_GONE && is_expired(node, record)) {
+            uint64_t due_ms = node_ago_ms(node, TUNED(node, backup_expire_ms)) - record->created_ms;
+            overdue_offer(ret, NODE_WORK_BACKUP, -1, (int64_t)due_ms, blocked_by);
+        }
+        if (record->state == CATALOG_REMOVED)
+            overdue_offer(ret, NODE_WORK_BACKUP, -1, (int64_t)(node_ago_ms(node, 0) - record->removed_ms), blocked_by);
+        if (is_intact(record) &&
+            (ret->backup_last_s == NODE_UNKNOWN || record->created_ms / 1000 >= ret->backup_last_s)) {
+            ret->backup_last_s = record->created_ms / 1000;
+            ret->backup_last_bytes = record->bytes;
         }
     }
-    mutex_unlock(&backups->lock);
+    mutex_unlock(&backups->catalog.lock);
 }

@@ -6,18 +6,24 @@
 
 #include "node/node.h"
 
+struct backup_slot;
 struct backups;
+struct store;
 
-struct backups *backups_new(const struct node_options *options);
+struct backups *backups_new(const struct node_options *options, struct store *store);
+/* Reads the catalog. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
+MUST_USE enum err backups_boot(struct node *node, struct why *why);
 void backups_free(struct backups *backups);
 void backups_run(struct node *node);    /* each turn: starts a queued job */
 void backups_second(struct node *node); /* each second: removes expired backups when that is due */
-/* Replaces all backups that were made before this time by a new one. Returns true when none of them is left: call it
- * again until then. */
-bool backups_replace(struct node *node, uint64_t before_ms);
-void backups_end(struct node *node); /* the node stops: ends the running job soon */
-/* The backups as they were when the directory was last read, newest first, in arena. Thread: any */
-void backups_known(struct node *node, struct arena *arena, struct node_backups *ret);
+void backups_end(struct node *node);    /* the node stops: ends the running job soon */
+/* Whether the Raft log of a copy that has ended may have got a deleted message once more after the purge up to the log
+ * index `purged`. In doubt: true. Thread: any */
+bool backups_copy_has_retry(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged);
+/* Answers NODE_JOB_ASK_BACKUPS_WITH; newest first, in arena. Errors: ERR_BAD_FORMAT */
+MUST_USE enum err backups_with_deletes(struct node *node, struct bytes question, struct arena *arena,
+                                       struct node_backups *ret, struct why *why);
+void backups_append_catalog(struct node *node, struct buf *out);       /* answers NODE_JOB_ASK_CATALOG */
 void backups_get_metrics(struct node *node, struct node_metrics *ret); /* Thread: any */
 
 #endif

@@ -2,6 +2,9 @@
 /* RocksDB compacts its tables continuously. A compaction job rewrites all of them, for operators who want
  * the bytes of deleted messages removed now. It compacts one family after the other on a
  * background thread of its own, because one family can take minutes. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "node/jobs/compaction.h"
 #include "node/jobs/jobs.h"
 
@@ -45,9 +48,8 @@ static void family_run(struct node_background_job *work)
     compaction->err = OK;
     if (compaction->at == compaction->first) { /* the first one also rewrites rows of the others */
         compaction->err = store_flush(store, &compaction->why);
-        for (int i = 0; i < STORE_FAMILIES; i++) {
+        for (int i = 0; i < STORE_FAMILIES; i++)
             compaction->before_bytes[i] = store_family_bytes(store, (enum store_family)i);
-        }
     }
     if (compaction->err == OK) {
         compaction->err = store_compact(store, family, &compaction->is_cut_short, &compaction->why);
@@ -81,6 +83,7 @@ static void family_done(struct node_background_job *work)
 {
     struct node *node = work->node;
     struct compaction *compaction = node->compaction;
+    assert(compaction->is_running && compaction->is_busy);
     compaction->is_busy = false;
     if (compaction->err != OK) {
         end(node, NODE_JOB_FAILED, compaction->why.text);
@@ -110,8 +113,7 @@ void compaction_turn(struct node *node)
     struct compaction *compaction = node->compaction;
     int64_t slot;
     if (compaction->is_running || !atomic_exchange(&compaction->is_wanted, false) ||
-        !jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job,
-                    &slot)) {
+        !jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &slot)) {
         return;
     }
     int family = atomic_load(&compaction->wanted);
@@ -119,10 +121,8 @@ void compaction_turn(struct node *node)
     compaction->is_running = true;
     compaction->first = compaction->at = is_all ? 0 : family;
     compaction->end = is_all ? STORE_FAMILIES : family + 1;
-    compaction->work = (struct node_background_job){.lane = NODE_BACKGROUND_COMPACTION,
-                                                    .run = family_run,
-                                                    .done = family_done,
-                                                    .forget = family_forget};
+    compaction->work = (struct node_background_job){
+        .lane = NODE_BACKGROUND_COMPACTION, .run = family_run, .done = family_done, .forget = family_forget};
     log_info("node", "compaction started", "job=%s family=%s", compaction->job,
              is_all ? "all" : store_family_name((enum store_family)family));
     next_family(node);
@@ -137,15 +137,12 @@ static enum err find_family(const char *name, int *ret, struct why *why)
     for (int i = 0; i < STORE_FAMILIES; i++) {
         const char *known = store_family_name((enum store_family)i);
         buf_printf(&names, "%s%s", i > 0 ? ", " : "", known);
-        if (name != NULL && strcmp(known, name) == 0) {
+        if (name != NULL && strcmp(known, name) == 0)
             *ret = i;
-        }
     }
     enum err err = OK;
-    if (*ret < 0) {
-        err = why_set(why, ERR_BAD_PARAMETER, "there is no family '%.40s': %s", name,
-                      buf_string(&names));
-    }
+    if (*ret < 0)
+        err = why_set(why, ERR_BAD_PARAMETER, "there is no family '%.40s': %s", name, buf_string(&names));
     buf_done(&names);
     return err;
 }
@@ -154,14 +151,12 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
 {
     int wanted;
     enum err err = find_family(family, &wanted, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
-    if (atomic_load_explicit(&node->draining, memory_order_relaxed)) {
+    if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_DRAINING, "%s", err_sentence(ERR_DRAINING));
-    }
-    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, -1,
-                   wanted == STORE_FAMILIES ? STORE_FAMILIES : 1, node_time_ms(node), ret_id, why);
+    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, -1, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
+                   node_time_ms(node), ret_id, why);
     if (err == OK) { /* no other compaction job is open, so no other thread sets `wanted` */
         atomic_store(&node->compaction->wanted, wanted);
         atomic_store(&node->compaction->is_wanted, true);

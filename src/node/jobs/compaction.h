@@ -7,8 +7,7 @@ struct node;
 struct compaction;
 
 struct compaction *compaction_new(void);
-void compaction_free(
-    struct compaction *compaction);      /* no family may be with the background thread */
-void compaction_turn(struct node *node); /* each turn: starts a queued job */
+void compaction_free(struct compaction *compaction); /* no family may be with the background thread */
+void compaction_turn(struct node *node);             /* each turn: starts a queued job */
 
 #endif

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/codec.h"
-#include "certificate/certificate.h"
 #include "node/jobs/jobs.h"
 #include "wire/limits.h"
 
@@ -21,9 +20,8 @@ node_id node_job_owner(struct bytes id)
 {
     uint64_t owner = 0;
     size_t at = 0;
-    for (; at < id.len && at < 6 && id.data[at] >= '0' && id.data[at] <= '9'; at++) {
+    for (; at < id.len && at < 6 && id.data[at] >= '0' && id.data[at] <= '9'; at++)
         owner = owner * 10 + (uint64_t)(id.data[at] - '0');
-    }
     bool is_ours = at > 0 && at < id.len && id.data[at] == '-' && owner <= WIRE_NODE_ID_MAX;
     return is_ours ? (node_id)owner : 0;
 }
@@ -31,8 +29,7 @@ node_id node_job_owner(struct bytes id)
 /* ---- responses: each function describes a value for both directions, see base/codec.h -------------- */
 
 /* All items of a job fit into one response: an item takes at most 32 bytes besides its reason. */
-static_assert(NODE_JOB_ITEMS_MAX * (sizeof(((struct node_job_item *)0)->reason) + 32) <
-                  COMMAND_MAX_BYTES + 512 * 1024,
+static_assert(NODE_JOB_ITEMS_MAX * (sizeof(((struct node_job_item *)0)->reason) + 32) < COMMAND_MAX_BYTES + 512 * 1024,
               "a job is sent as one response");
 
 /* NULL and "" are the same. */
@@ -62,16 +59,14 @@ static void job_fields(struct codec *codec, struct node_job *job)
     codec_string(codec, job->id, sizeof(job->id));
     codec_u8(codec, &job->kind, NODE_JOB_KINDS - 1);
     codec_u8(codec, &job->state, NODE_JOB_STATES - 1);
-    CODEC_NUMBERS(codec, (uint64_t *)&job->slot, &job->created_ms, &job->started_ms, &job->ended_ms,
-                  &job->eta_ms);
+    CODEC_NUMBERS(codec, (uint64_t *)&job->slot, &job->created_ms, &job->started_ms, &job->ended_ms, &job->eta_ms);
     codec_u32(codec, &job->progress, NODE_JOB_PROGRESS_MAX);
     codec_string(codec, job->text, sizeof(job->text));
     codec_string(codec, job->subject, sizeof(job->subject));
     codec_u32(codec, &job->items_left_out, UINT32_MAX);
     CODEC_ARRAY(codec, job->items, job->items_count, NODE_JOB_ITEMS_MAX, item_fields);
-    for (uint32_t i = 0; i < job->items_count && job->kind == NODE_JOB_COMPACTION; i++) {
+    for (uint32_t i = 0; i < job->items_count && job->kind == NODE_JOB_COMPACTION; i++)
         codec_check(codec, job->items[i].family != NULL);
-    }
 }
 
 void jobs_encode(struct buf *buf, const struct node_job *job)
@@ -98,14 +93,13 @@ static void backup_fields(struct codec *codec, struct node_backup *backup)
     codec_u8(codec, &backup->state, NODE_BACKUP_DAMAGED);
     codec_string(codec, backup->cluster_id, sizeof(backup->cluster_id));
     codec_u64(codec, &backup->node, WIRE_NODE_ID_MAX);
-    CODEC_NUMBERS(codec, &backup->incarnation, &backup->bytes, &backup->created_ms,
-                  &backup->verified_ms, &backup->age_ms, &backup->expires_ms);
+    CODEC_NUMBERS(codec, &backup->incarnation, &backup->bytes, &backup->created_ms, &backup->verified_ms,
+                  &backup->age_ms, &backup->expires_ms);
     codec_string(codec, backup->detail, sizeof(backup->detail));
     struct bytes path = codec_is_reading(codec) ? BYTES_NONE : bytes_of_string(backup->path);
     codec_block(codec, &path, UINT16_MAX);
-    if (codec_is_reading(codec)) {
+    if (codec_is_reading(codec))
         backup->path = arena_string(codec->arena, path);
-    }
 }
 
 static void backups_fields(struct codec *codec, struct node_backups *backups)
@@ -126,71 +120,4 @@ bool node_backups_answer_decode(struct bytes answer, struct arena *arena, struct
     *ret = (struct node_backups){.count = 0};
     backups_fields(&codec, ret);
     return codec_is_done(&codec);
-}
-
-/* ---- parts of certificates -------------------------------------------------------------------- */
-
-/* A part whose texts have a length. */
-struct attested {
-    struct bytes cluster, build;
-    struct certificate_job job;
-    struct certificate_slot *slots;
-    uint32_t slots_count;
-    struct certificate_part part;
-};
-
-static void slot_fields(struct codec *codec, struct certificate_slot *slot)
-{
-    codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
-    codec_u32(codec, &slot->replicas, UINT8_MAX);
-    CODEC_NUMBERS(codec, &slot->deletes, &slot->messages, &slot->last_index);
-}
-
-static void attested_fields(struct codec *codec, struct attested *attested)
-{
-    struct certificate_job *job = &attested->job;
-    struct certificate_statement *statement = &attested->part.statement;
-    codec_block(codec, &attested->cluster, UINT8_MAX);
-    codec_block(codec, &attested->build, UINT8_MAX);
-    codec_block(codec, &job->id, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &job->operator_name, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &job->reason, COMMAND_TEXT_MAX_BYTES);
-    codec_block(codec, &job->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    codec_u32(codec, &job->channel_types, UINT8_MAX + 1);
-    codec_u32(codec, &job->slots_count, SLOTS_MAX);
-    CODEC_NUMBERS(codec, &job->before_ms, &statement->node, &statement->incarnation,
-                  &statement->purged_ms, &statement->began_ms, &statement->ended_ms);
-    codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));
-    codec_fixed(codec, attested->part.signature, sizeof(attested->part.signature));
-    CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields);
-}
-
-void attested_encode(struct buf *buf, const struct certificate_part *part)
-{
-    const struct certificate_statement *statement = &part->statement;
-    struct attested attested = {.cluster = bytes_of_string(statement->cluster),
-                                .build = bytes_of_string(statement->build),
-                                .job = *statement->job,
-                                .slots = (struct certificate_slot *)statement->slots,
-                                .slots_count = statement->slots_count,
-                                .part = *part};
-    struct codec codec = codec_writer(buf);
-    attested_fields(&codec, &attested);
-}
-
-bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret)
-{
-    struct codec codec = codec_reader(arena_copy(arena, answer), arena);
-    struct attested *attested = arena_zero(arena, sizeof(*attested));
-    attested_fields(&codec, attested);
-    if (!codec_is_done(&codec)) {
-        return false;
-    }
-    *ret = attested->part;
-    ret->statement.cluster = arena_string(arena, attested->cluster);
-    ret->statement.build = arena_string(arena, attested->build);
-    ret->statement.job = &attested->job;
-    ret->statement.slots = attested->slots;
-    ret->statement.slots_count = attested->slots_count;
-    return true;
 }

@@ -5,16 +5,19 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "node/engine/limits.h"
+#include "node/engine/overdue.h"
 #include "sys/thread.h"
 
 struct job {
     struct node_job shown; /* items: owned */
     uint32_t items_capacity;
     uint64_t total, done;
+    uint64_t seen_done, seen_ms; /* `done` has had this value since then (monotonic time); 0: not seen yet */
 };
 
 struct jobs {
@@ -36,12 +39,10 @@ struct jobs *jobs_new(node_id self, uint64_t boot)
 
 void jobs_free(struct jobs *jobs)
 {
-    if (jobs == NULL) {
+    if (jobs == NULL)
         return;
-    }
-    for (uint32_t i = 0; i < jobs->count; i++) {
+    for (uint32_t i = 0; i < jobs->count; i++)
         free(jobs->items[i].shown.items);
-    }
     mutex_done(&jobs->lock);
     free(jobs);
 }
@@ -75,21 +76,17 @@ static bool is_open(const struct job *job)
 
 static struct job *find_open(struct jobs *jobs, enum node_job_kind kind)
 {
-    for (uint32_t i = 0; i < jobs->count; i++) {
-        if (jobs->items[i].shown.kind == kind && is_open(&jobs->items[i])) {
+    for (uint32_t i = 0; i < jobs->count; i++)
+        if (jobs->items[i].shown.kind == kind && is_open(&jobs->items[i]))
             return &jobs->items[i];
-        }
-    }
     return NULL;
 }
 
 static struct job *find(struct jobs *jobs, struct bytes id)
 {
-    for (uint32_t i = 0; i < jobs->count; i++) {
-        if (bytes_is_equal(bytes_of_string(jobs->items[i].shown.id), id)) {
+    for (uint32_t i = 0; i < jobs->count; i++)
+        if (bytes_is_equal(bytes_of_string(jobs->items[i].shown.id), id))
             return &jobs->items[i];
-        }
-    }
     return NULL;
 }
 
@@ -103,14 +100,12 @@ static struct job *find_open_id(struct jobs *jobs, const char *id)
 /* Returns false if all jobs are open. */
 static bool make_room(struct jobs *jobs)
 {
-    if (jobs->count < NODE_JOBS_MAX) {
+    if (jobs->count < NODE_JOBS_MAX)
         return true;
-    }
     for (uint32_t i = 0; i < jobs->count; i++) {
         if (!is_open(&jobs->items[i])) {
             free(jobs->items[i].shown.items);
-            memmove(&jobs->items[i], &jobs->items[i + 1],
-                    (jobs->count - i - 1) * sizeof(struct job));
+            memmove(&jobs->items[i], &jobs->items[i + 1], (jobs->count - i - 1) * sizeof(struct job));
             jobs->count--;
             return true;
         }
@@ -118,35 +113,32 @@ static bool make_room(struct jobs *jobs)
     return false;
 }
 
-enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total,
-                  uint64_t wall_ms, char *ret_id, struct why *why)
+enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total, uint64_t wall_ms,
+                  char *ret_id, struct why *why)
 {
     enum err err = OK;
     mutex_lock(&jobs->lock);
     const struct job *same = find_open(jobs, kind);
     if (same != NULL) {
-        err = why_set(why, ERR_CONFLICT, "job '%s' is of the same kind (%s) and has not ended",
-                      same->shown.id, node_job_kind_slug(kind));
+        err = why_set(why, ERR_CONFLICT, "job '%s' is of the same kind (%s) and has not ended", same->shown.id,
+                      node_job_kind_slug(kind));
     } else if (!make_room(jobs)) {
-        err = why_set(why, ERR_BUSY,
-                      "%d jobs are queued or running: wait for one to end, or cancel it",
-                      NODE_JOBS_MAX);
+        err = why_set(why, ERR_BUSY, "%d jobs are queued or running: wait for one to end, or cancel it", NODE_JOBS_MAX);
     } else {
         struct job *job = &jobs->items[jobs->count++];
         *job = (struct job){.total = total};
         job->shown.kind = kind;
         job->shown.slot = slot;
         job->shown.created_ms = wall_ms;
-        (void)snprintf(job->shown.id, sizeof(job->shown.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64,
-                       (uint64_t)jobs->self, jobs->boot, ++jobs->made);
+        (void)snprintf(job->shown.id, sizeof(job->shown.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
+                       jobs->boot, ++jobs->made);
         memcpy(ret_id, job->shown.id, NODE_JOB_ID_BYTES);
     }
     mutex_unlock(&jobs->lock);
     return err;
 }
 
-bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id,
-                int64_t *ret_slot)
+bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot)
 {
     mutex_lock(&jobs->lock);
     struct job *job = find_open(jobs, kind);
@@ -165,8 +157,22 @@ void jobs_report(struct jobs *jobs, const char *id, uint64_t done)
 {
     mutex_lock(&jobs->lock);
     struct job *job = find_open_id(jobs, id);
-    if (job != NULL && done > job->done && done <= job->total) {
+    if (job != NULL && done > job->done && done <= job->total)
         job->done = done;
+    mutex_unlock(&jobs->lock);
+}
+
+void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret)
+{
+    mutex_lock(&jobs->lock);
+    for (struct job *job = jobs->items; job < jobs->items + jobs->count; job++) {
+        if (!is_open(job))
+            continue;
+        if (job->seen_ms == 0 || job->done != job->seen_done) {
+            job->seen_done = job->done;
+            job->seen_ms = now_ms;
+        }
+        overdue_offer(ret, NODE_WORK_JOB, (int32_t)job->shown.slot, (int64_t)(now_ms - job->seen_ms), "no_progress");
     }
     mutex_unlock(&jobs->lock);
 }
@@ -178,11 +184,8 @@ void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item
     if (job != NULL && job->shown.items_count == NODE_JOB_ITEMS_MAX) {
         job->shown.items_left_out++;
     } else if (job != NULL) {
-        if (job->shown.items_count == job->items_capacity) {
-            job->items_capacity = job->items_capacity == 0 ? 16 : job->items_capacity * 2;
-            job->shown.items =
-                alloc_resize(job->shown.items, job->items_capacity, sizeof(struct node_job_item));
-        }
+        job->shown.items =
+            alloc_grow(job->shown.items, job->shown.items_count, &job->items_capacity, sizeof(struct node_job_item));
         job->shown.items[job->shown.items_count++] = *item;
     }
     mutex_unlock(&jobs->lock);
@@ -192,9 +195,8 @@ void jobs_set_subject(struct jobs *jobs, const char *id, const char *subject)
 {
     mutex_lock(&jobs->lock);
     struct job *job = find_open_id(jobs, id);
-    if (job != NULL) {
+    if (job != NULL)
         (void)snprintf(job->shown.subject, sizeof(job->shown.subject), "%s", subject);
-    }
     mutex_unlock(&jobs->lock);
 }
 
@@ -207,17 +209,15 @@ bool jobs_is_cancelled(struct jobs *jobs, const char *id)
     return ret;
 }
 
-void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text,
-              uint64_t wall_ms)
+void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms)
 {
     mutex_lock(&jobs->lock);
     struct job *job = find_open_id(jobs, id);
     if (job != NULL) {
         job->shown.state = state;
         job->shown.ended_ms = wall_ms;
-        if (text != NULL) {
+        if (text != NULL)
             (void)snprintf(job->shown.text, sizeof(job->shown.text), "%s", text);
-        }
     }
     mutex_unlock(&jobs->lock);
 }
@@ -230,17 +230,14 @@ static void show(const struct job *job, uint64_t wall_ms, struct node_job *ret)
     *ret = job->shown;
     uint64_t parts = NODE_JOB_PROGRESS_MAX;
     bool is_done = job->shown.state == NODE_JOB_DONE;
-    ret->progress = (uint32_t)(is_done           ? parts
-                               : job->total == 0 ? 0
-                                                 : job->done * parts / job->total);
+    ret->progress = (uint32_t)(is_done ? parts : job->total == 0 ? 0 : job->done * parts / job->total);
     if (job->shown.state == NODE_JOB_RUNNING && job->done > 0 && wall_ms > job->shown.started_ms) {
         uint64_t spent_ms = wall_ms - job->shown.started_ms;
         ret->eta_ms = spent_ms * (job->total - job->done) / job->done;
     }
 }
 
-bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena,
-              struct node_job *ret)
+bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret)
 {
     mutex_lock(&jobs->lock);
     const struct job *job = find(jobs, id);
@@ -248,9 +245,8 @@ bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena
         show(job, wall_ms, ret);
         size_t size = job->shown.items_count * sizeof(struct node_job_item);
         ret->items = arena_alloc(arena, size + 1);
-        if (size > 0) {
+        if (size > 0)
             memcpy(ret->items, job->shown.items, size);
-        }
     }
     mutex_unlock(&jobs->lock);
     return job != NULL;
@@ -279,20 +275,16 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
     uint64_t node = 0, boot = 0, number = 0;
     int parts = sscanf(text, "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &node, &boot, &number);
     if (parts == 3 && node != jobs->self) {
-        (void)why_set(why, ERR_NOT_FOUND, "job '%s' belongs to node %" PRIu64 ": ask that node",
-                      text, node);
+        (void)why_set(why, ERR_NOT_FOUND, "job '%s' belongs to node %" PRIu64 ": ask that node", text, node);
         return;
     }
     mutex_lock(&jobs->lock);
     if (jobs->count == 0) {
-        (void)why_set(why, ERR_NOT_FOUND,
-                      "there is no job '%s': node %" PRIu64 " has had no jobs since it started",
+        (void)why_set(why, ERR_NOT_FOUND, "there is no job '%s': node %" PRIu64 " has had no jobs since it started",
                       text, (uint64_t)jobs->self);
     } else {
-        (void)why_set(why, ERR_NOT_FOUND,
-                      "there is no job '%s': node %" PRIu64 " has the jobs '%s' to '%s'", text,
-                      (uint64_t)jobs->self, jobs->items[0].shown.id,
-                      jobs->items[jobs->count - 1].shown.id);
+        (void)why_set(why, ERR_NOT_FOUND, "there is no job '%s': node %" PRIu64 " has the jobs '%s' to '%s'", text,
+                      (uint64_t)jobs->self, jobs->items[0].shown.id, jobs->items[jobs->count - 1].shown.id);
     }
     mutex_unlock(&jobs->lock);
 }
@@ -312,8 +304,7 @@ enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struc
         job->shown.ended_ms = wall_ms;
     }
     mutex_unlock(&jobs->lock);
-    if (err == ERR_NOT_FOUND) {
+    if (err == ERR_NOT_FOUND)
         jobs_why_absent(jobs, id, why);
-    }
     return err;
 }

@@ -10,7 +10,6 @@
 #include "base/why.h"
 #include "node/node.h"
 
-struct group;
 struct jobs;
 
 /* Job ids are "<node>-<boot>-<number>", which is unique in the cluster, across restarts too. */
@@ -21,29 +20,27 @@ void jobs_free(struct jobs *jobs);
  * job is about, or -1.
  * Errors: ERR_CONFLICT  a job of this kind is queued or running; why names it
  *         ERR_BUSY      NODE_JOBS_MAX jobs are queued or running */
-MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total,
-                           uint64_t wall_ms, char *ret_id, struct why *why);
+MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total, uint64_t wall_ms,
+                           char *ret_id, struct why *why);
 /* Marks the queued job of this kind as running. Returns false if there is none. */
-bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id,
-                int64_t *ret_slot);
+bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot);
 
 /* These do nothing if the job has ended. */
-void jobs_report(struct jobs *jobs, const char *id, uint64_t done); /* parts that are done */
-void jobs_add_item(struct jobs *jobs, const char *id,
-                   const struct node_job_item *item); /* copied */
+void jobs_report(struct jobs *jobs, const char *id, uint64_t done);                      /* parts that are done */
+void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item); /* copied */
 void jobs_set_subject(struct jobs *jobs, const char *id, const char *subject);
 /* state: DONE, FAILED (text says why) or CANCELLED */
-void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text,
-              uint64_t wall_ms);
+void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms);
+
+/* Offers each open job, as due since its last progress. now_ms: monotonic time. */
+void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret);
 
 bool jobs_is_cancelled(struct jobs *jobs, const char *id);
 
 /* node_get_job, node_list_jobs and node_cancel_job, on the table alone. */
-bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena,
-              struct node_job *ret);
+bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret);
 uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, struct node_job **ret);
-MUST_USE enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms,
-                              struct why *why);
+MUST_USE enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct why *why);
 /* Sets why to ERR_NOT_FOUND and says which jobs there are, or which node has this one. */
 void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why);
 
@@ -51,10 +48,5 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why);
 void jobs_encode(struct buf *buf, const struct node_job *job);
 /* Appends what node_backups_answer_decode reads. */
 void backups_encode(struct buf *buf, const struct node_backups *backups);
-/* Appends what node_attested_decode reads: the node's statement about a job, and its signature. */
-void attested_encode(struct buf *buf, const struct certificate_part *part);
-
-/* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. Thread: loop. */
-void jobs_request(struct group *group, struct node_call *call);
 
 #endif

@@ -10,6 +10,9 @@
  * An announcement is the body of a CALL_ADMIN: le64 revision, varint slots (0: the sender does not lead slot
  * 0) with a varint leader each, block table (empty: unchanged), block cluster (wire/identity.h; empty: known).
  * The answer: le64 revision, block with one byte of REPORT_ bits per slot. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/members/state.h"
@@ -21,11 +24,9 @@ enum { TIMEOUT_MS = 2000, FRESH_MS = 3500 };
 
 static struct report *find_report(struct membership *membership, node_id id)
 {
-    for (uint32_t i = 0; i < membership->reports_count; i++) {
-        if (membership->reports[i].node == id) {
+    for (uint32_t i = 0; i < membership->reports_count; i++)
+        if (membership->reports[i].node == id)
             return &membership->reports[i];
-        }
-    }
     return NULL;
 }
 
@@ -37,9 +38,8 @@ static bool is_fresh(const struct node *node, const struct report *report)
 /* What this node reports about a slot. */
 static uint8_t own_bits(const struct group *group)
 {
-    if (group->role != RAFT_LEADER) {
+    if (group->role != RAFT_LEADER)
         return 0;
-    }
     return (uint8_t)(REPORT_LEADS | (table_is_settled(group) ? REPORT_SETTLED : 0));
 }
 
@@ -48,16 +48,27 @@ static node_id find_leader(const struct node *node, slot_id slot)
 {
     const struct group *group = &node->groups[slot];
     const struct membership *membership = node->membership;
-    if (group->role == RAFT_LEADER) {
+    if (group->role == RAFT_LEADER)
         return node->options.id;
-    }
     for (uint32_t i = 0; i < membership->reports_count; i++) {
         const struct report *report = &membership->reports[i];
-        if (is_fresh(node, report) && (report->slots[slot] & REPORT_LEADS) != 0) {
+        if (is_fresh(node, report) && (report->slots[slot] & REPORT_LEADS) != 0)
             return report->node;
-        }
     }
     return atomic_load(&group->holds) ? group->leader : 0;
+}
+
+/* The reports of the nodes are not simultaneous, and a new leader of slot 0 has none yet. So a slot can seem to have no
+ * leader for a round or two. That counts as a handover, from the last sign of life of the leader. */
+static void set_reported_leader(struct group *group, node_id id)
+{
+    if (group->reported_leader == id)
+        return;
+    const struct peer *former = node_find_peer(group->node, group->reported_leader);
+    if (id == 0 && former != NULL && !atomic_load(&group->holds))
+        group->handover_ms = node_peer_is_up(group->node, former->member.id) ? group->node->now_ms : former->contact_ms;
+    group->reported_leader = id;
+    group_touch(group);
 }
 
 /* A slot that was settled once stays so until the next table. */
@@ -66,15 +77,12 @@ static void note_settled(struct node *node)
     struct membership *membership = node->membership;
     uint64_t revision = membership->table.revision;
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
-        if ((own_bits(&node->groups[slot]) & REPORT_SETTLED) != 0) {
+        if ((own_bits(&node->groups[slot]) & REPORT_SETTLED) != 0)
             membership->slots[slot].settled = revision;
-        }
         for (uint32_t i = 0; i < membership->reports_count; i++) {
             const struct report *report = &membership->reports[i];
-            if (is_fresh(node, report) && report->revision == revision &&
-                (report->slots[slot] & REPORT_SETTLED) != 0) {
+            if (is_fresh(node, report) && report->revision == revision && (report->slots[slot] & REPORT_SETTLED) != 0)
                 membership->slots[slot].settled = revision;
-            }
         }
     }
 }
@@ -83,9 +91,8 @@ uint32_t announce_count_settled(const struct node *node)
 {
     const struct membership *membership = node->membership;
     uint32_t ret = 0;
-    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
         ret += membership->slots[slot].settled == membership->table.revision;
-    }
     return ret;
 }
 
@@ -96,8 +103,7 @@ uint32_t announce_count_settled_moves(const struct node *node)
     uint32_t ret = 0;
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         slot_id slot = operation->moves[i].slot;
-        ret += slot < node->groups_count &&
-               membership->slots[slot].settled == membership->table.revision;
+        ret += slot < node->groups_count && membership->slots[slot].settled == membership->table.revision;
     }
     return ret;
 }
@@ -129,14 +135,12 @@ static void announcement_done(struct node_call *call, void *arg)
     struct node *node = announcement->node;
     struct report *report = find_report(node->membership, announcement->to);
     const struct peer *peer = node_find_peer(node, announcement->to);
-    if (peer != NULL && call->err != OK) {
+    if (peer != NULL && call->err != OK)
         notes_of(node, peer)->needs_table = true;
-    }
     if (report != NULL) {
         report->is_pending = false;
-        if (call->err == OK && call->answer != NULL) {
+        if (call->err == OK && call->answer != NULL)
             take_report(node, report, blob_bytes(call->answer));
-        }
     }
     blob_unref(call->answer);
     free(announcement);
@@ -149,16 +153,12 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     buf_put_le64(&buf, members->revision);
     uint32_t slots = node->groups[0].role == RAFT_LEADER ? node->groups_count : 0;
     buf_put_varint(&buf, slots);
-    for (slot_id slot = 0; slot < slots; slot++) {
+    for (slot_id slot = 0; slot < slots; slot++)
         buf_put_varint(&buf, find_leader(node, slot));
-    }
-    if (has_table) {
+    if (has_table)
         members_encode(&table, members);
-    }
-    if (has_cluster) {
-        cluster_identity_encode_row(&cluster, &node->membership->identity,
-                                    &node->membership->first);
-    }
+    if (has_cluster)
+        cluster_identity_encode_row(&cluster, &node->membership->identity, &node->membership->first);
     buf_put_block(&buf, buf_bytes(&table));
     buf_put_block(&buf, buf_bytes(&cluster));
     struct blob *ret = blob_copy(buf_bytes(&buf));
@@ -170,9 +170,8 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
 
 static void announce(struct node *node, struct report *report)
 {
-    if (report->is_pending) {
+    if (report->is_pending)
         return;
-    }
     uint64_t revision = node->membership->table.revision;
     const struct peer *peer = node_find_peer(node, report->node);
     bool is_blank = peer != NULL && notes_of(node, peer)->is_blank;
@@ -181,17 +180,15 @@ static void announce(struct node *node, struct report *report)
     announcement->to = report->node;
     struct node_call *call = &announcement->call;
     call->kind = NODE_CALL_TELL;
-    call->command = encode_announcement(
-        node, revision != 0 && (is_blank || report->revision != revision), is_blank);
+    call->command = encode_announcement(node, revision != 0 && (is_blank || report->revision != revision), is_blank);
     call->deadline_ms = node->now_ms + TIMEOUT_MS;
-    call->started_us = node_now_us(node);
+    call->priv.started_us = node_now_us(node);
     call->on_done = announcement_done;
     call->arg = announcement;
     report->is_pending = true;
     waiter_open(node, call);
-    if (!forward_call(&node->groups[0], call, report->node)) {
+    if (!forward_call(&node->groups[0], call, report->node))
         waiter_finish(node, call, ERR_CLOSED, NULL);
-    }
 }
 
 /* Valid until the next call. */
@@ -199,11 +196,10 @@ static struct report *report_of(struct node *node, node_id id)
 {
     struct membership *membership = node->membership;
     struct report *known = find_report(membership, id);
-    if (known != NULL) {
+    if (known != NULL)
         return known;
-    }
-    membership->reports = alloc_resize(membership->reports, membership->reports_count + 1,
-                                       sizeof(*membership->reports));
+    membership->reports =
+        alloc_resize(membership->reports, membership->reports_count + 1, sizeof(*membership->reports));
     struct report *report = &membership->reports[membership->reports_count++];
     *report = (struct report){.node = id, .slots = alloc_zero(node->groups_count)};
     return report;
@@ -217,15 +213,12 @@ static void send_table(struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         struct peer_notes *notes = &node->membership->notes[i];
-        if (!notes->needs_table || revision == 0 || id == node->options.id ||
-            !node_peer_is_up(node, id)) {
+        if (!notes->needs_table || revision == 0 || id == node->options.id || !node_peer_is_up(node, id))
             continue;
-        }
         struct report *report = report_of(node, id);
         notes->needs_table = false;
-        if (report->revision < revision) {
+        if (report->revision < revision)
             announce(node, report);
-        }
     }
 }
 
@@ -243,43 +236,36 @@ void announce_peer_up(struct node *node, const struct peer *peer)
 {
     struct report *report = find_report(node->membership, peer->member.id);
     notes_of(node, peer)->needs_table = true;
-    if (report != NULL) {
+    if (report != NULL)
         report->revision = 0; /* it may have crashed before it had stored the table */
-    }
     invite(node, peer);
 }
 
 void announce_second(struct node *node)
 {
-    for (uint32_t i = 0; i < node->peers_count; i++) {
+    for (uint32_t i = 0; i < node->peers_count; i++)
         invite(node, &node->peers[i]);
-    }
     if (node->groups[0].role != RAFT_LEADER) {
         send_table(node);
         return;
     }
     /* If every node holds every slot, all know the leaders. */
-    if (node->membership->table.revision == 0 &&
-        node->membership->table.rows_count <= node->options.replica_count) {
+    if (node->membership->table.revision == 0 && node->membership->table.rows_count <= node->options.replica_count)
         return;
-    }
     note_settled(node);
-    for (slot_id slot = 0; slot < node->groups_count; slot++) {
-        node->groups[slot].reported_leader = find_leader(node, slot);
-    }
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
+        set_reported_leader(&node->groups[slot], find_leader(node, slot));
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
-        if (id != node->options.id) {
+        if (id != node->options.id)
             announce(node, report_of(node, id));
-        }
     }
 }
 
 void announce_free(struct membership *membership)
 {
-    for (uint32_t i = 0; i < membership->reports_count; i++) {
+    for (uint32_t i = 0; i < membership->reports_count; i++)
         free(membership->reports[i].slots);
-    }
     free(membership->reports);
 }
 
@@ -289,21 +275,15 @@ void announce_free(struct membership *membership)
 static bool take_leaders(struct node *node, struct reader *reader)
 {
     uint64_t count = reader_varint(reader);
-    if (!reader->failed && count == 0) {
+    if (!reader->failed && count == 0)
         return true;
-    }
-    if (reader->failed || count != node->groups_count) {
+    if (reader->failed || count != node->groups_count)
         return false;
-    }
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         uint64_t id = reader_varint(reader);
-        if (reader->failed || id > WIRE_NODE_ID_MAX) {
+        if (reader->failed || id > WIRE_NODE_ID_MAX)
             return false;
-        }
-        if (node->groups[slot].reported_leader != id) {
-            node->groups[slot].reported_leader = id;
-            group_touch(&node->groups[slot]);
-        }
+        set_reported_leader(&node->groups[slot], id);
     }
     return true;
 }
@@ -316,8 +296,7 @@ void member_announcement(struct group *group, struct node_call *call)
     bool is_valid = take_leaders(node, &reader);
     struct bytes bytes = reader_block(&reader), cluster = reader_block(&reader);
     struct members table = {0};
-    if (!is_valid || !reader_is_done(&reader) ||
-        (bytes.len > 0 && members_decode(bytes, &table, NULL) != OK)) {
+    if (!is_valid || !reader_is_done(&reader) || (bytes.len > 0 && members_decode(bytes, &table, NULL) != OK)) {
         waiter_finish(node, call, ERR_BAD_FORMAT, NULL);
         return;
     }
@@ -328,13 +307,11 @@ void member_announcement(struct group *group, struct node_call *call)
         waiter_finish(node, call, err, NULL);
         return;
     }
-    if (bytes.len > 0) {
+    if (bytes.len > 0)
         table_adopt(node, &table);
-    }
     uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
-    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
         slots[slot] = own_bits(&node->groups[slot]);
-    }
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, node->membership->table.revision);
     buf_put_block(&buf, bytes_of(slots, node->groups_count));

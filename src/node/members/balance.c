@@ -2,7 +2,7 @@
 /* Spreads the leaders of all slots evenly over the nodes. One function plans; it has two users:
  *
  *   balance_second      each second a node hands over a few of the slots that it leads itself
- *   node_plan_leaders  an operator asks for a plan for all slots
+ *   node_plan_leaders   an operator asks for a plan for all slots
  *
  * A move always goes from a node to one that leads at least two slots less, so no move is ever reversed.
  *
@@ -35,10 +35,8 @@ static uint8_t find_candidate(const struct balance_slot *slot, const uint32_t *r
     uint8_t best = BALANCE_NO_NODE;
     for (uint8_t i = 0; i < slot->candidates_count; i++) {
         uint8_t node = slot->candidates[i];
-        if (room[node] > 0 &&
-            (best == BALANCE_NO_NODE || plan->nodes[node].after < plan->nodes[best].after)) {
+        if (room[node] > 0 && (best == BALANCE_NO_NODE || plan->nodes[node].after < plan->nodes[best].after))
             best = node;
-        }
     }
     return best;
 }
@@ -50,9 +48,8 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ro
         uint32_t best = 0, best_gain = 1;
         uint8_t best_to = BALANCE_NO_NODE;
         for (uint32_t i = 0; i < slots_count; i++) {
-            if (slots[i].leader == BALANCE_NO_NODE) {
+            if (slots[i].leader == BALANCE_NO_NODE)
                 continue;
-            }
             uint8_t to = find_candidate(&slots[i], room, plan);
             uint32_t from_leads = plan->nodes[slots[i].leader].after;
             if (to != BALANCE_NO_NODE && from_leads > plan->nodes[to].after + best_gain) {
@@ -61,13 +58,11 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ro
                 best_gain = from_leads - plan->nodes[to].after;
             }
         }
-        if (best_to == BALANCE_NO_NODE) {
+        if (best_to == BALANCE_NO_NODE)
             return;
-        }
         struct node_leader_count *from = &plan->nodes[slots[best].leader];
         struct node_leader_count *to = &plan->nodes[best_to];
-        plan->moves[plan->moves_count++] =
-            (struct node_leader_move){.slot = best, .from = from->node, .to = to->node};
+        plan->moves[plan->moves_count++] = (struct node_leader_move){.slot = best, .from = from->node, .to = to->node};
         from->after--;
         to->after++;
         room[best_to]--;
@@ -77,11 +72,9 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ro
 
 static uint8_t find_node(const struct node_leader_plan *plan, node_id id)
 {
-    for (uint32_t i = 0; i < plan->nodes_count; i++) {
-        if (plan->nodes[i].node == id) {
+    for (uint32_t i = 0; i < plan->nodes_count; i++)
+        if (plan->nodes[i].node == id)
             return (uint8_t)i;
-        }
-    }
     return BALANCE_NO_NODE;
 }
 
@@ -97,9 +90,15 @@ static void set_leader(struct balance_slot *slot, node_id leader, struct node_le
 
 static void add_candidate(struct balance_slot *slot, uint8_t node)
 {
-    if (node != BALANCE_NO_NODE && slot->candidates_count < ARRAY_LEN(slot->candidates)) {
+    if (node != BALANCE_NO_NODE && slot->candidates_count < ARRAY_LEN(slot->candidates))
         slot->candidates[slot->candidates_count++] = node;
-    }
+}
+
+void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, struct node_leader_plan *plan)
+{
+    set_leader(slot, view->leader, plan);
+    for (uint32_t i = 0; i < view->voters_count; i++)
+        add_candidate(slot, find_node(plan, view->voters[i]));
 }
 
 /* ---- each node by itself: loop --------------------------------------------------------------- */
@@ -114,9 +113,7 @@ static void note_failure(const struct node *node, struct peer_notes *notes)
 {
     if (may_retry(node, notes)) { /* else this was handed over together with the last one */
         uint64_t wait_ms = 2 * notes->failed_wait_ms;
-        notes->failed_wait_ms = wait_ms < RETRY_MS       ? RETRY_MS
-                                : wait_ms > RETRY_MAX_MS ? RETRY_MAX_MS
-                                                         : wait_ms;
+        notes->failed_wait_ms = wait_ms < RETRY_MS ? RETRY_MS : wait_ms > RETRY_MAX_MS ? RETRY_MAX_MS : wait_ms;
     }
     notes->failed_ms = node->now_ms;
 }
@@ -129,26 +126,21 @@ static void look_at_moves(struct node *node)
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
         struct raft_status status;
-        if (slot->handed_to == 0) {
+        if (slot->handed_to == 0)
             continue;
-        }
         raft_status(group->raft, &status);
-        bool is_open = group->role == RAFT_LEADER
-                           ? status.transferring
-                           : group->leader == 0 && atomic_load(&group->holds);
-        if (MUTANT(balance_forgets)) {
+        bool is_open =
+            group->role == RAFT_LEADER ? status.transferring : group->leader == 0 && atomic_load(&group->holds);
+        if (MUTANT(balance_forgets))
             is_open = group->role == RAFT_LEADER && status.transferring;
-        }
-        if (is_open) {
+        if (is_open)
             continue;
-        }
         const struct peer *peer = node_find_peer(node, slot->handed_to);
         struct peer_notes *notes = peer == NULL ? NULL : notes_of(node, peer);
-        if (group->role == RAFT_LEADER && notes != NULL) {
+        if (group->role == RAFT_LEADER && notes != NULL)
             note_failure(node, notes);
-        } else if (group->leader == slot->handed_to && notes != NULL) {
+        else if (group->leader == slot->handed_to && notes != NULL)
             notes->failed_ms = notes->failed_wait_ms = 0;
-        }
         slot->handed_to = 0;
     }
 }
@@ -158,8 +150,7 @@ static uint32_t room_of(const struct node *node, const struct peer *peer)
 {
     const struct peer_notes *notes = notes_of(node, peer);
     bool is_up = peer->contact_ms != 0 && !peer->lost && peer->up_ms != 0 &&
-                 node->now_ms - peer->contact_ms < NODE_PEER_SILENT_MS &&
-                 node->now_ms - peer->up_ms >= UP_MS;
+                 node->now_ms - peer->contact_ms < NODE_PEER_SILENT_MS && node->now_ms - peer->up_ms >= UP_MS;
     if (peer->member.id == node->options.id || !is_up || !may_retry(node, notes) ||
         !table_may_lead(node, peer->member.id)) {
         return 0;
@@ -168,8 +159,8 @@ static uint32_t room_of(const struct node *node, const struct peer *peer)
 }
 
 /* Adds the members that can lead the slot at once, and takes the room of peers whose disk is nearly full. */
-static void add_candidates(const struct group *group, const struct node_leader_plan *plan,
-                           struct balance_slot *slot, uint32_t *room)
+static void add_candidates(const struct group *group, const struct node_leader_plan *plan, struct balance_slot *slot,
+                           uint32_t *room)
 {
     uint32_t low_mb = space_low_mb(&group->node->options);
     struct raft_status status;
@@ -177,10 +168,9 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         uint8_t node = find_node(plan, peer->peer);
-        if (node != BALANCE_NO_NODE && peer->disk_free_mb != 0 && peer->disk_free_mb < low_mb) {
+        if (node != BALANCE_NO_NODE && peer->disk_free_mb != 0 && peer->disk_free_mb < low_mb)
             room[node] = 0;
-        }
-        if (!status.transferring && !status.config_pending && peer->active && !peer->learner &&
+        if (!status.transferring && !status.config_pending && peer->active && peer->may_lead &&
             peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index) {
             add_candidate(slot, node);
         }
@@ -195,9 +185,9 @@ bool balance_may_take(const struct node *node, node_id id)
 
 bool balance_hand_over(struct group *group, node_id to)
 {
-    if (raft_transfer(group->raft, to) != OK) {
+    assert(group->role == RAFT_LEADER);
+    if (raft_transfer(group->raft, to) != OK)
         return false; /* the next second plans again */
-    }
     membership_of(group)->handed_to = to;
     group_dirty(group);
     return true;
@@ -205,23 +195,19 @@ bool balance_hand_over(struct group *group, node_id to)
 
 static void hand_over(struct node *node, const struct node_leader_move *move)
 {
-    if (!balance_hand_over(&node->groups[move->slot], move->to)) {
+    if (!balance_hand_over(&node->groups[move->slot], move->to))
         return;
-    }
-    log_info("node", "handing over a slot to spread leaders evenly",
-             "slot=%" PRIu32 " peer=%" PRIu64, move->slot, move->to);
+    log_info("node", "handing over a slot to spread leaders evenly", "slot=%" PRIu32 " peer=%" PRIu64, move->slot,
+             move->to);
 }
 
 /* Does a peer with room lead at least two slots less than this node? */
-static bool is_uneven(const struct node *node, const struct node_leader_plan *plan,
-                      const uint32_t *room)
+static bool is_uneven(const struct node *node, const struct node_leader_plan *plan, const uint32_t *room)
 {
     uint8_t self = find_node(plan, node->options.id);
-    for (uint32_t i = 0; i < plan->nodes_count && self != BALANCE_NO_NODE; i++) {
-        if (room[i] > 0 && plan->nodes[self].before > plan->nodes[i].before + 1) {
+    for (uint32_t i = 0; i < plan->nodes_count && self != BALANCE_NO_NODE; i++)
+        if (room[i] > 0 && plan->nodes[self].before > plan->nodes[i].before + 1)
             return true;
-        }
-    }
     return false;
 }
 
@@ -242,45 +228,14 @@ void balance_second(struct node *node)
     struct balance_slot *slots = arena_zero(&node->scratch, node->groups_count * sizeof(*slots));
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
-        set_leader(&slots[i], atomic_load(&group->holds) ? group->leader : group->reported_leader,
-                   &plan);
+        set_leader(&slots[i], atomic_load(&group->holds) ? group->leader : group->reported_leader, &plan);
     }
-    if (!is_uneven(node, &plan, room)) {
+    if (!is_uneven(node, &plan, room))
         return;
-    }
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (node->groups[i].role == RAFT_LEADER) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (node->groups[i].role == RAFT_LEADER)
             add_candidates(&node->groups[i], &plan, &slots[i], room);
-        }
-    }
     balance_plan(slots, node->groups_count, room, MOVES_MAX, &plan);
-    for (uint32_t i = 0; i < plan.moves_count; i++) {
+    for (uint32_t i = 0; i < plan.moves_count; i++)
         hand_over(node, &plan.moves[i]);
-    }
-}
-
-/* ---- an operator's plan: any thread ---------------------------------------------------------- */
-
-void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)
-{
-    uint32_t slots_count = node->groups_count, room[NODE_MEMBERS_MAX];
-    struct balance_slot *slots = arena_zero(arena, slots_count * sizeof(*slots));
-    struct node_cluster *cluster = arena_alloc(arena, sizeof(*cluster));
-    struct node_slot *view = arena_alloc(arena, sizeof(*view));
-    *ret =
-        (struct node_leader_plan){.moves = arena_alloc(arena, slots_count * sizeof(*ret->moves))};
-    node_get_cluster(node, cluster);
-    for (uint32_t i = 0; i < cluster->peers_count; i++) {
-        const struct node_peer *peer = &cluster->peers[i];
-        ret->nodes[ret->nodes_count] = (struct node_leader_count){.node = peer->id};
-        room[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
-    }
-    for (uint32_t i = 0; i < slots_count; i++) {
-        (void)node_get_slot(node, i, view);
-        set_leader(&slots[i], view->leader, ret);
-        for (uint32_t v = 0; v < view->voters_count; v++) {
-            add_candidate(&slots[i], find_node(ret, view->voters[v]));
-        }
-    }
-    balance_plan(slots, slots_count, room, slots_count, ret);
 }

@@ -14,6 +14,9 @@ struct balance_slot {
     uint8_t candidates[RAFT_MEMBERS_MAX]; /* nodes that could lead the slot instead */
 };
 
+/* Fills a zeroed slot, with all voters as candidates, and counts it for its leader. plan must have all nodes. */
+void balance_add_slot(struct balance_slot *slot, const struct node_slot *view, struct node_leader_plan *plan);
+
 /* Adds at most `most` moves to plan, one per slot, and changes `after` of its nodes. On entry plan has all
  * nodes, with the slots that they lead, and memory for the moves. room: how many more slots each node may
  * lead. Uses up slots and room. */

@@ -13,6 +13,9 @@
  * So members that lost their disks cannot begin a second cluster: the member with the data is connected and not blank, or
  * it is missing. An interrupted start can continue, because any node of the cluster can send the
  * identity to the others. */
+#include <stdio.h>
+#include <string.h>
+
 #include "node/engine/disk.h"
 #include "node/members/state.h"
 #include "sys/failpoint.h"
@@ -44,16 +47,14 @@ void members_first_config(const struct node *node, slot_id slot, struct raft_con
 
 /* Stores the identity, synced: from then on this node may vote and store entries. table: NULL, or the newest one. */
 static enum err store_identity_row(struct node *node, const struct cluster_identity *identity,
-                                   const struct members *first, const struct members *table,
-                                   struct why *why)
+                                   const struct members *first, const struct members *table, struct why *why)
 {
     struct buf row = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
-    if (table != NULL && table->revision > 0) {
+    if (table != NULL && table->revision > 0)
         table_put(batch, table);
-    }
     FAILPOINT("members.begin");
     enum err err = store_write(node->store, batch, true, why);
     FAILPOINT("members.began");
@@ -72,13 +73,13 @@ static void begin(struct node *node, const struct cluster_identity *identity, st
     enum err err = store_identity_row(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
+        atomic_store(&node->history, cluster_identity_history(identity));
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
     }
-    for (uint32_t i = 0; i < node->groups_count && err == OK; i++) {
+    for (uint32_t i = 0; i < node->groups_count && err == OK; i++)
         err = node->boot_again(&node->groups[i], &why);
-    }
     if (err != OK) {
         node_fail(node, err, why.text);
         return;
@@ -94,8 +95,7 @@ static struct cluster_identity new_identity(const struct node *node)
 {
     struct cluster_identity ret = {.began_ms = node_time_ms(node)};
     for (size_t i = 0; i < sizeof(ret.id); i += sizeof(uint64_t)) {
-        uint64_t random =
-            node->options.trusts_founders ? 1 : node->world.random_u64(node->world.arg);
+        uint64_t random = node->options.trusts_founders ? 1 : node->world.random_u64(node->world.arg);
         memcpy(ret.id + i, &random, sizeof(random));
     }
     return ret;
@@ -103,36 +103,45 @@ static struct cluster_identity new_identity(const struct node *node)
 
 /* ---- at the start ---------------------------------------------------------------------------- */
 
-static enum err read_identity(struct node *node, struct why *why)
+static enum err read_identity(struct store *store, enum store_slot_key key, struct cluster_identity *ret,
+                              struct members *ret_first, struct why *why)
 {
-    struct membership *membership = node->membership;
     struct store_value value;
     struct bytes row;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_CLUSTER, &value, &row);
-    if (err == OK) {
-        err = cluster_identity_decode_row(row, &membership->identity, &membership->first, why);
-    } else if (err != ERR_NOT_FOUND) {
+    enum err err = store_get_slot_value(store, NULL, 0, key, &value, &row);
+    if (err == OK)
+        err = cluster_identity_decode_row(row, ret, ret_first, why);
+    else if (err != ERR_NOT_FOUND)
         (void)why_set(why, err, "cannot read the identity of the cluster: %s", err_sentence(err));
-    }
     store_value_done(&value);
     return err;
+}
+
+enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why)
+{
+    return read_identity(store, STORE_SLOT_CLUSTER, ret, ret_first, why);
 }
 
 enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
-    enum err err = read_identity(node, why);
-    bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
-    if (err != ERR_NOT_FOUND) {
+    struct members none = {0};
+    enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &membership->predecessor, &none, why);
+    members_done(&none);
+    if (err != OK && err != ERR_NOT_FOUND)
         return err;
-    }
-    if (!is_alone) {
+    err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
+    atomic_store(&node->history, cluster_identity_history(&membership->identity));
+    bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
+    if (err != ERR_NOT_FOUND)
+        return err;
+    if (!is_alone)
         return OK;
-    }
     table_from_options(node, &membership->first);
     (void)placement_plan(&membership->first, node->options.slot_count);
     membership->identity = new_identity(node);
+    atomic_store(&node->history, cluster_identity_history(&membership->identity));
     return store_identity_row(node, &membership->identity, &membership->first, NULL, why);
 }
 
@@ -141,11 +150,9 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 /* The node with the lowest id, so that there is one. */
 static bool is_first(const struct node *node)
 {
-    for (uint32_t i = 0; i < node->options.members_count; i++) {
-        if (node->options.members[i].id < node->options.id) {
+    for (uint32_t i = 0; i < node->options.members_count; i++)
+        if (node->options.members[i].id < node->options.id)
             return false;
-        }
-    }
     return true;
 }
 
@@ -159,14 +166,12 @@ static node_id find_missing(const struct node *node, bool *ret_has_data)
         node_id id = node->options.members[i].id;
         const struct peer *peer = node_find_peer(node, id);
         bool is_up = id == node->options.id || (peer != NULL && node_peer_is_up(node, id));
-        if (id != node->options.id && is_up && !notes_of(node, peer)->is_blank &&
-            !MUTANT(founds_beside_data)) {
+        if (id != node->options.id && is_up && !notes_of(node, peer)->is_blank && !MUTANT(founds_beside_data)) {
             *ret_has_data = true;
             return id;
         }
-        if (!is_up && !MUTANT(founds_without_all)) {
+        if (!is_up && !MUTANT(founds_without_all))
             missing = id;
-        }
     }
     return missing;
 }
@@ -176,9 +181,8 @@ static void begin_with_all(struct node *node)
     struct cluster_identity identity = new_identity(node);
     struct members first = {0}, table = {0};
     table_from_options(node, &first);
-    for (uint32_t i = 0; i < first.rows_count; i++) {
+    for (uint32_t i = 0; i < first.rows_count; i++)
         (void)change_update_row(node, &first.rows[i]);
-    }
     (void)placement_plan(&first, node->options.slot_count);
     members_copy(&first, &table);
     begin(node, &identity, &first, &table);
@@ -198,8 +202,7 @@ static void explain(struct node *node, node_id missing, bool has_data)
                        "(lethectl node replace)",
                        (unsigned)missing);
     } else if (refusal[0] != 0) {
-        (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, and node %u refuses this node: %.180s",
+        (void)snprintf(text, sizeof(text), "the data directory is empty, and node %u refuses this node: %.180s",
                        (unsigned)missing, refusal);
     } else if (missing != 0) {
         (void)snprintf(text, sizeof(text),
@@ -207,22 +210,20 @@ static void explain(struct node *node, node_id missing, bool has_data)
                        "begins when all nodes of 'cluster.members' are connected",
                        (unsigned)missing);
     } else {
-        (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, and the cluster is about to begin");
+        (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
     }
     members_notice(node, text);
     if (node->now_ms - node->membership->started_ms >= SILENT_MS) {
-        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "this node belongs to no cluster yet",
-                  "detail=%s", LOG_QUOTED(text));
+        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "this node belongs to no cluster yet", "detail=%s",
+                  LOG_QUOTED(text));
     }
 }
 
 void bootstrap_tick(struct node *node)
 {
     struct offer *offer = &node->membership->offer;
-    if (!members_is_blank(node)) {
+    if (!members_is_blank(node))
         return;
-    }
     if (!cluster_identity_is_none(&offer->identity)) {
         begin(node, &offer->identity, &offer->first, &offer->table);
         offer_clear(offer);
@@ -230,11 +231,10 @@ void bootstrap_tick(struct node *node)
     }
     bool has_data = false;
     node_id missing = find_missing(node, &has_data);
-    if (missing == 0 && is_first(node) && node_shut_out(node) == OK) {
+    if (missing == 0 && is_first(node) && node_rejection(node) == OK)
         begin_with_all(node);
-    } else {
+    else
         explain(node, missing, has_data);
-    }
 }
 
 /* ---- an offer of a cluster ------------------------------------------------------------------- */
@@ -251,15 +251,13 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     struct offer *offer = &node->membership->offer;
     struct offer next = {0};
     enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, NULL);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     /* A founder whose data directory is another one now is not the founder. The cluster has refused it, unless it
      * has not met the new one: then it is a node that was added. */
     const struct members_row *self = members_find(&next.first, node->options.id);
     bool is_founder =
-        self != NULL &&
-        (self->incarnation == 0 || self->incarnation == store_identity(node->store)->incarnation);
+        self != NULL && (self->incarnation == 0 || self->incarnation == store_identity(node->store)->incarnation);
     if (table->revision == 0 && !is_founder) {
         members_done(&next.first);
         return ERR_BAD_FORMAT;
@@ -270,9 +268,8 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     } else {
         members_copy(&next.first, &next.table);
     }
-    if (!is_founder) {
+    if (!is_founder)
         members_done(&next.first);
-    }
     offer_clear(offer);
     *offer = next;
     return OK;

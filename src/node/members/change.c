@@ -6,6 +6,9 @@
  * Without a request the leader records what it learns about nodes: the data directory of a new node (from
  * then on no other one is accepted under its id), its build and addresses, and when a leaving node has no
  * slots left. */
+#include <stdio.h>
+#include <string.h>
+
 #include "node/calls/calls.h"
 #include "node/members/state.h"
 #include "sys/log.h"
@@ -19,14 +22,12 @@ static enum err refuse_address(const char *address, struct why *why)
     const char *colon = strrchr(address, ':');
     unsigned port = 0;
     bool is_good = colon != NULL && colon != address && colon[1] != 0;
-    for (const char *at = colon == NULL ? "" : colon + 1; is_good && *at != 0; at++) {
+    for (const char *at = colon == NULL ? "" : colon + 1; is_good && *at != 0; at++)
         is_good = *at >= '0' && *at <= '9' && (port = port * 10 + (unsigned)(*at - '0')) <= 65535;
-    }
-    return is_good && port > 0
-               ? OK
-               : why_set(why, ERR_BAD_PARAMETER,
-                         "'address' must be the host:port of the new node's peer "
-                         "listener ('cluster.listen' or 'cluster.advertise' there)");
+    return is_good && port > 0 ? OK
+                               : why_set(why, ERR_BAD_PARAMETER,
+                                         "'address' must be the host:port of the new node's peer "
+                                         "listener ('cluster.listen' or 'cluster.advertise' there)");
 }
 
 static uint32_t count_state(const struct members *table, bool only_voters)
@@ -34,14 +35,12 @@ static uint32_t count_state(const struct members *table, bool only_voters)
     uint32_t ret = 0;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        ret += members_is_live(row) &&
-               (!only_voters || (row->state == MEMBERS_ACTIVE && !row->learner));
+        ret += members_is_live(row) && (!only_voters || (row->state == MEMBERS_ACTIVE && !row->learner));
     }
     return ret;
 }
 
-static enum err add_row(struct members *table, const struct node_member_change *change,
-                        struct why *why)
+static enum err add_row(struct members *table, const struct node_member_change *change, struct why *why)
 {
     const struct members_row *old = members_find(table, change->id);
     unsigned id = (unsigned)change->id;
@@ -57,36 +56,29 @@ static enum err add_row(struct members *table, const struct node_member_change *
                        "another 'node.id' and add it with \"replaces\":%u",
                        id, id);
     }
-    if (change->replaces == change->id) {
+    if (change->replaces == change->id)
         return why_set(why, ERR_BAD_PARAMETER, "a node cannot replace itself: 'id' must be new");
-    }
     enum err err = refuse_address(change->address, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && strcmp(row->address, change->address) == 0 &&
-            row->id != change->replaces) {
-            return why_set(
-                why, ERR_CONFLICT,
-                "node %u has the address '%s' already: give the new node another address, "
-                "or let it replace node %u",
-                (unsigned)row->id, change->address, (unsigned)row->id);
+        if (members_is_live(row) && strcmp(row->address, change->address) == 0 && row->id != change->replaces) {
+            return why_set(why, ERR_CONFLICT,
+                           "node %u has the address '%s' already: give the new node another address, "
+                           "or let it replace node %u",
+                           (unsigned)row->id, change->address, (unsigned)row->id);
         }
     }
     if (count_state(table, false) >= MEMBERS_LIVE_MAX || table->rows_count >= MEMBERS_ROWS_MAX) {
-        return why_set(why, ERR_CONFLICT,
-                       "a cluster can have at most %d nodes, and %d with those that were removed",
+        return why_set(why, ERR_CONFLICT, "a cluster can have at most %d nodes, and %d with those that were removed",
                        MEMBERS_LIVE_MAX, MEMBERS_ROWS_MAX);
     }
     uint32_t learners = 0;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
+    for (uint32_t i = 0; i < table->rows_count; i++)
         learners += members_is_live(&table->rows[i]) && table->rows[i].learner;
-    }
     /* While a slot moves, its configuration also contains the new nodes. */
-    uint32_t room =
-        table->replica_count < RAFT_MEMBERS_MAX ? RAFT_MEMBERS_MAX - table->replica_count : 1;
+    uint32_t room = table->replica_count < RAFT_MEMBERS_MAX ? RAFT_MEMBERS_MAX - table->replica_count : 1;
     if (change->learner && learners >= room) {
         return why_set(why, ERR_CONFLICT,
                        "the cluster has %u learners, and %u is the maximum: promote or remove one "
@@ -104,46 +96,34 @@ static enum err add_row(struct members *table, const struct node_member_change *
 static enum err set_leaving(struct members *table, node_id id, struct why *why)
 {
     struct members_row *row = members_find(table, id);
-    if (row == NULL || row->state == MEMBERS_REMOVED) {
-        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/nodes lists the nodes",
-                       (unsigned)id);
-    }
-    if (row->state == MEMBERS_LEAVING) {
-        return why_set(why, ERR_CONFLICT,
-                       "node %u is leaving already: GET /v1/jobs shows the progress", (unsigned)id);
-    }
+    if (row == NULL || row->state == MEMBERS_REMOVED)
+        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/nodes lists the nodes", (unsigned)id);
+    if (row->state == MEMBERS_LEAVING)
+        return why_set(why, ERR_CONFLICT, "node %u is leaving already: GET /v1/jobs shows the progress", (unsigned)id);
     row->state = MEMBERS_LEAVING;
     return OK;
 }
 
-static enum err set_state(struct members *table, const struct node_member_change *change,
-                          struct why *why)
+static enum err set_state(struct members *table, const struct node_member_change *change, struct why *why)
 {
     struct members_row *row = members_find(table, change->id);
     unsigned id = (unsigned)change->id;
-    if (row == NULL || row->state == MEMBERS_REMOVED) {
-        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/nodes lists the nodes",
-                       id);
-    }
+    if (row == NULL || row->state == MEMBERS_REMOVED)
+        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/nodes lists the nodes", id);
     if (row->state == MEMBERS_LEAVING) {
-        return why_set(why, ERR_CONFLICT,
-                       "node %u is leaving the cluster: to keep it, cancel that job (GET /v1/jobs)",
+        return why_set(why, ERR_CONFLICT, "node %u is leaving the cluster: to keep it, cancel that job (GET /v1/jobs)",
                        id);
     }
     if (change->what == NODE_MEMBER_PROMOTE) {
-        if (!row->learner) {
-            return why_set(why, ERR_CONFLICT,
-                           "node %u is not a learner: it has its share of the slots already", id);
-        }
+        if (!row->learner)
+            return why_set(why, ERR_CONFLICT, "node %u is not a learner: it has its share of the slots already", id);
         row->learner = false;
         return OK;
     }
     uint8_t state = change->what == NODE_MEMBER_DRAIN ? MEMBERS_DRAINING : MEMBERS_ACTIVE;
     if (row->state == state) {
         return why_set(why, ERR_CONFLICT, "node %u is %s", id,
-                       state == MEMBERS_ACTIVE
-                           ? "not draining"
-                           : "draining already: GET /v1/jobs shows the progress");
+                       state == MEMBERS_ACTIVE ? "not draining" : "draining already: GET /v1/jobs shows the progress");
     }
     row->state = state;
     return OK;
@@ -152,9 +132,8 @@ static enum err set_state(struct members *table, const struct node_member_change
 static uint32_t count_up(const struct node *node, const struct members_place *place)
 {
     uint32_t ret = 0;
-    for (uint8_t i = 0; i < place->count; i++) {
+    for (uint8_t i = 0; i < place->count; i++)
         ret += node_peer_is_up(node, place->ids[i]);
-    }
     return ret;
 }
 
@@ -163,26 +142,21 @@ static const struct members_place *find_old_place(const struct node *node, slot_
 {
     const struct membership *membership = node->membership;
     const struct members_operation *operation = &membership->table.operation;
-    if (operation->state != MEMBERS_OPERATION_RUNNING ||
-        membership->slots[slot].settled == membership->table.revision) {
+    if (operation->state != MEMBERS_OPERATION_RUNNING || membership->slots[slot].settled == membership->table.revision)
         return NULL;
-    }
-    for (uint32_t i = 0; i < operation->moves_count; i++) {
-        if (operation->moves[i].slot == slot) {
+    for (uint32_t i = 0; i < operation->moves_count; i++)
+        if (operation->moves[i].slot == slot)
             return &operation->moves[i].from;
-        }
-    }
     return NULL;
 }
 
 /* For each slot a majority must be up, before and after the change. A slot that is still moving to nodes that
  * are down remains where it was. */
-static enum err check_quorums(const struct node *node, const struct members *from,
-                              const struct members *to, struct why *why)
+static enum err check_quorums(const struct node *node, const struct members *from, const struct members *to,
+                              struct why *why)
 {
     for (uint32_t i = 0; i < to->places_count; i++) {
-        const struct members_place *places[] = {i < from->places_count ? &from->places[i] : NULL,
-                                                &to->places[i]};
+        const struct members_place *places[] = {i < from->places_count ? &from->places[i] : NULL, &to->places[i]};
         const struct members_place *before = find_old_place(node, i);
         for (size_t p = 0; p < ARRAY_LEN(places); p++) {
             const struct members_place *place = places[p];
@@ -201,26 +175,21 @@ static enum err check_quorums(const struct node *node, const struct members *fro
 
 /* Allows one change at a time. Excepted are adding nodes, ending a drain, and removing a node that is down,
  * because these may be needed to complete the running change. */
-static enum err check_no_other(const struct node *node, const struct node_member_change *change,
-                               struct why *why)
+static enum err check_no_other(const struct node *node, const struct node_member_change *change, struct why *why)
 {
-    bool is_way_out = change->what == NODE_MEMBER_REMOVE && !node_peer_is_up(node, change->id);
-    bool is_free = (change->what == NODE_MEMBER_ADD && change->replaces == 0) ||
-                   change->what == NODE_MEMBER_UNDRAIN || change->what == NODE_MEMBER_CANCEL ||
-                   change->dry_run;
+    bool removes_down_node = change->what == NODE_MEMBER_REMOVE && !node_peer_is_up(node, change->id);
+    bool is_free = (change->what == NODE_MEMBER_ADD && change->replaces == 0) || change->what == NODE_MEMBER_UNDRAIN ||
+                   change->what == NODE_MEMBER_CANCEL || change->dry_run;
     const struct members_operation *operation = &node->membership->table.operation;
     /* Then all slots are settled, even if a new leader of slot 0 has not received all reports. */
-    bool is_over =
-        operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE;
+    bool is_over = operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE;
     uint32_t settled = announce_count_settled(node);
-    if (is_over || is_way_out || is_free || settled == node->groups_count) {
+    if (is_over || removes_down_node || is_free || settled == node->groups_count)
         return OK;
-    }
     return why_set(why, ERR_CONFLICT,
                    "an earlier change is in progress (job 'members-%" PRIu64
                    "'%s): %u of %u slots are still moving; wait until it is done%s",
-                   operation->revision,
-                   operation->state == MEMBERS_OPERATION_CANCELLED ? ", which was cancelled" : "",
+                   operation->revision, operation->state == MEMBERS_OPERATION_CANCELLED ? ", which was cancelled" : "",
                    node->groups_count - settled, node->groups_count,
                    operation->state == MEMBERS_OPERATION_CANCELLED ? "" : ", or cancel it");
 }
@@ -228,21 +197,18 @@ static enum err check_no_other(const struct node *node, const struct node_member
 /* ---- making the next table ------------------------------------------------------------------- */
 
 /* Proposes table as the next one. */
-static enum err propose_table(struct node *node, const struct members *table,
-                              struct raft_pos *ret_pos)
+static enum err propose_table(struct node *node, const struct members *table, struct raft_pos *ret_pos)
 {
     struct group *group = &node->groups[0];
     struct buf buf = BUF_INIT;
     members_encode(&buf, table);
-    struct command command = {
-        .kind = COMMAND_MEMBERS,
-        .members = {.expected_revision = table->revision - 1, .table = buf_bytes(&buf)}};
+    struct command command = {.kind = COMMAND_MEMBERS,
+                              .members = {.expected_revision = table->revision - 1, .table = buf_bytes(&buf)}};
     enum err err = command_check(&command, NULL);
     err = err == OK ? route_propose_own(group, &command, ret_pos) : err;
     buf_done(&buf);
-    if (err == OK) {
+    if (err == OK)
         node->membership->proposed = *ret_pos;
-    }
     return err;
 }
 
@@ -266,22 +232,17 @@ bool change_update_row(const struct node *node, struct members_row *row)
 {
     const struct peer *peer = node_find_peer(node, row->id);
     bool is_self = row->id == node->options.id;
-    if (peer == NULL || (peer->incarnation == 0 && !is_self)) {
+    if (peer == NULL || (peer->incarnation == 0 && !is_self))
         return false;
-    }
     struct members_row old = *row;
-    if (row->incarnation == 0) {
+    if (row->incarnation == 0)
         row->incarnation = is_self ? store_identity(node->store)->incarnation : peer->incarnation;
-    }
     row->feature_level = is_self ? node->options.feature_level : peer->feature_level;
     const char *zone = is_self ? node->options.zone : peer->said_zone;
-    if (peer->member.http_address[0] != 0) {
-        (void)snprintf(row->http_address, sizeof(row->http_address), "%s",
-                       peer->member.http_address);
-    }
-    if (zone[0] != 0) {
+    if (peer->member.http_address[0] != 0)
+        (void)snprintf(row->http_address, sizeof(row->http_address), "%s", peer->member.http_address);
+    if (zone[0] != 0)
         (void)snprintf(row->zone, sizeof(row->zone), "%s", zone);
-    }
     return old.incarnation != row->incarnation || old.feature_level != row->feature_level ||
            strcmp(old.http_address, row->http_address) != 0 || strcmp(old.zone, row->zone) != 0;
 }
@@ -306,9 +267,8 @@ static bool has_above(const struct members *table, uint32_t level)
 {
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && row->state != MEMBERS_LEAVING && row->feature_level > level) {
+        if (members_is_live(row) && row->state != MEMBERS_LEAVING && row->feature_level > level)
             return true;
-        }
     }
     return false;
 }
@@ -318,11 +278,10 @@ static enum err finalize(struct members *next, struct why *why)
     for (uint32_t i = 0; i < next->rows_count; i++) {
         const struct members_row *row = &next->rows[i];
         if (members_is_live(row) && row->state != MEMBERS_LEAVING && row->incarnation == 0) {
-            return why_set(
-                why, ERR_CONFLICT,
-                "node %u has not connected yet, so its build is unknown: start or remove it "
-                "first",
-                (unsigned)row->id);
+            return why_set(why, ERR_CONFLICT,
+                           "node %u has not connected yet, so its build is unknown: start or remove it "
+                           "first",
+                           (unsigned)row->id);
         }
     }
     node_id oldest = 0;
@@ -334,11 +293,10 @@ static enum err finalize(struct members *next, struct why *why)
                        next->feature_level);
     }
     if (level <= next->feature_level) {
-        return why_set(
-            why, ERR_CONFLICT,
-            "feature level %u is in force, and node %u supports only level %u: upgrade every "
-            "node first, also those that are down",
-            next->feature_level, (unsigned)oldest, level);
+        return why_set(why, ERR_CONFLICT,
+                       "feature level %u is in force, and node %u supports only level %u: upgrade every "
+                       "node first, also those that are down",
+                       next->feature_level, (unsigned)oldest, level);
     }
     next->feature_level = level;
     return OK;
@@ -348,34 +306,30 @@ static enum err finalize(struct members *next, struct why *why)
 static enum err refuse_earlier(const struct members *table, uint64_t revision, struct why *why)
 {
     const struct members_operation *operation = operation_find_earlier(table, revision);
-    if (operation == NULL) {
+    if (operation == NULL)
         return OK;
-    }
     return operation->state == MEMBERS_OPERATION_RUNNING
                ? why_set(why, ERR_CONFLICT,
                          "job 'members-%" PRIu64 "' has started after job 'members-%" PRIu64
                          "': cancel that job, or remove the node that this job has added",
                          table->operation.revision, revision)
-               : why_set(why, ERR_CONFLICT, "job 'members-%" PRIu64 "' has ended: it is %s",
-                         revision,
+               : why_set(why, ERR_CONFLICT, "job 'members-%" PRIu64 "' has ended: it is %s", revision,
                          operation->state == MEMBERS_OPERATION_DONE ? "done" : "cancelled");
 }
 
 /* Changes the rows of next, without placing slots. */
-static enum err change_rows(struct node *node, const struct node_member_change *change,
-                            struct members *next, struct why *why)
+static enum err change_rows(struct node *node, const struct node_member_change *change, struct members *next,
+                            struct why *why)
 {
     enum err err = OK;
     switch (change->what) {
     case NODE_MEMBER_ADD:
-        err = node->is_unlisted
-                  ? why_set(why, ERR_CONFLICT,
-                            "this node does not listen for peers: name it in 'cluster.members', "
-                            "and restart it")
-                  : add_row(next, change, why);
-        if (err == OK && change->replaces != 0) {
+        err = node->is_unlisted ? why_set(why, ERR_CONFLICT,
+                                          "this node does not listen for peers: name it in 'cluster.members', "
+                                          "and restart it")
+                                : add_row(next, change, why);
+        if (err == OK && change->replaces != 0)
             err = set_leaving(next, change->replaces, why);
-        }
         break;
     case NODE_MEMBER_REMOVE:
         err = set_leaving(next, change->id, why);
@@ -398,36 +352,28 @@ static enum err change_rows(struct node *node, const struct node_member_change *
 }
 
 /* Makes the next table. The caller frees it, also after an error. */
-static enum err make_table(struct node *node, const struct node_member_change *change,
-                           struct members *next, struct why *why)
+static enum err make_table(struct node *node, const struct node_member_change *change, struct members *next,
+                           struct why *why)
 {
     const struct members *table = &node->membership->table;
     node_id oldest = 0;
     members_copy(table, next);
     next->revision = table->revision + 1;
-    for (uint32_t i = 0; i < next->rows_count; i++) {
-        if (members_is_live(&next->rows[i])) {
+    for (uint32_t i = 0; i < next->rows_count; i++)
+        if (members_is_live(&next->rows[i]))
             (void)change_update_row(node, &next->rows[i]);
-        }
-    }
-    if (next->feature_level == 0) {
+    if (next->feature_level == 0)
         next->feature_level = lowest_level(next, &oldest);
-    }
     enum err err = change_rows(node, change, next, why);
     bool is_planned = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
-    if (err == OK && (count_state(next, true) == 0 ||
-                      (is_planned && !placement_plan(next, node->groups_count)))) {
-        err =
-            why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
-    }
-    if (err == OK && is_planned) {
+    if (err == OK && (count_state(next, true) == 0 || (is_planned && !placement_plan(next, node->groups_count))))
+        err = why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
+    if (err == OK && is_planned)
         operation_start(table, next, change, node_time_ms(node));
-    }
     bool takes_away = change->what == NODE_MEMBER_REMOVE || change->what == NODE_MEMBER_DRAIN ||
                       change->what == NODE_MEMBER_CANCEL || change->replaces != 0;
-    if (err == OK && takes_away) {
+    if (err == OK && takes_away)
         err = check_quorums(node, table, next, why);
-    }
     return err == OK ? check_no_other(node, change, why) : err;
 }
 
@@ -435,17 +381,15 @@ void member_change(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct node_member_change change;
-    if (route_to_leader(group, call)) {
+    if (route_to_leader(group, call))
         return;
-    }
     if (!placement_read_change(blob_bytes(call->command), &change)) {
         waiter_finish(node, call, ERR_BAD_PARAMETER, NULL);
         return;
     }
     table_look(node);
     if (is_behind(node)) {
-        waiter_finish(node, call, ERR_CONFIG_PENDING,
-                      "another change is being written: retry in a moment");
+        waiter_finish(node, call, ERR_CONFIG_PENDING, "another change is being written: retry in a moment");
         return;
     }
     struct members next = {0};
@@ -460,23 +404,21 @@ void member_change(struct group *group, struct node_call *call)
         const struct placement_progress progress = {.slots = node->groups_count};
         call->answer = placement_encode(&node->membership->table, &next, &progress);
     }
-    if (err == OK && !change.dry_run) {
+    if (err == OK && !change.dry_run)
         err = propose_table(node, &next, &pos);
-    }
     members_done(&next);
     if (err != OK || change.dry_run) {
         waiter_finish(node, call, err, why.err == OK ? NULL : why.text);
         return;
     }
-    log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change.what,
-             (unsigned)change.id, (unsigned)change.replaces);
-    call->index = pos.index;
-    call->term = pos.term;
+    log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change.what, (unsigned)change.id,
+             (unsigned)change.replaces);
+    call->priv.index = pos.index;
+    call->priv.term = pos.term;
     waiter_add_command(group, call);
 }
 
-void member_change_applied(struct node *node, struct node_call *call,
-                           const struct msg_result *result)
+void member_change_applied(struct node *node, struct node_call *call, const struct msg_result *result)
 {
     table_look(node);
     bool is_taken = result != NULL && result->members_err == OK;
@@ -487,15 +429,13 @@ void member_change_applied(struct node *node, struct node_call *call,
 void member_placement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    if (route_to_leader(group, call)) {
+    if (route_to_leader(group, call))
         return;
-    }
     table_look(node);
     const struct members *table = &node->membership->table;
     const struct placement_progress progress = {.slots = node->groups_count,
                                                 .settled = announce_count_settled(node),
-                                                .moves_settled =
-                                                    announce_count_settled_moves(node)};
+                                                .moves_settled = announce_count_settled_moves(node)};
     call->answer = placement_encode(table, table, &progress);
     waiter_finish(node, call, OK, NULL);
 }
@@ -533,9 +473,8 @@ enum err change_add_configured(struct node *node, struct why *why)
  * changes. */
 static bool end_changes(const struct node *node, struct members *next)
 {
-    if (announce_count_settled(node) < node->groups_count) {
+    if (announce_count_settled(node) < node->groups_count)
         return false;
-    }
     bool did = operation_end(next, node_time_ms(node));
     for (uint32_t i = 0; i < next->rows_count; i++) {
         struct members_row *row = &next->rows[i];
@@ -551,9 +490,8 @@ static bool end_changes(const struct node *node, struct members *next)
 void change_second(struct node *node)
 {
     const struct members *table = &node->membership->table;
-    if (change_must_wait(node) || (table->rows_count < 2 && table->revision == 0)) {
+    if (change_must_wait(node) || (table->rows_count < 2 && table->revision == 0))
         return;
-    }
     struct members next = {0};
     members_copy(table, &next);
     next.revision++;
@@ -566,17 +504,15 @@ void change_second(struct node *node)
     }
     /* The first table is made when all initial members have connected: it records their data directories. */
     did = table->revision == 0 ? is_all : did;
-    if (table->revision != 0) {
+    if (table->revision != 0)
         did |= end_changes(node, &next);
-    }
     if (next.feature_level == 0 && is_all) {
         node_id oldest = 0;
         next.feature_level = lowest_level(&next, &oldest);
         did |= table->revision != 0;
     }
     struct raft_pos pos;
-    if (did) {
+    if (did)
         (void)propose_table(node, &next, &pos); /* refused: the next second tries again */
-    }
     members_done(&next);
 }

@@ -3,13 +3,28 @@
  * them and reads its identity. If all are blank and their 'cluster.members' names this node, it adds them in one step, as
  * 'lethectl node add' would.
  *
- * If one of them has data of another cluster, this node cannot know which data is the right one. It serves reads, so
- * that its messages can be exported, and refuses writes until the other data directory is empty. A cluster of several
- * nodes does not ask, so a node of another cluster cannot stop it. */
+ * A node that believes it is alone may have an old or empty data directory, while its real cluster runs. So after a start it
+ * serves nothing until it has asked these nodes, and until members that it does not know have had time to call it.
+ *
+ *   - A node of the same cluster that the table lacks proves that the data directory is old: only this node could have
+ *     added it. The node refuses all requests, permanently.
+ *   - If a node has data of another cluster, this node cannot know which data is the right one. It serves reads, so that its
+ *     messages can be exported, and refuses writes. The alarm other_cluster stores that. It ends when the other data
+ *     directory is empty, or when an operator clears it.
+ *   - Nodes of the cluster from which this one was restored or recovered stop nothing: the operator has chosen the data.
+ *
+ * A cluster of several nodes does not ask, so a node of another cluster cannot stop it. */
+#include <stdio.h>
+
+#include "node/engine/alarm.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 
-enum { TIMEOUT_MS = 3000, LOG_EVERY_MS = 30000 };
+enum {
+    TIMEOUT_MS = 3000,
+    LISTEN_MS = 3000, /* a member that cannot reach this node tries again every 2 s */
+    LOG_EVERY_MS = 30000
+};
 
 /* Returns the next member of the options, from `at` on, that the cluster never had; members_count: there is none. The id
  * of a removed node cannot be used again. */
@@ -24,134 +39,199 @@ static uint32_t next_missing(const struct node *node, uint32_t at)
 
 static bool is_alone(const struct node *node)
 {
-    const struct members *table = &node->membership->table;
-    uint32_t live = 0;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        live += members_is_live(&table->rows[i]);
-    }
-    return live == 1 && !members_is_blank(node);
+    return table_count_live(&node->membership->table) == 1 && !members_is_blank(node);
 }
 
 static void note(const char *text)
 {
     log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
-              "this node is alone, and cannot add the other nodes of 'cluster.members' yet",
-              "detail=%s", LOG_QUOTED(text));
+              "this node is alone, and cannot add the other nodes of 'cluster.members' yet", "detail=%s",
+              LOG_QUOTED(text));
 }
 
 static void add_all(struct node *node)
 {
     struct why why = {0};
-    if (!is_alone(node) || change_must_wait(node)) {
+    if (!is_alone(node) || change_must_wait(node))
         return; /* the next second tries again */
-    }
     enum err err = change_add_configured(node, &why);
     if (err != OK) {
         note(why.text[0] != 0 ? why.text : err_sentence(err));
         return;
     }
-    log_info("node", "adding the other nodes of 'cluster.members'", "nodes=%u",
-             node->options.members_count);
+    log_info("node", "adding the other nodes of 'cluster.members'", "nodes=%u", node->options.members_count);
 }
 
 static void ask(struct node *node, uint32_t at)
 {
     const struct node_member *member = &node->options.members[at];
     uint64_t number = ++node->membership->probes;
-    bool is_asked =
-        node->world.probe(node->world.arg, number, member->address, member->id, TIMEOUT_MS);
+    bool is_asked = node->world.probe(node->world.arg, number, member->address, TIMEOUT_MS);
     node->membership->growth.at = at;
     node->membership->growth.number = is_asked ? number : 0;
 }
 
-static void set_stranger(struct node *node, node_id stranger, const char *text)
+/* Refuses writes while the alarm is raised. An operator may clear it at any time. */
+static void follow_alarm(struct node *node)
 {
-    bool is_disputed = stranger != 0 && !MUTANT(stranger_ignored);
-    if (is_disputed && node->membership->growth.stranger == 0) {
-        log_error("node",
-                  "another node of 'cluster.members' has data of its own: this node refuses writes",
-                  "detail=%s", LOG_QUOTED(text));
-    }
-    node->membership->growth.stranger = stranger;
-    atomic_store(&node->is_disputed, is_disputed);
-    members_notice(node, is_disputed ? text : "");
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    const char *text = NULL;
+    for (uint32_t i = 0, count = node_get_alarms(node, alarms); i < count; i++)
+        text = alarms[i].kind == NODE_ALARM_OTHER_CLUSTER ? alarms[i].detail : text;
+    if (atomic_exchange(&node->is_disputed, text != NULL) != (text != NULL))
+        members_notice(node, text != NULL ? text : "");
 }
 
-/* The node has data. Which of both data directories is the right one? */
-static void dispute(struct node *node, const struct node_member *member,
-                    const struct node_found *found)
+static void end_dispute(struct node *node)
+{
+    node->membership->growth.stranger = 0;
+    enum err err = node_clear_alarm(node, NODE_ALARM_OTHER_CLUSTER, NULL);
+    assert(err == OK || err == ERR_NOT_FOUND);
+    follow_alarm(node);
+}
+
+/* The other node has data. Which of both data directories is the right one? */
+static void dispute(struct node *node, node_id id, const struct cluster_identity *theirs)
 {
     const struct cluster_identity *own = &node->membership->identity;
-    char text[NODE_NOTICE_MAX_BYTES];
-    if (cluster_identity_is_same(&found->identity, own)) {
-        (void)snprintf(text, sizeof(text),
-                       "node %u is a member of this cluster, but the data directory of this node "
-                       "is from a time before that: replace this node (lethectl node replace)",
-                       (unsigned)member->id);
-    } else {
-        (void)snprintf(text, sizeof(text),
-                       "node %u has data of the cluster %s, this node of the cluster %s: start one "
-                       "of them with an empty data directory, after an export if its messages are "
-                       "needed",
-                       (unsigned)member->id, cluster_identity_text(&found->identity).text,
-                       cluster_identity_text(own).text);
+    struct growth *growth = &node->membership->growth;
+    if (!is_alone(node))
+        return;
+    if (cluster_identity_is_same(theirs, own)) {
+        if (members_find(&node->membership->table, id) == NULL && !MUTANT(relative_ignored)) {
+            growth->relative = id;
+            table_update_rejection(node);
+        }
+        return;
     }
-    set_stranger(node, member->id, text);
+    if (cluster_identity_is_same(theirs, &node->membership->predecessor) && !MUTANT(predecessor_disputes)) {
+        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
+                  "a node of the cluster that this one has replaced is running: stop it, and empty its data directory",
+                  "peer=%u", (unsigned)id);
+        return;
+    }
+    growth->stranger = id;
+    if (atomic_load(&node->is_disputed) || MUTANT(stranger_ignored))
+        return;
+    alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
+                "node %u has data of the cluster %s, this node of the cluster %s: start one of them "
+                "with its right data directory, or with an empty one",
+                (unsigned)id, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
+    follow_alarm(node);
+    log_error("node", "another node has data of its own: this node refuses writes", "detail=%s",
+              LOG_QUOTED(node->notice));
+}
+
+void node_called(struct node *node, node_id from, const struct cluster_identity *identity)
+{
+    ASSERT_THREAD(&node->loop);
+    if (!MUTANT(callers_ignored))
+        dispute(node, from, identity);
 }
 
 /* Returns whether the node can be added. */
-static bool judge(struct node *node, const struct node_member *member,
-                  const struct node_found *found)
+static bool judge(struct node *node, const struct node_member *member, const struct node_found *found)
 {
     struct why why = {0};
     enum err err = probe_check(node, member->id, member->address, found, &why);
-    if (found->is_answered && found->node == member->id &&
-        !cluster_identity_is_none(&found->identity)) {
-        dispute(node, member, found);
+    if (found->is_answered && found->node == member->id && !cluster_identity_is_none(&found->identity)) {
+        dispute(node, member->id, &found->identity);
         return false;
     }
-    if (err == OK && node->membership->growth.stranger == member->id) {
-        set_stranger(node, 0, "");
-    }
+    if (err == OK && node->membership->growth.stranger == member->id)
+        end_dispute(node);
     if (err == OK && !found->accepts) {
-        err = why_set(&why, ERR_CONFLICT, "'cluster.members' of node %u does not name node %u",
-                      (unsigned)member->id, (unsigned)node->options.id);
+        err = why_set(&why, ERR_CONFLICT, "'cluster.members' of node %u does not name node %u", (unsigned)member->id,
+                      (unsigned)node->options.id);
     }
-    if (err != OK) {
+    if (err != OK)
         note(why.text);
-    }
     return err == OK;
 }
 
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found)
 {
     struct growth *growth = &node->membership->growth;
-    if (growth->number == 0 || growth->number != number) {
+    if (growth->number == 0 || growth->number != number)
         return false;
-    }
     growth->number = 0;
     growth->is_ready &= judge(node, &node->options.members[growth->at], found);
     uint32_t next = next_missing(node, growth->at + 1);
     if (next < node->options.members_count) {
         ask(node, next);
-    } else if (growth->is_ready) {
+        return true;
+    }
+    growth->has_asked = true;
+    if (growth->is_ready && growth->relative == 0) {
+        end_dispute(node);
         add_all(node);
     }
     return true;
 }
 
-void grow_second(struct node *node)
+/* Returns false if there is nobody to ask. */
+static bool ask_all(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     uint32_t first = next_missing(node, 0);
-    if (!is_alone(node) || first == node->options.members_count) {
-        if (growth->stranger != 0) { /* an operator has decided */
-            set_stranger(node, 0, "");
-        }
-        return;
-    }
-    if (growth->number == 0 && !change_must_wait(node)) {
+    if (!is_alone(node) || first == node->options.members_count)
+        return false;
+    if (growth->number == 0) {
         growth->is_ready = true;
         ask(node, first);
     }
+    return growth->number != 0;
+}
+
+bool grow_is_unsure(const struct node *node)
+{
+    return !node->membership->growth.is_sure || node->membership->growth.relative != 0;
+}
+
+/* The table is the newest of this data directory only when the log of slot 0 is applied. */
+static void judge_relative(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    char text[NODE_NOTICE_MAX_BYTES];
+    if (members_find(&node->membership->table, growth->relative) != NULL || !is_alone(node)) {
+        growth->relative = 0;
+    } else if (node->groups[0].applied >= node->groups[0].last_at_start) {
+        (void)snprintf(text, sizeof(text),
+                       "node %u is a member of this cluster, but the data directory of this node "
+                       "is from a time before that",
+                       (unsigned)growth->relative);
+        table_is_outdated(node, text);
+        growth->relative = 0;
+    }
+}
+
+/* Every other node of the table has accepted this one. */
+static bool is_accepted(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        if (!node_peer_is_up(node, node->peers[i].member.id))
+            return false;
+    return !is_alone(node);
+}
+
+void grow_tick(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    follow_alarm(node);
+    if (atomic_load(&node->is_disputed) && (!is_alone(node) || node->options.listen[0] == 0))
+        end_dispute(node); /* an operator has decided */
+    if (growth->relative != 0)
+        judge_relative(node);
+    if (!growth->is_sure) {
+        bool has_asked = growth->has_asked || !ask_all(node);
+        bool has_listened = node->now_ms - node->membership->started_ms >= LISTEN_MS;
+        growth->is_sure = (has_asked && has_listened) || is_accepted(node);
+    }
+    table_update_rejection(node);
+}
+
+void grow_second(struct node *node)
+{
+    if (!change_must_wait(node) && !node->membership->has_old_directory)
+        (void)ask_all(node);
 }

@@ -4,22 +4,26 @@
  * to slot 0's state, so that a node without a replica of slot 0 has it after a restart. The table decides which
  * peers this node connects to, which slots it holds, and whether it belongs to the cluster at all. The options only
  * say whom a blank node connects to, and at which address this node reaches a member. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/engine/disk.h"
 #include "node/members/state.h"
 #include "sys/log.h"
+#include "wire/config.h"
 
 /* ---- reading and storing --------------------------------------------------------------------- */
 
 /* Reads the table under a key of slot 0. Leaves *ret unchanged if there is none. */
-static enum err table_load(struct node *node, enum store_slot_key key, struct members *ret,
-                           struct why *why)
+static enum err table_load(struct store *store, enum store_slot_key key, struct members *ret, struct why *why)
 {
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
-    enum err err = store_get_slot_value(node->store, NULL, 0, key, &value, &bytes);
+    enum err err = store_get_slot_value(store, NULL, 0, key, &value, &bytes);
     if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0)) {
         store_value_done(&value);
         return OK;
@@ -87,11 +91,9 @@ static void table_of_one(const struct node *node, struct members *ret)
 
 const char *node_address_of(const struct node *node, const struct members_row *row)
 {
-    for (uint32_t i = 0; !MUTANT(table_address) && i < node->options.members_count; i++) {
-        if (node->options.members[i].id == row->id) {
+    for (uint32_t i = 0; !MUTANT(table_address) && i < node->options.members_count; i++)
+        if (node->options.members[i].id == row->id)
             return node->options.members[i].address;
-        }
-    }
     return row->address;
 }
 
@@ -109,9 +111,8 @@ uint8_t table_learners(const struct node *node, node_id *ids)
     uint8_t count = 0;
     for (uint32_t i = 0; i < table->rows_count && count < RAFT_MEMBERS_MAX; i++) {
         const struct members_row *row = &table->rows[i];
-        if (row->learner && row->state == MEMBERS_ACTIVE) {
+        if (row->learner && row->state == MEMBERS_ACTIVE)
             ids[count++] = row->id;
-        }
     }
     return count;
 }
@@ -122,19 +123,17 @@ bool table_may_lead(const struct node *node, node_id id)
     return row == NULL || (row->state == MEMBERS_ACTIVE && !row->learner);
 }
 
+uint32_t table_count_live(const struct members *table)
+{
+    uint32_t ret = 0;
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        ret += members_is_live(&table->rows[i]);
+    return ret;
+}
+
 bool members_is_single(const struct node *node)
 {
     return node->membership->table.rows_count < 2;
-}
-
-static bool has_id(const node_id *ids, uint8_t count, node_id id)
-{
-    for (uint8_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
 }
 
 void members_config_changed(struct group *group)
@@ -145,22 +144,21 @@ void members_config_changed(struct group *group)
     const struct raft_config *config = &status.config;
     const struct members *table = &node->membership->table;
     node_id self = node->options.id;
-    bool is_member = has_id(config->voters, config->voters_count, self) ||
-                     has_id(config->voters_old, config->voters_old_count, self) ||
-                     has_id(config->learners, config->learners_count, self);
+    bool is_member = wire_ids_have(config->voters, config->voters_count, self) ||
+                     wire_ids_have(config->voters_old, config->voters_old_count, self) ||
+                     wire_ids_have(config->learners, config->learners_count, self);
     group->place = place_of(node, group->slot);
     const struct members_row *row = members_find(table, self);
     bool is_learner = row != NULL && row->learner && row->state == MEMBERS_ACTIVE;
     bool is_wanted = members_has(&group->place, self) || is_learner || table->revision == 0;
     /* The configuration alone is not enough: a replica that was removed from it may never receive that entry. */
-    bool holds = is_member && is_wanted && membership_of(group)->removal < REMOVAL_WRITING;
+    bool holds = is_member && is_wanted && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
         group_touch(group);
     }
-    if (!holds && group->role != RAFT_LEADER) {
+    if (!holds && group->role != RAFT_LEADER)
         read_leave(group);
-    }
 }
 
 /* A learner that is being added must have caught up once. Later it may be down. */
@@ -170,15 +168,14 @@ static bool new_learner_is_ready(const struct group *group, const struct raft_st
     const struct members *table = &node->membership->table;
     const struct members_operation *operation = &table->operation;
     const struct members_row *row = members_find(table, operation->node);
-    if (operation->state != MEMBERS_OPERATION_RUNNING || operation->what != NODE_MEMBER_ADD ||
-        row == NULL || !row->learner) {
+    if (operation->state != MEMBERS_OPERATION_RUNNING || operation->what != NODE_MEMBER_ADD || row == NULL ||
+        !row->learner) {
         return true;
     }
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
-        if (peer->peer == row->id) {
+        if (peer->peer == row->id)
             return peer_is_complete(group, status, peer);
-        }
     }
     return false;
 }
@@ -192,10 +189,9 @@ bool table_is_settled(const struct group *group)
     struct members_place place = place_of(node, group->slot);
     node_id learners[RAFT_MEMBERS_MAX];
     uint8_t count = table_learners(node, learners);
-    return !status.config_pending && config->voters_old_count == 0 &&
-           new_learner_is_ready(group, &status) && config->voters_count == place.count &&
-           memcmp(config->voters, place.ids, place.count * sizeof(node_id)) == 0 &&
-           config->learners_count == count &&
+    return !status.config_pending && config->voters_old_count == 0 && new_learner_is_ready(group, &status) &&
+           config->voters_count == place.count &&
+           memcmp(config->voters, place.ids, place.count * sizeof(node_id)) == 0 && config->learners_count == count &&
            memcmp(config->learners, learners, count * sizeof(node_id)) == 0;
 }
 
@@ -204,25 +200,24 @@ bool table_is_settled(const struct group *group)
 /* The content of the tombstone of a node with an old data directory. Any other content: the node was removed. */
 #define TOMBSTONE_OLD_DIRECTORY "outdated"
 
-/* Updates what other threads and folders see (node_shut_out). */
-static void update_shut_out(struct node *node)
+void table_update_rejection(struct node *node)
 {
     const struct membership *membership = node->membership;
     bool is_rejected = false;
-    for (uint32_t i = 0; i < node->peers_count; i++) {
+    for (uint32_t i = 0; i < node->peers_count; i++)
         is_rejected |= membership->notes[i].rejects_folder;
-    }
     enum err err = membership->is_removed          ? ERR_REMOVED
                    : membership->has_old_directory ? ERR_OLD_DIRECTORY
                    : is_rejected                   ? ERR_NEW_DIRECTORY
+                   : grow_is_unsure(node)          ? ERR_STARTING
                                                    : OK;
-    atomic_store(&node->shut_out, err);
+    atomic_store(&node->rejection, err);
 }
 
 static void set_removed(struct node *node, const char *detail)
 {
     node->membership->is_removed = true;
-    update_shut_out(node);
+    table_update_rejection(node);
     log_error("node",
               "this node was removed from the cluster and refuses all requests; to use the machine "
               "again, start a node with an empty data directory and a new node id, and add it",
@@ -232,7 +227,7 @@ static void set_removed(struct node *node, const char *detail)
 static void set_old_folder(struct node *node, const char *detail)
 {
     node->membership->has_old_directory = true;
-    update_shut_out(node);
+    table_update_rejection(node);
     log_error("node",
               "the data directory is an older copy of this node's data, and the node refuses all "
               "requests; "
@@ -259,12 +254,11 @@ static void table_removes_self(struct node *node, const char *detail)
 static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
 {
     struct peer_notes *notes = notes_of(node, peer);
-    if (notes->rejects_folder == is_rejected || (is_rejected && !members_is_blank(node))) {
+    if (notes->rejects_folder == is_rejected || (is_rejected && !members_is_blank(node)))
         return;
-    }
     notes->rejects_folder = is_rejected;
-    bool was_rejected = node_shut_out(node) != OK;
-    update_shut_out(node);
+    bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
+    table_update_rejection(node);
     if (is_rejected && !was_rejected) {
         log_error("node",
                   "the cluster knows this node with another data directory, and the node refuses "
@@ -274,18 +268,22 @@ static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
     }
 }
 
-void members_peer_refuses(struct node *node, struct peer *peer, enum err err, const char *text)
+void table_is_outdated(struct node *node, const char *detail)
 {
-    const struct membership *membership = node->membership;
-    if (err == ERR_REMOVED) {
-        table_removes_self(node, text);
-    } else if (err == ERR_NEW_DIRECTORY) {
-        set_rejected(node, peer, true);
-    } else if (err == ERR_OLD_DIRECTORY && !MUTANT(outdated_forgets) &&
-               !membership->has_old_directory && !membership->is_removed) {
-        set_old_folder(node, text);
+    if (!node->membership->has_old_directory && !node->membership->is_removed) {
+        set_old_folder(node, detail);
         store_tombstone(node, TOMBSTONE_OLD_DIRECTORY);
     }
+}
+
+void members_peer_refuses(struct node *node, struct peer *peer, enum err err, const char *text)
+{
+    if (err == ERR_REMOVED)
+        table_removes_self(node, text);
+    else if (err == ERR_NEW_DIRECTORY)
+        set_rejected(node, peer, true);
+    else if (err == ERR_OLD_DIRECTORY && !MUTANT(outdated_forgets))
+        table_is_outdated(node, text);
 }
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
@@ -311,11 +309,9 @@ static void show_removed(struct node *node, const struct members *table)
 {
     static_assert((int)NODE_REMOVED_MAX == (int)MEMBERS_ROWS_MAX, "all rows fit");
     node->removed_count = 0;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        if (!members_is_live(&table->rows[i])) {
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (!members_is_live(&table->rows[i]))
             node->removed[node->removed_count++] = table->rows[i].id;
-        }
-    }
 }
 
 static void update_peers(struct node *node)
@@ -327,9 +323,8 @@ static void update_peers(struct node *node)
     uint32_t count = 0;
     for (uint32_t i = 0; i < table->rows_count && count < NODE_MEMBERS_MAX; i++) {
         const struct members_row *row = &table->rows[i];
-        if (!members_is_live(row)) {
+        if (!members_is_live(row))
             continue;
-        }
         const struct peer *old = node_find_peer(node, row->id);
         if (old != NULL) {
             peers[count] = *old;
@@ -340,21 +335,17 @@ static void update_peers(struct node *node)
         peer->member.id = row->id;
         copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
         /* The table may have an address from before the node's last restart. */
-        bool has_said = peer->incarnation != 0; /* the node reported its address itself */
-        if (row->id == node->options.id) {
-            copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES,
-                      node->options.http_address);
-        } else if (!has_said && row->http_address[0] != 0) {
+        bool is_self_reported = peer->incarnation != 0; /* the node reported its address itself */
+        if (row->id == node->options.id)
+            copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
+        else if (!is_self_reported && row->http_address[0] != 0)
             copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, row->http_address);
-        }
         copy_text(peer->zone, sizeof(peer->zone), row->zone);
         peer->state = row->state;
         peer->learner = row->learner;
         peer->slots = 0;
-        for (uint32_t k = 0; k < table->places_count; k++) {
-            peer->slots += (row->learner && row->state == MEMBERS_ACTIVE) ||
-                           members_has(&table->places[k], row->id);
-        }
+        for (uint32_t k = 0; k < table->places_count; k++)
+            peer->slots += (row->learner && row->state == MEMBERS_ACTIVE) || members_has(&table->places[k], row->id);
     }
     memcpy(membership->notes, notes, sizeof(notes));
     mutex_lock(&node->view_lock);
@@ -366,6 +357,7 @@ static void update_peers(struct node *node)
         (void)snprintf(node->identity_shown, sizeof(node->identity_shown), "%.16s",
                        cluster_identity_text(&membership->identity).text);
     }
+    node->replica_count_shown = table->replica_count;
     node->level_shown = table->feature_level;
     mutex_unlock(&node->view_lock);
     free(peers);
@@ -381,9 +373,8 @@ static void follow_table(struct node *node)
         members_config_changed(&node->groups[i]);
         group_touch(&node->groups[i]);
     }
-    if (self != NULL && self->state == MEMBERS_REMOVED) {
+    if (self != NULL && self->state == MEMBERS_REMOVED)
         table_removes_self(node, "the member table says so");
-    }
     node->view_due = true;
 }
 
@@ -391,12 +382,11 @@ static void follow_table(struct node *node)
 static enum err check_level(const struct node *node, const struct members *table, struct why *why)
 {
     uint32_t own = node->options.feature_level;
-    return table->feature_level <= own
-               ? OK
-               : why_set(why, ERR_WRONG_FORMAT,
-                         "the cluster uses feature level %u, and this build supports level %u: "
-                         "start a newer build",
-                         table->feature_level, own);
+    return table->feature_level <= own ? OK
+                                       : why_set(why, ERR_WRONG_FORMAT,
+                                                 "the cluster uses feature level %u, and this build supports level %u: "
+                                                 "start a newer build",
+                                                 table->feature_level, own);
 }
 
 void table_set(struct node *node, struct members *table)
@@ -431,14 +421,14 @@ void table_look(struct node *node)
     struct membership *membership = node->membership;
     const struct group *group = &node->groups[0];
     if ((membership->has_looked && membership->looked_at == group->applied) ||
-        atomic_load(&group->is_replacing)) { /* an install: slot 0's rows are not consistent yet */
+        !replica_is_complete(group)) { /* an install: slot 0's rows are not consistent yet */
         return;
     }
     membership->has_looked = true;
     membership->looked_at = group->applied;
     struct members table = {0};
     struct why why = {0};
-    enum err err = table_load(node, STORE_SLOT_MEMBERS, &table, &why);
+    enum err err = table_load(node->store, STORE_SLOT_MEMBERS, &table, &why);
     if (err != OK) {
         node_fail(node, err, why.text);
         return;
@@ -453,17 +443,15 @@ static enum err boot_table(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
     struct members announced = {0}, own = {0};
-    if (members_is_blank(node)) {
+    if (members_is_blank(node))
         table_from_options(node, table);
-    } else if (node->membership->first.rows_count > 0) {
+    else if (node->membership->first.rows_count > 0)
         members_copy(&node->membership->first, table);
-    } else {
+    else
         table_of_one(node, table);
-    }
-    enum err err = table_load(node, STORE_SLOT_KNOWN_MEMBERS, &announced, why);
-    if (err == OK) {
-        err = table_load(node, STORE_SLOT_MEMBERS, &own, why);
-    }
+    enum err err = table_load(node->store, STORE_SLOT_KNOWN_MEMBERS, &announced, why);
+    if (err == OK)
+        err = table_load(node->store, STORE_SLOT_MEMBERS, &own, why);
     struct members *newest = own.revision > announced.revision ? &own : &announced;
     if (err == OK && newest->revision > 0) {
         members_done(table);
@@ -480,21 +468,18 @@ enum err members_boot(struct node *node, struct why *why)
     struct membership *membership = node->membership = alloc_zero(sizeof(*membership));
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
     enum err err = bootstrap_boot(node, why);
-    if (err == OK) {
+    if (err == OK)
         err = boot_table(node, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     struct store_value value;
     store_value_init(&value);
     struct bytes tombstone;
     err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
-    if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY))) {
+    if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
         set_old_folder(node, "known from an earlier start");
-    } else if (err == OK && tombstone.len > 0) {
+    else if (err == OK && tombstone.len > 0)
         set_removed(node, "known from an earlier start");
-    }
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -503,17 +488,21 @@ void members_start(struct node *node)
 {
     node->membership->started_ms = node->now_ms;
     update_peers(node);
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
-    }
+    /* Without an address, no node can call. A node that needs other voters cannot serve beside them. */
+    bool can_serve_alone = false;
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        can_serve_alone |= group_is_only_voter(&node->groups[i]);
+    node->membership->growth.is_sure = !can_serve_alone || node->options.listen[0] == 0 || MUTANT(serves_unasked);
+    table_update_rejection(node);
 }
 
 void members_free(struct node *node)
 {
     struct membership *membership = node->membership;
-    if (membership == NULL) {
+    if (membership == NULL)
         return;
-    }
     announce_free(membership);
     offer_clear(&membership->offer);
     members_done(&membership->first);
@@ -526,6 +515,7 @@ void members_tick(struct node *node)
 {
     table_look(node);
     bootstrap_tick(node);
+    grow_tick(node);
 }
 
 void members_second(struct node *node)
@@ -545,26 +535,38 @@ const struct members *node_members(const struct node *node)
     return &node->membership->table;
 }
 
+bool node_has_peers(struct store *store, bool otherwise)
+{
+    struct members first = {0}, announced = {0}, own = {0};
+    struct cluster_identity identity;
+    struct why why = {0};
+    bool is_read = bootstrap_read(store, &identity, &first, &why) == OK &&
+                   table_load(store, STORE_SLOT_KNOWN_MEMBERS, &announced, &why) == OK &&
+                   table_load(store, STORE_SLOT_MEMBERS, &own, &why) == OK;
+    const struct members *newest = own.revision > announced.revision ? &own : &announced;
+    uint32_t live = table_count_live(newest->revision > 0 ? newest : &first);
+    members_done(&first);
+    members_done(&announced);
+    members_done(&own);
+    return is_read && !MUTANT(peers_by_options) ? live > 1 : otherwise;
+}
+
 uint32_t node_feature_level(const struct node *node)
 {
     return node->options.feature_level;
 }
 
-enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation,
-                     uint32_t feature_level, bool has_identity, struct why *why)
+enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
+                     bool has_identity, struct why *why)
 {
     const struct members *table = &node->membership->table;
-    if (MUTANT(any_incarnation)) {
+    if (MUTANT(any_incarnation))
         return OK;
-    }
     const struct members_row *row = members_find(table, peer);
-    if (row == NULL && has_identity && !MUTANT(old_table_refuses)) {
+    if (row == NULL && has_identity && !MUTANT(old_table_refuses))
         return OK;
-    }
-    if (row == NULL) {
-        return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first",
-                       (unsigned)peer);
-    }
+    if (row == NULL)
+        return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
     if (row->state == MEMBERS_REMOVED) {
         return why_set(why, ERR_REMOVED,
                        "node %u was removed from the cluster permanently: start a node with an "
@@ -590,8 +592,8 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
 {
     struct raft_status status;
     raft_status(node->groups[0].raft, &status);
-    return has_id(status.config.voters, status.config.voters_count, id) ||
-           has_id(status.config.voters_old, status.config.voters_old_count, id);
+    return wire_ids_have(status.config.voters, status.config.voters_count, id) ||
+           wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
 }
 
 /* A new node is admitted as soon as the table has it, so that it can receive the table from any node. But as
@@ -602,19 +604,20 @@ static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *row = members_find(table, peer);
-    return row == NULL || row->incarnation != 0 || table->revision == 0 ||
-           node->groups[0].role == RAFT_LEADER || votes_in_slot_0(node, peer);
+    return row == NULL || row->incarnation != 0 || table->revision == 0 || node->groups[0].role == RAFT_LEADER ||
+           votes_in_slot_0(node, peer);
 }
 
 bool members_accept(const struct group *group, const struct raft_packet *packet)
 {
     const struct node *node = group->node;
     bool is_in_cluster = MUTANT(blank_takes_part) || !members_is_blank(node);
-    return is_in_cluster && node_shut_out(node) == OK && accepts_peer(node, packet->from) &&
+    return is_in_cluster && node_rejection(node) == OK && accepts_peer(node, packet->from) &&
            removal_accepts_packets(group);
 }
 
 bool members_may_tick(const struct group *group)
 {
-    return node_shut_out(group->node) == OK && removal_may_tick(group);
+    enum err err = node_rejection(group->node);
+    return (err == OK || err == ERR_STARTING) && removal_may_tick(group);
 }

@@ -46,11 +46,10 @@ void members_peer_refuses(struct node *node, struct peer *peer, enum err err, co
 void members_config_changed(struct group *group);
 
 /* ---- a replica whose slot has moved to other nodes ------------------------------------------- */
-/* The store has the marker of a removed replica, read at the start. */
-void replica_boot_removed(struct group *group);
 /* The slot returns to this node: it receives an install. */
 void replica_returns(struct group *group);
-void replica_get_removal(const struct group *group, bool *ret_is_leaving, bool *ret_has_left);
+/* The slot's leader has confirmed that the replica is not needed, and it is not removed yet. */
+bool replica_is_leaving(const struct group *group);
 
 /* ---- packets --------------------------------------------------------------------------------- */
 /* Returns false if the Raft core may not see the packet. */
@@ -61,8 +60,7 @@ bool members_may_tick(const struct group *group);
 /* ---- calls ----------------------------------------------------------------------------------- */
 void member_change(struct group *group, struct node_call *call); /* NODE_CALL_MEMBER */
 /* The command of a member_change is applied. result: NULL if it was applied before the last restart. */
-void member_change_applied(struct node *node, struct node_call *call,
-                           const struct msg_result *result);
+void member_change_applied(struct node *node, struct node_call *call, const struct msg_result *result);
 void member_placement(struct group *group, struct node_call *call);    /* NODE_CALL_PLACEMENT */
 void member_announcement(struct group *group, struct node_call *call); /* NODE_CALL_TELL */
 void replica_has_left(struct group *group, struct node_call *call);    /* NODE_CALL_GONE */

@@ -4,6 +4,7 @@
  * progress, and it can be cancelled until it is done. Then what it changed is forgotten. Of the operations
  * before it the table keeps only the results. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -18,10 +19,8 @@ static void record_rows(const struct members *from, struct members *next)
         const struct members_row *row = &next->rows[i];
         const struct members_row *old = members_find(from, row->id);
         if (old == NULL || old->state != row->state || old->learner != row->learner) {
-            operation->rows[operation->rows_count++] =
-                (struct members_was){.id = row->id,
-                                     .state = old == NULL ? 0 : old->state,
-                                     .learner = old != NULL && old->learner};
+            operation->rows[operation->rows_count++] = (struct members_was){
+                .id = row->id, .state = old == NULL ? 0 : old->state, .learner = old != NULL && old->learner};
         }
     }
 }
@@ -31,24 +30,19 @@ static void record_moves(const struct members *from, struct members *next)
 {
     struct members_operation *operation = &next->operation;
     operation->moves = alloc_array(next->places_count + 1, sizeof(*operation->moves));
-    for (uint32_t i = 0; i < next->places_count && i < from->places_count; i++) {
-        if (!placement_is_equal(&from->places[i], &next->places[i])) {
-            operation->moves[operation->moves_count++] =
-                (struct members_moved){.slot = i, .from = from->places[i]};
-        }
-    }
+    for (uint32_t i = 0; i < next->places_count && i < from->places_count; i++)
+        if (!placement_is_equal(&from->places[i], &next->places[i]))
+            operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};
 }
 
 /* Keeps the previous operation, without what it changed. If it runs, it is done when all slots are settled. */
 static void keep_earlier(const struct members *from, struct members *next)
 {
-    if (from->operation.state == MEMBERS_OPERATION_NONE) {
+    if (from->operation.state == MEMBERS_OPERATION_NONE)
         return;
-    }
     if (next->earlier_count == MEMBERS_EARLIER_MAX) {
         next->earlier_count--;
-        memmove(&next->earlier[0], &next->earlier[1],
-                next->earlier_count * sizeof(next->earlier[0]));
+        memmove(&next->earlier[0], &next->earlier[1], next->earlier_count * sizeof(next->earlier[0]));
     }
     struct members_operation *kept = &next->earlier[next->earlier_count++];
     *kept = from->operation;
@@ -57,8 +51,8 @@ static void keep_earlier(const struct members *from, struct members *next)
     kept->rows_count = kept->moves_count = 0;
 }
 
-void operation_start(const struct members *from, struct members *next,
-                     const struct node_member_change *change, uint64_t wall_ms)
+void operation_start(const struct members *from, struct members *next, const struct node_member_change *change,
+                     uint64_t wall_ms)
 {
     keep_earlier(from, next);
     members_operation_clear(&next->operation);
@@ -83,9 +77,8 @@ static void forget_changes(struct members_operation *operation)
 
 static bool end_one(struct members_operation *operation, uint64_t wall_ms)
 {
-    if (operation->state != MEMBERS_OPERATION_RUNNING) {
+    if (operation->state != MEMBERS_OPERATION_RUNNING)
         return false;
-    }
     operation->state = MEMBERS_OPERATION_DONE;
     operation->ended_ms = wall_ms;
     forget_changes(operation);
@@ -95,29 +88,23 @@ static bool end_one(struct members_operation *operation, uint64_t wall_ms)
 bool operation_end(struct members *next, uint64_t wall_ms)
 {
     bool did = end_one(&next->operation, wall_ms);
-    for (uint32_t i = 0; i < next->earlier_count; i++) {
+    for (uint32_t i = 0; i < next->earlier_count; i++)
         did |= end_one(&next->earlier[i], wall_ms);
-    }
     return did;
 }
 
-const struct members_operation *operation_find_earlier(const struct members *table,
-                                                       uint64_t revision)
+const struct members_operation *operation_find_earlier(const struct members *table, uint64_t revision)
 {
-    for (uint32_t i = 0; i < table->earlier_count; i++) {
-        if (table->earlier[i].revision == revision) {
+    for (uint32_t i = 0; i < table->earlier_count; i++)
+        if (table->earlier[i].revision == revision)
             return &table->earlier[i];
-        }
-    }
     return NULL;
 }
 
-static enum err check_running(const struct members_operation *operation, uint64_t revision,
-                              struct why *why)
+static enum err check_running(const struct members_operation *operation, uint64_t revision, struct why *why)
 {
     if (operation->state == MEMBERS_OPERATION_NONE || operation->revision != revision) {
-        return why_set(why, ERR_NOT_FOUND,
-                       "there is no job 'members-%" PRIu64 "': GET /v1/jobs lists the jobs",
+        return why_set(why, ERR_NOT_FOUND, "there is no job 'members-%" PRIu64 "': GET /v1/jobs lists the jobs",
                        revision);
     }
     if (operation->state != MEMBERS_OPERATION_RUNNING) {
@@ -133,9 +120,8 @@ static void restore_rows(struct members *next)
     for (uint32_t i = 0; i < next->operation.rows_count; i++) {
         const struct members_was *was = &next->operation.rows[i];
         struct members_row *row = members_find(next, was->id);
-        if (row == NULL || row->state == MEMBERS_REMOVED) {
+        if (row == NULL || row->state == MEMBERS_REMOVED)
             continue;
-        }
         row->state = was->state == 0 ? MEMBERS_LEAVING : was->state;
         row->learner = was->state == 0 ? row->learner : was->learner;
     }
@@ -147,14 +133,12 @@ static bool may_hold(const struct members *table, node_id id)
     return row != NULL && (row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING);
 }
 
-enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall_ms,
-                          struct why *why)
+enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall_ms, struct why *why)
 {
     struct members_operation *operation = &next->operation;
     enum err err = check_running(operation, revision, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     restore_rows(next);
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         const struct members_moved *moved = &operation->moves[i];

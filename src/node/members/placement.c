@@ -10,6 +10,7 @@
  *      away.
  *
  * The result depends only on the table. Pure. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -35,27 +36,25 @@ static void add_holders(struct plan *plan, uint8_t state)
     for (uint32_t i = 0; i < plan->table->rows_count; i++) {
         const struct members_row *row = &plan->table->rows[i];
         if (row->state == state && !row->learner && plan->holders_count < MEMBERS_LIVE_MAX)
-            plan->holders[plan->holders_count++] = (struct holder){
-                .id = row->id, .zone = row->zone, .is_draining = state == MEMBERS_DRAINING};
+            plan->holders[plan->holders_count++] =
+                (struct holder){.id = row->id, .zone = row->zone, .is_draining = state == MEMBERS_DRAINING};
     }
 }
 
 static struct holder *find_holder(struct plan *plan, node_id id)
 {
-    for (uint32_t i = 0; i < plan->holders_count; i++) {
+    for (uint32_t i = 0; i < plan->holders_count; i++)
         if (plan->holders[i].id == id)
             return &plan->holders[i];
-    }
     return NULL;
 }
 
 static void take(struct plan *plan, struct members_place *place, node_id id)
 {
     uint8_t kept = 0;
-    for (uint8_t i = 0; i < place->count; i++) {
+    for (uint8_t i = 0; i < place->count; i++)
         if (place->ids[i] != id)
             place->ids[kept++] = place->ids[i];
-    }
     place->count = kept;
     struct holder *holder = find_holder(plan, id);
     if (holder != NULL)
@@ -72,8 +71,7 @@ static void give(struct plan *plan, struct members_place *place, node_id id)
 }
 
 /* Counts the slot's replicas in a zone, without the node `except`. */
-static uint32_t count_zone(struct plan *plan, const struct members_place *place, const char *zone,
-                           node_id except)
+static uint32_t count_zone(struct plan *plan, const struct members_place *place, const char *zone, node_id except)
 {
     uint32_t ret = 0;
     for (uint8_t i = 0; i < place->count && zone[0] != 0; i++) {
@@ -85,8 +83,7 @@ static uint32_t count_zone(struct plan *plan, const struct members_place *place,
 
 /* Finds the node to add: an active one, in the zone with the fewest replicas, then with the fewest slots.
  * NULL: all nodes hold the slot. */
-static struct holder *find_best(struct plan *plan, const struct members_place *place,
-                                node_id except)
+static struct holder *find_best(struct plan *plan, const struct members_place *place, node_id except)
 {
     struct holder *best = NULL;
     uint32_t best_zone = 0;
@@ -129,10 +126,9 @@ static void keep(struct plan *plan, struct members_place *place)
 {
     struct members_place old = *place;
     *place = (struct members_place){0};
-    for (uint8_t i = 0; i < old.count; i++) {
+    for (uint8_t i = 0; i < old.count; i++)
         if (find_holder(plan, old.ids[i]) != NULL)
             give(plan, place, old.ids[i]);
-    }
 }
 
 /* Step 2. */
@@ -141,8 +137,8 @@ static void part_zones(struct plan *plan, struct members_place *place)
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
         struct holder *worst = find_worst(plan, place);
         struct holder *best = find_best(plan, place, worst->id);
-        if (count_zone(plan, place, worst->zone, worst->id) == 0 || best == NULL ||
-            best->is_draining || count_zone(plan, place, best->zone, worst->id) > 0)
+        if (count_zone(plan, place, worst->zone, worst->id) == 0 || best == NULL || best->is_draining ||
+            count_zone(plan, place, best->zone, worst->id) > 0)
             return;
         take(plan, place, worst->id);
         give(plan, place, best->id);
@@ -150,14 +146,12 @@ static void part_zones(struct plan *plan, struct members_place *place)
 }
 
 /* Finds a slot that can move between two nodes without a loss for its zones. NULL: there is none. */
-static struct members_place *find_move(struct plan *plan, const struct holder *from,
-                                       const struct holder *to)
+static struct members_place *find_move(struct plan *plan, const struct holder *from, const struct holder *to)
 {
     for (uint32_t i = 0; i < plan->table->places_count; i++) {
         struct members_place *place = &plan->table->places[i];
         if (members_has(place, from->id) && !members_has(place, to->id) &&
-            count_zone(plan, place, to->zone, from->id) <=
-                count_zone(plan, place, from->zone, from->id))
+            count_zone(plan, place, to->zone, from->id) <= count_zone(plan, place, from->zone, from->id))
             return place;
     }
     return NULL;
@@ -184,8 +178,7 @@ static bool move_by_chain(struct plan *plan, uint32_t first)
     for (uint32_t at = 0; at < count && last == first; at++) {
         for (uint32_t k = 0; k < plan->holders_count && last == first; k++) {
             const struct holder *to = &plan->holders[k];
-            if (is_seen[k] || to->is_draining ||
-                find_move(plan, &plan->holders[queue[at]], to) == NULL)
+            if (is_seen[k] || to->is_draining || find_move(plan, &plan->holders[queue[at]], to) == NULL)
                 continue;
             is_seen[k] = true;
             parent[k] = queue[at];
@@ -213,11 +206,9 @@ static bool move_to_emptiest(struct plan *plan)
         return false;
     if (move_one(plan, &plan->holders[from], &plan->holders[to]))
         return true;
-    for (uint32_t i = 0; i < plan->holders_count; i++) { /* from any node with the most slots */
-        if (plan->holders[i].load == most && !plan->holders[i].is_draining &&
-            move_by_chain(plan, i))
+    for (uint32_t i = 0; i < plan->holders_count; i++) /* from any node with the most slots */
+        if (plan->holders[i].load == most && !plan->holders[i].is_draining && move_by_chain(plan, i))
             return true;
-    }
     return false;
 }
 
@@ -235,8 +226,7 @@ bool placement_plan(struct members *table, uint32_t slots)
         add_holders(&plan, MEMBERS_DRAINING);
     if (plan.holders_count == 0)
         return false;
-    plan.want =
-        plan.holders_count < table->replica_count ? plan.holders_count : table->replica_count;
+    plan.want = MIN(plan.holders_count, table->replica_count);
     if (table->places_count != slots) {
         free(table->places);
         table->places = alloc_zero((slots + 1) * sizeof(*table->places));

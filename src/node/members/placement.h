@@ -26,14 +26,13 @@ struct blob *placement_encode(const struct members *from, const struct members *
 
 /* ---- operation.c: the last operation, which the table records -------------------------------- */
 /* Records in next the operation that leads from `from` to next, with what it changed. */
-void operation_start(const struct members *from, struct members *next,
-                     const struct node_member_change *change, uint64_t wall_ms);
+void operation_start(const struct members *from, struct members *next, const struct node_member_change *change,
+                     uint64_t wall_ms);
 /* Marks all running operations as done. Returns false if none was running. */
 bool operation_end(struct members *next, uint64_t wall_ms);
 /* Restores rows and places as they were before the operation that began with that revision.
  * Errors: ERR_NOT_FOUND, ERR_CONFLICT  it cannot be cancelled; next is invalid then */
-enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall_ms,
-                          struct why *why);
+enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall_ms, struct why *why);
 const struct members_operation *operation_find_earlier(const struct members *table,
                                                        uint64_t revision); /* NULL: there is none */
 

@@ -1,18 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Binary form of changes of the cluster's members, and of the placement of slots. Pure.
  * Each function ..._fields describes a value for both directions, see base/codec.h. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/alloc.h"
 #include "base/codec.h"
 #include "node/members/placement.h"
+#include "wire/config.h"
 #include "wire/limits.h"
 
 static_assert((int)NODE_OPERATION_CANCELLED == (int)MEMBERS_OPERATION_CANCELLED &&
                   (int)NODE_OPERATION_RUNNING == (int)MEMBERS_OPERATION_RUNNING,
               "states of an operation");
-static_assert((int)NODE_OPERATIONS_EARLIER_MAX == (int)MEMBERS_EARLIER_MAX,
-              "earlier operations that are kept");
-static_assert((int)NODE_PLACED_LEAVING == (int)MEMBERS_LEAVING &&
-                  (int)NODE_PLACED_DRAINING == (int)MEMBERS_DRAINING,
+static_assert((int)NODE_OPERATIONS_EARLIER_MAX == (int)MEMBERS_EARLIER_MAX, "earlier operations that are kept");
+static_assert((int)NODE_PLACED_LEAVING == (int)MEMBERS_LEAVING && (int)NODE_PLACED_DRAINING == (int)MEMBERS_DRAINING,
               "states of a member");
 
 /* ---- changes ------------------------------------------------------------------------------------- */
@@ -21,9 +23,8 @@ static void change_fields(struct codec *codec, struct node_member_change *change
 {
     uint8_t what = (uint8_t)change->what;
     codec_u8(codec, &what, NODE_MEMBER_WHATS - 1);
-    if (codec_is_reading(codec)) {
+    if (codec_is_reading(codec))
         change->what = (enum node_member_what)what;
-    }
     codec_bool(codec, &change->learner);
     codec_bool(codec, &change->dry_run);
     codec_u64(codec, &change->id, WIRE_NODE_ID_MAX);
@@ -56,9 +57,8 @@ bool placement_read_change(struct bytes bytes, struct node_member_change *ret)
 static uint32_t slots_of(const struct members *table, node_id id)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < table->places_count; i++) {
+    for (uint32_t i = 0; i < table->places_count; i++)
         ret += members_has(&table->places[i], id);
-    }
     return ret;
 }
 
@@ -69,14 +69,12 @@ static const struct members_place *place_of(const struct members *table, uint32_
     return slot < table->places_count ? &table->places[slot] : &nowhere;
 }
 
-static void add_nodes(struct node_placement *ret, const struct members *from,
-                      const struct members *to)
+static void add_nodes(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->rows_count; i++) {
         const struct members_row *row = &to->rows[i];
-        if (row->state == MEMBERS_REMOVED) {
+        if (row->state == MEMBERS_REMOVED)
             continue;
-        }
         struct node_placed *node = &ret->nodes[ret->nodes_count++];
         *node = (struct node_placed){.id = row->id,
                                      .state = row->state,
@@ -88,8 +86,7 @@ static void add_nodes(struct node_placement *ret, const struct members *from,
     }
 }
 
-static void add_moves(struct node_placement *ret, const struct members *from,
-                      const struct members *to)
+static void add_moves(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->places_count; i++) {
         const struct members_place *old = place_of(from, i), *new = &to->places[i];
@@ -102,8 +99,7 @@ static void add_moves(struct node_placement *ret, const struct members *from,
     }
 }
 
-static struct node_operation order_of(const struct members_operation *operation, uint32_t moves,
-                                      uint32_t moves_settled)
+static struct node_operation order_of(const struct members_operation *operation, uint32_t moves, uint32_t moves_settled)
 {
     return (struct node_operation){.state = operation->state,
                                    .what = operation->what,
@@ -119,8 +115,7 @@ static struct node_operation order_of(const struct members_operation *operation,
 static struct node_placement *placement_of(const struct members *from, const struct members *to,
                                            const struct placement_progress *now)
 {
-    struct node_placement *ret =
-        alloc_zero(sizeof(*ret) + to->places_count * sizeof(ret->moves[0]));
+    struct node_placement *ret = alloc_zero(sizeof(*ret) + to->places_count * sizeof(ret->moves[0]));
     ret->revision = to->revision;
     ret->replica_count = to->replica_count;
     ret->feature_level = to->feature_level;
@@ -133,10 +128,8 @@ static struct node_placement *placement_of(const struct members *from, const str
     bool is_all = to->operation.moves_count == 0 && to->operation.what == NODE_MEMBER_ADD;
     ret->operation = order_of(&to->operation, is_all ? now->slots : to->operation.moves_count,
                               is_all ? now->settled : now->moves_settled);
-    for (; ret->earlier_count < to->earlier_count; ret->earlier_count++) {
-        ret->earlier[ret->earlier_count] =
-            order_of(&to->earlier[ret->earlier_count], now->slots, now->settled);
-    }
+    for (; ret->earlier_count < to->earlier_count; ret->earlier_count++)
+        ret->earlier[ret->earlier_count] = order_of(&to->earlier[ret->earlier_count], now->slots, now->settled);
     return ret;
 }
 
@@ -156,25 +149,17 @@ static void order_fields(struct codec *codec, struct node_operation *operation)
 {
     codec_u8(codec, &operation->state, NODE_OPERATION_CANCELLED);
     codec_u8(codec, &operation->what, NODE_MEMBER_WHATS - 1);
-    CODEC_NUMBERS(codec, &operation->revision, &operation->node, &operation->replaced,
-                  &operation->started_ms, &operation->ended_ms);
+    CODEC_NUMBERS(codec, &operation->revision, &operation->node, &operation->replaced, &operation->started_ms,
+                  &operation->ended_ms);
     codec_u32(codec, &operation->moves, SLOTS_MAX);
     codec_u32(codec, &operation->moves_settled, SLOTS_MAX);
-}
-
-static void replicas_fields(struct codec *codec, uint8_t *count, node_id *ids)
-{
-    codec_u8(codec, count, RAFT_MEMBERS_MAX);
-    for (uint8_t i = 0; i < *count; i++) {
-        codec_u64(codec, &ids[i], WIRE_NODE_ID_MAX);
-    }
 }
 
 static void move_fields(struct codec *codec, struct node_move *move)
 {
     codec_u32(codec, &move->slot, SLOTS_MAX - 1);
-    replicas_fields(codec, &move->from_count, move->from);
-    replicas_fields(codec, &move->to_count, move->to);
+    wire_ids_fields(codec, move->from, &move->from_count);
+    wire_ids_fields(codec, move->to, &move->to_count);
 }
 
 /* All but the moves, of which it has the number. */
@@ -186,14 +171,12 @@ static void placement_fields(struct codec *codec, struct node_placement *placeme
     codec_u32(codec, &placement->slots, SLOTS_MAX);
     codec_u32(codec, &placement->settled, SLOTS_MAX);
     codec_count(codec, &placement->nodes_count, NODE_MEMBERS_MAX);
-    for (uint32_t i = 0; i < placement->nodes_count; i++) {
+    for (uint32_t i = 0; i < placement->nodes_count; i++)
         node_fields(codec, &placement->nodes[i]);
-    }
     order_fields(codec, &placement->operation);
     codec_count(codec, &placement->earlier_count, NODE_OPERATIONS_EARLIER_MAX);
-    for (uint32_t i = 0; i < placement->earlier_count; i++) {
+    for (uint32_t i = 0; i < placement->earlier_count; i++)
         order_fields(codec, &placement->earlier[i]);
-    }
     codec_count(codec, &placement->moves_count, SLOTS_MAX);
 }
 
@@ -204,9 +187,8 @@ struct blob *placement_encode(const struct members *from, const struct members *
     struct buf buf = BUF_INIT;
     struct codec codec = codec_writer(&buf);
     placement_fields(&codec, placement);
-    for (uint32_t i = 0; i < placement->moves_count; i++) {
+    for (uint32_t i = 0; i < placement->moves_count; i++)
         move_fields(&codec, &placement->moves[i]);
-    }
     struct blob *ret = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     free(placement);
@@ -219,12 +201,10 @@ struct node_placement *node_placement_decode(struct bytes bytes)
     struct codec codec = codec_reader(bytes, NULL);
     placement_fields(&codec, ret);
     ret = alloc_resize(ret, 1, sizeof(*ret) + ret->moves_count * sizeof(ret->moves[0]));
-    for (uint32_t i = 0; i < ret->moves_count; i++) {
+    for (uint32_t i = 0; i < ret->moves_count; i++)
         move_fields(&codec, &ret->moves[i]);
-    }
-    if (codec_is_done(&codec)) {
+    if (codec_is_done(&codec))
         return ret;
-    }
     free(ret);
     return NULL;
 }

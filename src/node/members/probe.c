@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Asks a node who it is before it is added to the cluster. So the operator learns at once of a wrong address,
  * cluster or node id, a data directory that is not empty, or a build that is too old. */
+#include <string.h>
+
 #include "node/calls/calls.h"
 #include "node/members/state.h"
 
@@ -8,29 +10,26 @@ enum { TIMEOUT_MS = 3000 };
 
 bool probe_start(struct node *node, struct node_call *call, const struct node_member_change *change)
 {
-    if (call->is_probed) {
+    if (call->priv.is_probed)
         return false;
-    }
     uint64_t number = ++node->membership->probes;
-    if (!node->world.probe(node->world.arg, number, change->address, change->id, TIMEOUT_MS)) {
+    if (!node->world.probe(node->world.arg, number, change->address, TIMEOUT_MS))
         return false;
-    }
-    call->id = number;
+    call->priv.id = number;
     waiter_pend(node, call);
     return true;
 }
 
-enum err probe_check(const struct node *node, node_id expected, const char *at,
-                     const struct node_found *found, struct why *why)
+enum err probe_check(const struct node *node, node_id expected, const char *at, const struct node_found *found,
+                     struct why *why)
 {
     unsigned id = (unsigned)expected, own = (unsigned)found->node;
     const char *cluster = store_identity(node->store)->cluster_id;
     uint32_t level = node->membership->table.feature_level;
     if (!found->is_answered) {
-        return why_set(
-            why, ERR_CONFLICT,
-            "no node answers at '%.100s' (%s): start node %u first, with an empty data directory",
-            at, found->text, id);
+        return why_set(why, ERR_CONFLICT,
+                       "no node answers at '%.100s' (%s): start node %u first, with an empty data directory", at,
+                       found->text, id);
     }
     if (strcmp(found->cluster_id, cluster) != 0) {
         return why_set(why, ERR_CONFLICT,
@@ -39,16 +38,14 @@ enum err probe_check(const struct node *node, node_id expected, const char *at,
                        at, found->cluster_id, cluster);
     }
     if (found->node != expected) {
-        return why_set(why, ERR_CONFLICT,
-                       "node %u is at '%.100s', not node %u: correct 'id' or 'address'", own, at,
+        return why_set(why, ERR_CONFLICT, "node %u is at '%.100s', not node %u: correct 'id' or 'address'", own, at,
                        id);
     }
     if (!found->speaks || found->feature_level < level) {
-        return why_set(
-            why, ERR_CONFLICT,
-            "node %u supports feature level %u%s, and the cluster uses level %u: start it with "
-            "the build of the other nodes",
-            id, found->feature_level, found->speaks ? "" : " and another protocol", level);
+        return why_set(why, ERR_CONFLICT,
+                       "node %u supports feature level %u%s, and the cluster uses level %u: start it with "
+                       "the build of the other nodes",
+                       id, found->feature_level, found->speaks ? "" : " and another protocol", level);
     }
     if (found->slot_count != node->groups_count) {
         return why_set(why, ERR_CONFLICT,
@@ -74,18 +71,15 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     struct why why = {0};
     node->now_ms = node_now_us(node) / 1000;
     node->world.wake(node->world.arg); /* a turn sends the result */
-    if (grow_found(node, number, found)) {
+    if (grow_found(node, number, found))
         return;
-    }
-    if (call == NULL || !placement_read_change(blob_bytes(call->command), &change)) {
+    if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
-    }
-    list_remove(&call->link);
-    call->is_probed = true;
+    list_remove(&call->priv.link);
+    call->priv.is_probed = true;
     enum err err = OK;
-    if (!MUTANT(adds_unseen)) {
+    if (!MUTANT(adds_unseen))
         err = probe_check(node, change.id, change.address, found, &why);
-    }
     if (err != OK) {
         waiter_finish(node, call, err, why.text);
         return;

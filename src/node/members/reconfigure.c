@@ -15,41 +15,21 @@
  * The next step follows from the table and the configuration alone, so a new leader continues where the last
  * one stopped. A node moves at most MOVES_MAX slots at a time. A node that may not lead (draining, leaving)
  * hands over. */
+#include <string.h>
+
 #include "node/members/state.h"
 #include "sys/log.h"
+#include "wire/config.h"
 
 enum { MOVES_MAX = 4, MOVE_LAG_MAX = 64 };
 
-static const struct raft_progress_status *find_progress(const struct raft_status *status,
-                                                        node_id id)
-{
-    for (uint32_t i = 0; i < status->peers_count; i++) {
-        if (status->peers[i].peer == id) {
-            return &status->peers[i];
-        }
-    }
-    return NULL;
-}
-
-static bool has_id(const node_id *ids, uint8_t count, node_id id)
-{
-    for (uint8_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void add_id(node_id *ids, uint8_t *count, node_id id)
 {
-    if (*count == RAFT_MEMBERS_MAX || has_id(ids, *count, id)) {
+    if (*count == RAFT_MEMBERS_MAX || wire_ids_have(ids, *count, id))
         return;
-    }
     uint8_t at = (*count)++;
-    for (; at > 0 && ids[at - 1] > id; at--) {
+    for (; at > 0 && ids[at - 1] > id; at--)
         ids[at] = ids[at - 1];
-    }
     ids[at] = id;
 }
 
@@ -73,54 +53,48 @@ bool peer_is_complete(const struct group *group, const struct raft_status *statu
 
 static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
 {
-    const struct raft_progress_status *peer = find_progress(status, id);
+    const struct raft_progress_status *peer = group_find_progress(status, id);
     return id == status->self || (peer != NULL && peer_is_complete(group, status, peer));
 }
 
 static bool is_damaged(const struct raft_status *status, node_id id)
 {
-    const struct raft_progress_status *peer = find_progress(status, id);
+    const struct raft_progress_status *peer = group_find_progress(status, id);
     return !MUTANT(damaged_may_lead) && peer != NULL && peer->damaged;
 }
 
 static bool is_same(const struct raft_config *config, const struct raft_config *target)
 {
-    return config->voters_count == target->voters_count &&
-           config->learners_count == target->learners_count &&
-           memcmp(config->voters, target->voters,
-                  sizeof(config->voters[0]) * config->voters_count) == 0 &&
-           memcmp(config->learners, target->learners,
-                  sizeof(config->learners[0]) * config->learners_count) == 0;
+    return config->voters_count == target->voters_count && config->learners_count == target->learners_count &&
+           memcmp(config->voters, target->voters, sizeof(config->voters[0]) * config->voters_count) == 0 &&
+           memcmp(config->learners, target->learners, sizeof(config->learners[0]) * config->learners_count) == 0;
 }
 
 /* Is the node a member of the slot, or up so that it can become one? */
 static bool is_reachable(const struct group *group, const struct raft_config *config, node_id id)
 {
-    return has_id(config->voters, config->voters_count, id) ||
-           has_id(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
+    return wire_ids_have(config->voters, config->voters_count, id) ||
+           wire_ids_have(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
 }
 
 /* Is a node being brought up to date, so that the slot counts as moving? */
-static bool is_moving(const struct group *group, const struct raft_status *status,
-                      const struct raft_config *target, const node_id *learners, uint8_t count)
+static bool is_moving(const struct group *group, const struct raft_status *status, const struct raft_config *target,
+                      const node_id *learners, uint8_t count)
 {
     for (uint8_t i = 0; i < target->learners_count; i++) {
         node_id id = target->learners[i];
-        bool is_done = has_id(learners, count, id) && is_complete(group, status, id);
-        if (!is_done && node_peer_is_up(group->node, id)) {
+        bool is_done = wire_ids_have(learners, count, id) && is_complete(group, status, id);
+        if (!is_done && node_peer_is_up(group->node, id))
             return true;
-        }
     }
     return false;
 }
 
 static bool has_new(const struct raft_config *config, const struct raft_config *target)
 {
-    for (uint8_t i = 0; i < target->learners_count; i++) {
-        if (!has_id(config->learners, config->learners_count, target->learners[i])) {
+    for (uint8_t i = 0; i < target->learners_count; i++)
+        if (!wire_ids_have(config->learners, config->learners_count, target->learners[i]))
             return true;
-        }
-    }
     return false;
 }
 
@@ -128,13 +102,13 @@ static bool has_new(const struct raft_config *config, const struct raft_config *
 static bool must_pause(const struct raft_status *status, node_id id)
 {
     const struct raft_config *config = &status->config;
-    return config->voters_count == 2 && has_id(config->voters, 2, id) &&
-           has_id(config->voters, 2, status->self) && is_damaged(status, id);
+    return config->voters_count == 2 && wire_ids_have(config->voters, 2, id) &&
+           wire_ids_have(config->voters, 2, status->self) && is_damaged(status, id);
 }
 
 /* Sets the members of the table, and this node as a voter if no other one can lead. */
-static void set_final(const struct raft_status *status, const struct members_place *place,
-                      const node_id *learners, uint8_t learners_count, struct raft_config *ret)
+static void set_final(const struct raft_status *status, const struct members_place *place, const node_id *learners,
+                      uint8_t learners_count, struct raft_config *ret)
 {
     bool can_lead = false;
     *ret = (struct raft_config){0};
@@ -142,14 +116,11 @@ static void set_final(const struct raft_status *status, const struct members_pla
         add_id(ret->voters, &ret->voters_count, place->ids[i]);
         can_lead |= !is_damaged(status, place->ids[i]);
     }
-    if (!can_lead) {
+    if (!can_lead)
         add_id(ret->voters, &ret->voters_count, status->self);
-    }
-    for (uint8_t i = 0; i < learners_count; i++) {
-        if (!has_id(ret->voters, ret->voters_count, learners[i])) {
+    for (uint8_t i = 0; i < learners_count; i++)
+        if (!wire_ids_have(ret->voters, ret->voters_count, learners[i]))
             add_id(ret->learners, &ret->learners_count, learners[i]);
-        }
-    }
 }
 
 struct step {
@@ -168,13 +139,11 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     uint8_t all_count = table_learners(group->node, all), learners_count = 0;
     uint32_t missing = 0, complete = 0;
     for (uint8_t i = 0; i < all_count; i++) {
-        if (!is_reachable(group, config, all[i])) {
+        if (!is_reachable(group, config, all[i]))
             continue;
-        }
         learners[learners_count++] = all[i];
-        if (!has_id(config->voters, config->voters_count, all[i])) {
+        if (!wire_ids_have(config->voters, config->voters_count, all[i]))
             add_id(target.learners, &target.learners_count, all[i]);
-        }
     }
     memcpy(target.voters, config->voters, sizeof(target.voters));
     target.voters_count = config->voters_count;
@@ -186,32 +155,27 @@ static bool next_step(const struct group *group, const struct raft_status *statu
             target.voters[1] = 0;
             target.voters_count = 1;
         }
-        if (!has_id(target.voters, target.voters_count, id)) {
-            missing += !is_complete(group, status, id) || is_damaged(status, id) ||
-                       !is_recorded(group->node, id);
-            if (is_reachable(group, config, id)) {
+        if (!wire_ids_have(target.voters, target.voters_count, id)) {
+            missing += !is_complete(group, status, id) || is_damaged(status, id) || !is_recorded(group->node, id);
+            if (is_reachable(group, config, id))
                 add_id(target.learners, &target.learners_count, id);
-            }
         }
     }
     *ret = (struct step){.config = target,
                          .is_move = is_moving(group, status, &target, learners, learners_count),
                          .begins = has_new(config, &target)};
-    if (!is_same(config, &target)) {
+    if (!is_same(config, &target))
         return true; /* step 1 */
-    }
-    if (missing > 0 || complete <= place->count / 2u) {
+    if (missing > 0 || complete <= place->count / 2u)
         return false;
-    }
     set_final(status, place, learners, learners_count, &ret->config);
     return !is_same(config, &ret->config); /* step 2 */
 }
 
 static bool may_move(const struct group *group, const struct raft_status *status)
 {
-    return status->role == RAFT_LEADER && status->read_ready && !status->transferring &&
-           !status->config_pending && status->config.voters_old_count == 0 &&
-           group->place.count > 0;
+    return status->role == RAFT_LEADER && status->read_ready && !status->transferring && !status->config_pending &&
+           status->config.voters_old_count == 0 && group->place.count > 0;
 }
 
 static void move_group(struct group *group, const struct raft_status *status, uint32_t *moves)
@@ -219,19 +183,16 @@ static void move_group(struct group *group, const struct raft_status *status, ui
     struct step step;
     bool has_step = next_step(group, status, &step);
     if (step.is_move) {
-        if (step.begins && *moves >= MOVES_MAX) {
+        if (step.begins && *moves >= MOVES_MAX)
             return;
-        }
         (*moves)++;
     }
-    if (!has_step) {
+    if (!has_step)
         return;
-    }
     enum err err = raft_change_config(group->raft, &step.config);
     if (err == OK) {
-        log_info("node", "changing the members of a slot",
-                 "slot=%" PRIu32 " voters=%u learners=%u revision=%" PRIu64, group->slot,
-                 step.config.voters_count, step.config.learners_count,
+        log_info("node", "changing the members of a slot", "slot=%" PRIu32 " voters=%u learners=%u revision=%" PRIu64,
+                 group->slot, step.config.voters_count, step.config.learners_count,
                  group->node->membership->table.revision);
         group_dirty(group);
         group_touch(group);
@@ -252,19 +213,18 @@ static void hand_over(struct group *group, const struct raft_status *status)
             best_match = peer->match;
         }
     }
-    if (best != 0) {
+    if (best != 0)
         (void)balance_hand_over(group, best);
-    }
 }
 
 /* Finds out whether a learner could answer reads instead of the only voter. */
 static void look_for_copies(struct group *group, const struct raft_status *status)
 {
-    bool has_only_copy = group->is_only_voter;
-    for (uint32_t i = 0; i < status->peers_count; i++) {
+    bool has_only_copy = group_is_only_voter(group);
+    for (uint32_t i = 0; i < status->peers_count; i++)
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
-    }
-    atomic_store(&group->has_only_copy, has_only_copy);
+    if (group_is_only_voter(group) && !group_is_alone(group))
+        group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
     group->is_uncopyable &= has_only_copy;
 }
 
@@ -278,29 +238,25 @@ static void note_applied(struct group *group)
 
 void reconfigure_second(struct node *node)
 {
-    if (node->membership->table.revision == 0) {
+    if (node->membership->table.revision == 0)
         return;
-    }
     bool may_lead = table_may_lead(node, node->options.id);
     uint32_t moves = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         note_applied(group);
-        if (group->role != RAFT_LEADER) {
+        if (group->role != RAFT_LEADER)
             continue;
-        }
         struct raft_status status;
         raft_status(group->raft, &status);
         look_for_copies(group, &status);
-        if (!may_move(group, &status)) {
+        if (!may_move(group, &status))
             continue;
-        }
         if (!may_lead && status.peers_count > 0) {
             hand_over(group, &status);
             raft_status(group->raft, &status);
         }
-        if (!status.transferring) {
+        if (!status.transferring)
             move_group(group, &status, &moves);
-        }
     }
 }

@@ -12,16 +12,20 @@
  * log entries stay, so the node keeps its promises. The Raft core is made again from the store, as after a
  * restart. It counts as installing: it does not campaign, acknowledge or serve. If the slot returns, it
  * receives a full install like a new node. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
 #include "node/catchup/marker.h"
 #include "node/checks/checks.h"
 #include "node/engine/disk.h"
+#include "node/erasure/erasure.h"
 #include "node/members/state.h"
 #include "node/upkeep/upkeep.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
+#include "wire/config.h"
 
 enum { ASK_MS = 3000, ASK_TIMEOUT_MS = 2000, ASKING_MAX = 8 };
 
@@ -37,10 +41,8 @@ static bool is_placed_elsewhere(const struct group *group)
 
 static bool is_removable(const struct group *group)
 {
-    bool has_data =
-        group->last.index > 0 || group->applied > 0 || atomic_load(&group->is_replacing);
-    return has_data && membership_of(group)->removal < REMOVAL_WRITING &&
-           group->role != RAFT_LEADER && is_placed_elsewhere(group);
+    bool has_data = group->last.index > 0 || group->applied > 0 || !replica_is_complete(group);
+    return has_data && !replica_is_removed(group) && group->role != RAFT_LEADER && is_placed_elsewhere(group);
 }
 
 static void set_removal(struct group *group, enum removal removal)
@@ -62,9 +64,8 @@ struct question {
 /* An answer from another table, older or newer, confirms nothing. */
 static bool is_confirmed(const struct group *group, const struct node_call *call)
 {
-    if (call->err != OK || call->answer == NULL) {
+    if (call->err != OK || call->answer == NULL)
         return false;
-    }
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t revision = reader_le64(&reader);
     raft_index index = reader_le64(&reader);
@@ -78,14 +79,12 @@ static void take_answer(struct group *group, const struct node_call *call)
 {
     struct node *node = group->node;
     struct slot_membership *slot = membership_of(group);
-    if (!is_removable(group)) {
+    if (!is_removable(group))
         return;
-    }
     if (!is_confirmed(group, call)) {
         bool is_denied = call->err == OK || call->err == ERR_CONFLICT;
-        if (is_denied) { /* other errors: no leader has answered */
+        if (is_denied) /* other errors: no leader has answered */
             set_removal(group, REMOVAL_NONE);
-        }
         return;
     }
     if (slot->removal == REMOVAL_NONE) {
@@ -100,6 +99,7 @@ static void answered(struct node_call *call, void *arg)
 {
     struct question *question = arg;
     struct group *group = question->group;
+    assert(membership_of(group)->is_asking && group->node->membership->questions > 0);
     membership_of(group)->is_asking = false;
     group->node->membership->questions--;
     take_answer(group, call);
@@ -109,60 +109,47 @@ static void answered(struct node_call *call, void *arg)
 
 static void ask(struct group *group)
 {
+    assert(!membership_of(group)->is_asking);
     struct node *node = group->node;
     node_id to = group_route(group);
-    if (to == 0) {
+    if (to == 0)
         return;
-    }
     struct question *question = alloc_zero(sizeof(*question));
     question->group = group;
     struct node_call *call = &question->call;
     call->kind = NODE_CALL_GONE;
     call->slot = group->slot;
-    call->to = node->options.id;
+    call->gone.node = node->options.id;
     call->deadline_ms = node->now_ms + ASK_TIMEOUT_MS;
-    call->started_us = node_now_us(node);
+    call->priv.started_us = node_now_us(node);
     call->on_done = answered;
     call->arg = question;
     membership_of(group)->is_asking = true;
     membership_of(group)->asked_ms = node->now_ms;
     node->membership->questions++;
     waiter_open(node, call);
-    if (!forward_call(group, call, to)) {
+    if (!forward_call(group, call, to))
         waiter_finish(node, call, ERR_CLOSED, NULL);
-    }
 }
 
 static bool has_node(const struct raft_config *config, node_id id)
 {
-    const struct {
-        const node_id *ids;
-        uint8_t count;
-    } parts[] = {{config->voters, config->voters_count},
-                 {config->voters_old, config->voters_old_count},
-                 {config->learners, config->learners_count},
-                 {config->learners_next, config->learners_next_count}};
-    for (size_t p = 0; p < ARRAY_LEN(parts); p++) {
-        for (uint8_t i = 0; i < parts[p].count; i++) {
-            if (parts[p].ids[i] == id) {
-                return true;
-            }
-        }
-    }
-    return false;
+    return wire_ids_have(config->voters, config->voters_count, id) ||
+           wire_ids_have(config->voters_old, config->voters_old_count, id) ||
+           wire_ids_have(config->learners, config->learners_count, id) ||
+           wire_ids_have(config->learners_next, config->learners_next_count, id);
 }
 
 void replica_has_left(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    if (route_to_leader(group, call)) {
+    if (route_to_leader(group, call))
         return;
-    }
     struct raft_status status;
     raft_status(group->raft, &status);
     uint64_t revision = node->membership->table.revision;
     if (revision == 0 || !status.read_ready || !table_is_settled(group) ||
-        members_has(&group->place, call->to) || has_node(&status.config, call->to)) {
+        members_has(&group->place, call->gone.node) || has_node(&status.config, call->gone.node)) {
         waiter_finish(node, call, ERR_CONFLICT, "the slot may still need the replica on that node");
         return;
     }
@@ -178,8 +165,7 @@ void replica_has_left(struct group *group, struct node_call *call)
 
 bool removal_accepts_packets(const struct group *group)
 {
-    uint8_t removal = membership_of(group)->removal;
-    return removal != REMOVAL_DUE && removal != REMOVAL_WRITING;
+    return membership_of(group)->removal != REMOVAL_DUE && group->state != REPLICA_REMOVING;
 }
 
 bool removal_may_tick(const struct group *group)
@@ -192,9 +178,11 @@ static bool is_idle(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    return status.seq == group->durable_seq && !raft_has_update(group->raft) &&
-           group->held_count == 0 && !raft_log_is_compacting(group) && receiver_is_idle(group) &&
-           group->applying == group->applied && list_is_empty(&group->undurable) &&
+    /* In these states, entries that were not applied yet have been dropped. */
+    bool is_stopped = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
+    return status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
+           !raft_log_is_compacting(group) && receiver_is_idle(group) &&
+           (is_stopped || group->applying == group->applied) && list_is_empty(&group->undurable) &&
            sender_pin(group) == UINT64_MAX;
 }
 
@@ -211,7 +199,7 @@ static void on_removed(struct group *group, enum err err, const char *text)
         node_fail(node, err, text);
         return;
     }
-    assert(membership_of(group)->removal == REMOVAL_DONE);
+    assert(group->state == REPLICA_REMOVED);
     STAT_ADD(node, replicas_left_total, 1);
     members_config_changed(group);
     disk_report(node);
@@ -220,29 +208,24 @@ static void on_removed(struct group *group, enum err err, const char *text)
 
 static void remove_replica(struct group *group)
 {
+    assert(membership_of(group)->removal == REMOVAL_DUE && group->role != RAFT_LEADER);
     struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
     struct marker marker = marker_of_removed(&status.config);
     log_info("node", "removing the replica of a slot that has moved to other nodes",
-             "slot=%u applied=%" PRIu64 " last=%" PRIu64, group->slot, group->applied,
-             group->last.index);
+             "slot=%u applied=%" PRIu64 " last=%" PRIu64, group->slot, group->applied, group->last.index);
     FAILPOINT("leave.begin");
-    set_removal(group, REMOVAL_WRITING);
+    set_removal(group, REMOVAL_NONE);
     struct store_batch *batch = disk_batch(node);
     raft_log_remove_applied(group, batch);
-    store_put_hard_state(batch, group->slot,
-                         &(struct raftlog_state){status.term, status.vote, status.commit});
+    store_put_hard_state(batch, group->slot, &(struct raftlog_state){status.term, status.vote, status.commit});
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
+    store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
     purge_dropped(group);
     receiver_remove(group, &marker, on_removed);
     checks_forget(group);
     disk_want_sync(node);
-}
-
-void replica_boot_removed(struct group *group)
-{
-    membership_of(group)->removal = REMOVAL_DONE;
 }
 
 void replica_returns(struct group *group)
@@ -251,40 +234,34 @@ void replica_returns(struct group *group)
     members_config_changed(group);
 }
 
-void replica_get_removal(const struct group *group, bool *ret_is_leaving, bool *ret_has_left)
+bool replica_is_leaving(const struct group *group)
 {
-    uint8_t removal = membership_of(group)->removal;
-    *ret_has_left = removal == REMOVAL_DONE;
-    *ret_is_leaving = removal != REMOVAL_NONE && removal != REMOVAL_DONE;
+    return membership_of(group)->removal != REMOVAL_NONE || group->state == REPLICA_REMOVING;
 }
 
 void removal_second(struct node *node)
 {
     bool may_remove = true; /* one per second: RocksDB rewrites tables after it */
-    if (node_shut_out(node) != OK) {
+    if (node_rejection(node) != OK)
         return;
-    }
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
-        if (slot->removal < REMOVAL_WRITING && !is_removable(group)) {
+        if (!is_removable(group)) {
             slot->removal = REMOVAL_NONE;
             continue;
         }
-        if (MUTANT(leaves_on_doubt) && slot->removal < REMOVAL_DUE) {
+        if (MUTANT(leaves_on_doubt) && slot->removal < REMOVAL_DUE)
             slot->removal = REMOVAL_DUE;
-        }
-        if (slot->removal == REMOVAL_DUE && !list_is_empty(&group->undurable)) {
+        if (slot->removal == REMOVAL_DUE && !list_is_empty(&group->undurable))
             flush_want(node);
-        }
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {
             remove_replica(group);
             may_remove = false;
+            continue;
         }
         bool is_due = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
-        if (slot->removal < REMOVAL_DUE && !slot->is_asking && is_due &&
-            node->membership->questions < ASKING_MAX) {
+        if (slot->removal != REMOVAL_DUE && !slot->is_asking && is_due && node->membership->questions < ASKING_MAX)
             ask(group);
-        }
     }
 }

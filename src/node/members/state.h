@@ -18,18 +18,16 @@ struct report {
 };
 enum { REPORT_LEADS = 1, REPORT_SETTLED = 2 };
 
-/* The removal of a replica whose slot has moved to other nodes (remove_replica.c). */
+/* The steps before the removal of a replica whose slot has moved to other nodes (remove_replica.c). */
 enum removal {
     REMOVAL_NONE,
     REMOVAL_CONFIRMED, /* the slot's leader has confirmed once that the replica is not needed */
-    REMOVAL_DUE,       /* it has confirmed that again after leave_delay_ms */
-    REMOVAL_WRITING,   /* the disk thread removes the replica */
-    REMOVAL_DONE
+    REMOVAL_DUE        /* it has confirmed that again after leave_delay_ms */
 };
 
 struct slot_membership {
     raft_index applied[3]; /* now, a second ago and two seconds ago; 0: unknown */
-    uint64_t settled; /* revision of the table at which the slot was last as the table wants it */
+    uint64_t settled;      /* revision of the table at which the slot was last as the table wants it */
 
     uint8_t removal; /* enum removal */
     bool is_asking;  /* the leader was asked, and has not answered yet */
@@ -58,11 +56,15 @@ struct growth {
     uint64_t number;  /* of the open question; 0: none */
     uint32_t at;      /* options.members[at] was asked */
     bool is_ready;    /* all that were asked since the first one can be added */
-    node_id stranger; /* has data of another cluster; 0: none */
+    bool has_asked;   /* all were asked once since the start */
+    bool is_sure;     /* the wait after the start is over */
+    node_id stranger; /* has data of another cluster; 0: none, or not met since the start */
+    node_id relative; /* belongs to this cluster, but is not in the table; 0: none */
 };
 
 struct membership {
-    struct cluster_identity identity; /* none: the data directory is blank */
+    struct cluster_identity identity;    /* none: the data directory is blank */
+    struct cluster_identity predecessor; /* the data was restored or recovered from this cluster; none: it was not */
     /* With which several blank nodes began the cluster; without rows: it began otherwise, or this node was added */
     struct members first;
     struct offer offer;
@@ -105,9 +107,13 @@ void table_adopt(struct node *node, struct members *table);
 /* Replaces the current table, but does not store the new one. Takes its content. */
 void table_set(struct node *node, struct members *table);
 void table_put(struct store_batch *batch, const struct members *table); /* stores it */
+/* Sets node_rejection anew. */
+void table_update_rejection(struct node *node);
+/* The data directory is an old copy: the node refuses all requests, also after a restart. */
+void table_is_outdated(struct node *node, const char *detail);
 /* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
 void members_notice(struct node *node, const char *text);
-bool table_is_removed(const struct node *node); /* this node was removed from the cluster */
+uint32_t table_count_live(const struct members *table);
 bool table_may_lead(const struct node *node, node_id id);
 /* The slot, which this node leads, is as the table wants it. */
 bool table_is_settled(const struct group *group);
@@ -133,14 +139,15 @@ enum err change_add_configured(struct node *node, struct why *why);
 /* ---- probe.c --------------------------------------------------------------------------------- */
 /* Finds out which node listens at the address of the node to add. Returns false if this was done already, or is not
  * possible. True: call continues with member_change. */
-bool probe_start(struct node *node, struct node_call *call,
-                 const struct node_member_change *change);
+bool probe_start(struct node *node, struct node_call *call, const struct node_member_change *change);
 /* Whether a node can be added that should be node id at address.
  * Errors: ERR_CONFLICT  why says what to correct */
-enum err probe_check(const struct node *node, node_id id, const char *address,
-                     const struct node_found *found, struct why *why);
+enum err probe_check(const struct node *node, node_id id, const char *address, const struct node_found *found,
+                     struct why *why);
 
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
+/* Reads the stored identity and first table. Errors: ERR_NOT_FOUND  the data directory is blank */
+enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struct members *ret_first, struct why *why);
 /* Reads the identity. A node that is alone in 'cluster.members' makes one at its first start. */
 enum err bootstrap_boot(struct node *node, struct why *why);
 void bootstrap_tick(struct node *node);
@@ -150,7 +157,10 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
 void offer_clear(struct offer *offer);
 
 /* ---- grow.c ---------------------------------------------------------------------------------- */
+void grow_tick(struct node *node);
 void grow_second(struct node *node);
+/* Whether this node must not serve yet, because it could do so beside its real cluster. */
+bool grow_is_unsure(const struct node *node);
 /* Returns false if the answer is not for this file. */
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found);
 

@@ -8,9 +8,8 @@ enum { NICE = 10 };
 static struct node_background_job *background_wait(struct real_background *background)
 {
     mutex_lock(&background->lock);
-    while (background->job == NULL && !background->is_stopped) {
+    while (background->job == NULL && !background->is_stopped)
         cond_wait(&background->has_job, &background->lock);
-    }
     struct node_background_job *job = background->job;
     background->job = NULL;
     mutex_unlock(&background->lock);
@@ -20,9 +19,8 @@ static struct node_background_job *background_wait(struct real_background *backg
 static void background_run(void *arg)
 {
     struct real_background *background = arg;
-    if (background->is_patient) {
+    if (background->is_patient)
         thread_lower_priority(NICE);
-    }
     for (struct node_background_job *job = background_wait(background); job != NULL;
          job = background_wait(background)) {
         node_background_run(job);
@@ -31,8 +29,8 @@ static void background_run(void *arg)
     }
 }
 
-enum err real_background_start(struct real_background *background, const char *name,
-                               bool is_patient, void (*on_done)(void *arg), void *arg)
+enum err real_background_start(struct real_background *background, const char *name, bool is_patient,
+                               void (*on_done)(void *arg), void *arg)
 {
     mutex_init(&background->lock);
     cond_init(&background->has_job);
@@ -53,14 +51,13 @@ void real_background_submit(struct real_background *background, struct node_back
 
 bool real_background_take_done(struct real_background *background)
 {
-    return atomic_exchange(&background->is_done, false);
+    return atomic_load(&background->is_done) && atomic_exchange(&background->is_done, false);
 }
 
 void real_background_stop(struct real_background *background)
 {
-    if (!background->thread.is_started) {
+    if (!background->thread.is_started)
         return;
-    }
     mutex_lock(&background->lock);
     background->is_stopped = true;
     mutex_unlock(&background->lock);

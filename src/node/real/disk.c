@@ -4,7 +4,8 @@
  * (docs/performance.md).
  *
  * The loop answers no other node during a sync. So it takes jobs only while they are short; after slow ones the thread
- * takes them for a while. If the loop hangs in a job, the thread, which has nothing else to do, ends the process. */
+ * takes them for a while. If the loop hangs in a job, the two threads change roles until that job is done. So time limits
+ * and the watch on the disk work whichever thread hangs. */
 #include "node/real/real.h"
 #include "sys/clock.h"
 
@@ -15,33 +16,33 @@ enum {
     SLOW_FOR_MS = 10000,     /* the thread takes the next ones for this time */
     STALLED_US = 500000,     /* after a part like this, the thread takes them longer, */
     STALLED_FOR_MS = 300000, /* so that the node reports a slow disk if it happens again */
-    LOOK_MS = 1000,          /* interval at which the thread looks at the loop */
+    LOOK_MS = 500,           /* interval at which the thread looks at the loop */
 };
 
-struct look {
-    uint64_t since_ms;
-    uint32_t count; /* how often the loop was in this job */
-};
-
-/* The node's own guard (disk_watch) runs on the loop, which may hang in a job. Counts looks, because the process may have
- * been paused. */
-static void look_at_loop(const struct real_disk *disk, struct look *look)
+/* Runs the loop if its thread hangs in a job. Under lock, which it releases meanwhile. */
+static void stand_in(struct real_disk *disk)
 {
+    struct real *real = disk->arg;
     uint64_t since_ms = atomic_load(&disk->here_since_ms);
-    look->count = since_ms != 0 && since_ms == look->since_ms ? look->count + 1 : 0;
-    look->since_ms = since_ms;
-    if (look->count > NODE_DISK_STUCK_MS / LOOK_MS) {
-        real_fatal(disk->arg, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
+    if (since_ms == 0 || clock_mono_ms() - since_ms < STALLED_US / 1000 ||
+        !atomic_compare_exchange_strong(&disk->here_since_ms, &since_ms, 0)) {
+        return;
     }
+    mutex_unlock(&disk->lock);
+    disk->thread_until_ms = clock_mono_ms() + STALLED_FOR_MS;
+    node_claim_loop(real->node);
+    net_loop_stand_in(real->loop, &disk->is_back);
+    mutex_lock(&disk->lock);
+    disk->is_returned = true;
+    cond_signal(&disk->has_job);
 }
 
 static struct node_disk_job *disk_wait(struct real_disk *disk)
 {
-    struct look look = {0};
     mutex_lock(&disk->lock);
     while (disk->job == NULL && !disk->is_stopped) {
         cond_wait_for(&disk->has_job, &disk->lock, LOOK_MS);
-        look_at_loop(disk, &look);
+        stand_in(disk);
     }
     struct node_disk_job *job = disk->job;
     disk->job = NULL;
@@ -49,17 +50,38 @@ static struct node_disk_job *disk_wait(struct real_disk *disk)
     return job;
 }
 
+/* Reports a part that is done, and runs the others. */
+static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more)
+{
+    for (;; has_more = node_disk_run(job)) {
+        atomic_fetch_add(&disk->parts_done, 1);
+        disk->on_part(disk->arg);
+        if (!has_more)
+            return;
+    }
+}
+
 static void disk_run(void *arg)
 {
     struct real_disk *disk = arg;
-    for (struct node_disk_job *job = disk_wait(disk); job != NULL; job = disk_wait(disk)) {
-        bool has_more = true;
-        while (has_more) {
-            has_more = node_disk_run(job);
-            atomic_fetch_add(&disk->parts_done, 1);
-            disk->on_part(disk->arg);
-        }
-    }
+    for (struct node_disk_job *job = disk_wait(disk); job != NULL; job = disk_wait(disk))
+        finish_job(disk, job, node_disk_run(job));
+}
+
+/* The loop's thread takes the loop back from the disk thread. */
+static void take_back(struct real_disk *disk)
+{
+    struct real *real = disk->arg;
+    atomic_store(&disk->is_back, true);
+    net_loop_wake(real->loop);
+    mutex_lock(&disk->lock);
+    while (!disk->is_returned)
+        cond_wait_for(&disk->has_job, &disk->lock, LOOK_MS);
+    disk->is_returned = false;
+    mutex_unlock(&disk->lock);
+    atomic_store(&disk->is_back, false);
+    net_loop_resume(real->loop);
+    node_claim_loop(real->node);
 }
 
 enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *arg), void *arg)
@@ -74,8 +96,7 @@ enum err real_disk_start(struct real_disk *disk, void (*on_part)(void *arg), voi
 
 static bool is_loop_faster(const struct real_disk *disk, const struct node_disk_job *job)
 {
-    return disk->has_few_processors && node_disk_is_short(job) &&
-           clock_mono_ms() >= disk->thread_until_ms;
+    return disk->has_few_processors && node_disk_is_short(job) && clock_mono_ms() >= disk->thread_until_ms;
 }
 
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
@@ -92,45 +113,44 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
 }
 
 /* A leaky bucket for each part. It overflows if the part is slow on average, or very slow once. */
-void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us,
-                    uint64_t now_ms)
+void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];
     *excess_us = *excess_us + took_us > SHORT_US ? *excess_us + took_us - SHORT_US : 0;
-    if (*excess_us <= EXCESS_MAX_US) {
+    if (*excess_us <= EXCESS_MAX_US)
         return;
-    }
     *excess_us = 0;
     uint64_t until_ms = now_ms + (took_us > STALLED_US ? STALLED_FOR_MS : SLOW_FOR_MS);
-    if (until_ms > disk->thread_until_ms) {
+    if (until_ms > disk->thread_until_ms)
         disk->thread_until_ms = until_ms;
-    }
 }
 
 bool real_disk_run_here(struct real_disk *disk, struct node *node)
 {
     struct node_disk_job *job = disk->here;
-    if (job == NULL) {
+    if (job == NULL)
         return false;
-    }
     disk->here = NULL;
-    atomic_store(&disk->here_since_ms, clock_mono_ms());
     bool has_more = true;
     while (has_more) {
         enum node_disk_part part = node_disk_next(job);
-        if (part != NODE_DISK_APPLY) {
+        if (part != NODE_DISK_APPLY)
             node_report_news(node); /* clients must not wait for a sync that is not theirs */
-        }
         uint64_t began_us = clock_mono_us();
+        atomic_store(&disk->here_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
+        if (atomic_exchange(&disk->here_since_ms, 0) == 0) {
+            finish_job(disk, job, has_more);
+            take_back(disk);
+            return true;
+        }
         uint64_t now_us = clock_mono_us();
         real_disk_took(disk, part, now_us - began_us, now_us / 1000);
-        (void)node_disk_done(node, job);
-        if (has_more) {
+        if (node_disk_done(node, job))
+            ((struct real *)disk->arg)->job = NULL;
+        if (has_more)
             links_flush(disk->arg); /* other nodes wait for answers, and the next part may sync */
-        }
     }
-    atomic_store(&disk->here_since_ms, 0);
     return true;
 }
 
@@ -141,9 +161,8 @@ unsigned real_disk_take_done(struct real_disk *disk)
 
 void real_disk_stop(struct real_disk *disk)
 {
-    if (!disk->thread.is_started) {
+    if (!disk->thread.is_started)
         return;
-    }
     mutex_lock(&disk->lock);
     disk->is_stopped = true;
     mutex_unlock(&disk->lock);

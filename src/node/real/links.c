@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connects the node with src/net, in both directions. Thread: loop. */
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -11,8 +13,7 @@
 
 /* ---- the identity of other nodes ------------------------------------------------------------- */
 
-_Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES &&
-                   (int)STORE_NONCE_BYTES == (int)NET_NONCE_BYTES,
+_Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES && (int)STORE_NONCE_BYTES == (int)NET_NONCE_BYTES,
                "the nonce of a start");
 
 /* Saves the identity of another node, synced, before it is accepted: so no vote or acknowledgement
@@ -22,21 +23,18 @@ _Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES &&
 static enum err on_peer_learn(const struct net_identity *peer, struct why *why, void *arg)
 {
     struct real *real = arg;
-    /* The table of nodes may be newer than the links. */
-    enum err err =
-        node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, true, why);
-    if (err != OK) {
+    /* The member table may be newer than the links. */
+    enum err err = node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, true, why);
+    if (err != OK)
         return err;
-    }
     struct row_peer row = {.incarnation = peer->incarnation, .boot = peer->boot};
     memcpy(row.nonce, peer->nonce, sizeof(row.nonce));
     struct store_batch *batch = store_batch_new(real->store);
     store_put_peer(batch, peer->id, &row);
     err = store_write(real->store, batch, true, why);
     store_batch_free(batch);
-    if (err != OK) { /* it may or may not be written */
+    if (err != OK) /* it may or may not be written */
         real_fatal(real, err, why->text);
-    }
     return err;
 }
 
@@ -45,9 +43,8 @@ static enum err recall_peer(struct real *real, struct net_member *member, struct
 {
     struct row_peer row;
     enum err err = store_get_peer(real->store, member->id, &row);
-    if (err == ERR_NOT_FOUND) {
+    if (err == ERR_NOT_FOUND)
         return OK;
-    }
     if (err != OK) {
         return why_set(why, err,
                        "cannot read the saved identity of node %u: remove this node from the "
@@ -77,14 +74,12 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     enum err err;
     if (kind == FRAME_REQUEST) {
         err = call_decode_request(body, &request, why);
-        if (err == OK) {
+        if (err == OK)
             node_receive_request(real->node, from, &request);
-        }
     } else if (kind == FRAME_RESPONSE) {
         err = call_decode_response(body, &response, why);
-        if (err == OK) {
+        if (err == OK)
             node_receive_response(real->node, from, &response);
-        }
     } else {
         err = node_receive_frame(real->node, from, kind, body, why);
     }
@@ -94,8 +89,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
 static void on_peer_up(const struct net_peer_info *info, void *arg)
 {
     struct real *real = arg;
-    log_debug("node", "peer is up", "peer=%u boot=%llu", (unsigned)info->id,
-              (unsigned long long)info->boot);
+    log_debug("node", "peer is up", "peer=%u boot=%llu", (unsigned)info->id, (unsigned long long)info->boot);
     node_peer_up(real->node, info->id,
                  &(struct node_peer_hello){.http_address = info->http_address,
                                            .version = info->software,
@@ -112,15 +106,19 @@ static void on_peer_down(node_id peer, bool is_gone, void *arg)
     node_peer_down(real->node, peer, is_gone);
 }
 
-static void on_peer_refused(node_id peer, bool is_its_word, enum err err, const char *text,
-                            void *arg)
+static void on_peer_refused(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg)
 {
     struct real *real = arg;
-    node_peer_refused(real->node, peer, is_its_word, err, text);
+    node_peer_refused(real->node, peer, is_by_peer, err, text);
 }
 
-static void on_probed(uint64_t number, const struct net_answer *answer, const struct why *why,
-                      void *arg)
+static void on_called(node_id from, const struct cluster_identity *identity, void *arg)
+{
+    struct real *real = arg;
+    node_called(real->node, from, identity);
+}
+
+static void on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg)
 {
     struct real *real = arg;
     struct node_found found = {.cluster_id = "", .text = why->text};
@@ -138,13 +136,12 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
     node_found(real->node, number, &found);
 }
 
-bool links_probe(void *arg, uint64_t number, const char *address, node_id to, uint64_t timeout_ms)
+bool links_probe(void *arg, uint64_t number, const char *address, uint64_t timeout_ms)
 {
     struct real *real = arg;
-    if (real->net == NULL) {
+    if (real->net == NULL)
         return false;
-    }
-    net_probe(real->net, address, to, number, timeout_ms, on_probed, real);
+    net_probe(real->net, address, number, timeout_ms, on_probed, real);
     return true;
 }
 
@@ -169,9 +166,8 @@ static bool links_send_whole(struct real *real, node_id to, uint8_t kind, struct
 bool links_send_request(void *arg, node_id to, const struct call_request *request)
 {
     struct real *real = arg;
-    if (real->net == NULL || !net_can_send(real->net, to)) {
+    if (real->net == NULL || !net_can_send(real->net, to))
         return false;
-    }
     struct buf frame = BUF_INIT;
     call_encode_request(&frame, request);
     return links_send_whole(real, to, FRAME_REQUEST, &frame);
@@ -180,9 +176,8 @@ bool links_send_request(void *arg, node_id to, const struct call_request *reques
 bool links_send_response(void *arg, node_id to, const struct call_response *response)
 {
     struct real *real = arg;
-    if (real->net == NULL || !net_can_send(real->net, to)) {
+    if (real->net == NULL || !net_can_send(real->net, to))
         return false;
-    }
     struct buf frame = BUF_INIT;
     call_encode_response(&frame, response);
     return links_send_whole(real, to, FRAME_RESPONSE, &frame);
@@ -191,8 +186,7 @@ bool links_send_response(void *arg, node_id to, const struct call_response *resp
 bool links_send_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
 {
     struct real *real = arg;
-    return real->net != NULL && net_can_send(real->net, to) &&
-           net_send_frame(real->net, to, kind, body);
+    return real->net != NULL && net_can_send(real->net, to) && net_send_frame(real->net, to, kind, body);
 }
 
 bool links_is_sending(void *arg, node_id to)
@@ -204,9 +198,8 @@ bool links_is_sending(void *arg, node_id to)
 void links_flush(void *arg)
 {
     struct real *real = arg;
-    if (real->net != NULL) {
+    if (real->net != NULL)
         net_flush(real->net);
-    }
 }
 
 uint64_t links_heard_ms(void *arg, node_id peer)
@@ -218,24 +211,21 @@ uint64_t links_heard_ms(void *arg, node_id peer)
 void links_set_identity(void *arg, const struct cluster_identity *identity)
 {
     struct real *real = arg;
-    if (real->net != NULL) {
+    if (real->net != NULL)
         net_set_identity(real->net, identity);
-    }
 }
 
-void links_figures(void *arg, struct node_link_figures *ret)
+void links_get_stats(void *arg, struct node_link_stats *ret)
 {
     struct real *real = arg;
-    *ret = (struct node_link_figures){0};
-    if (real->net == NULL) {
+    *ret = (struct node_link_stats){0};
+    if (real->net == NULL)
         return;
-    }
     struct net_status status;
     net_get_status(real->net, &status);
     ret->garbage = status.garbage;
-    for (int i = 0; i < NET_REFUSALS; i++) {
+    for (int i = 0; i < NET_REFUSALS; i++)
         ret->refused += status.refused_here[i];
-    }
     ret->certificates_refused = status.refused_here[NET_REFUSAL_CERTIFICATE];
     ret->certificate_expiry_s = status.certificate_expiry_s;
     for (uint32_t i = 0; i < status.peers_count; i++) {
@@ -249,22 +239,18 @@ void links_figures(void *arg, struct node_link_figures *ret)
 
 /* Fills ret with the nodes of the table, and their identities as the table and this node have saved
  * them. */
-static enum err links_members(struct real *real, const struct members *table,
-                              struct net_member *ret, uint32_t *ret_count, struct why *why)
+static enum err links_members(struct real *real, const struct members *table, struct net_member *ret,
+                              uint32_t *ret_count, struct why *why)
 {
     *ret_count = table->rows_count;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         struct net_member *member = &ret[i];
         *member = (struct net_member){.id = row->id, .is_removed = !members_is_live(row)};
-        (void)snprintf(member->address, sizeof(member->address), "%s",
-                       node_address_of(real->node, row));
-        enum err err = row->id == node_self(real->node) || member->is_removed
-                           ? OK
-                           : recall_peer(real, member, why);
-        if (err != OK) {
+        (void)snprintf(member->address, sizeof(member->address), "%s", node_address_of(real->node, row));
+        enum err err = row->id == node_self(real->node) || member->is_removed ? OK : recall_peer(real, member, why);
+        if (err != OK)
             return err;
-        }
         /* The table has the incarnation only; this node may have more about the same one. */
         if (row->incarnation != 0) {
             bool is_same = member->incarnation == row->incarnation;
@@ -279,18 +265,16 @@ static enum err links_members(struct real *real, const struct members *table,
 void links_set_members(void *arg, const struct members *table)
 {
     struct real *real = arg;
-    if (real->net == NULL) {
+    if (real->net == NULL)
         return;
-    }
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
     uint32_t count = 0;
     struct why why = {0};
     enum err err = links_members(real, table, members, &count, &why);
-    if (err == OK) {
+    if (err == OK)
         net_set_members(real->net, members, count);
-    } else {
+    else
         real_fatal(real, err, why.text);
-    }
     free(members);
 }
 
@@ -298,9 +282,8 @@ void links_set_members(void *arg, const struct members *table)
 
 enum err links_start(struct real *real, const struct node_options *options, struct why *why)
 {
-    if (options->listen[0] == 0 && options->members_count < 2) {
+    if (options->listen[0] == 0 && options->members_count < 2)
         return OK;
-    }
     const struct store_identity *identity = store_identity(real->store);
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
     struct net_options net;
@@ -320,26 +303,25 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.feature_level = options->feature_level;
     net.software = LETHE_VERSION;
     net.zone = options->zone;
-    for (uint32_t i = 0; i < options->members_count; i++) {
-        if (options->members[i].id == options->id) {
+    for (uint32_t i = 0; i < options->members_count; i++)
+        if (options->members[i].id == options->id)
             net.peer_address = options->members[i].address;
-        }
-    }
     net.members = members;
     enum err err = links_members(real, node_members(real->node), members, &net.members_count, why);
     if (err != OK) {
         free(members);
         return err;
     }
-    const struct net_tls_files tls = {options->tls_authority, options->tls_certificate,
-                                      options->tls_key, options->tls_revoked};
-    net.tls = options->tls_certificate != NULL && options->tls_certificate[0] != '\0' ? &tls : NULL;
+    const struct net_tls_files tls = {options->cluster_tls_authority, options->cluster_tls_certificate,
+                                      options->cluster_tls_key, options->cluster_tls_revoked};
+    net.tls = options->cluster_tls_certificate[0] != '\0' ? &tls : NULL;
     net.events = (struct net_events){.on_packet = on_packet,
                                      .on_frame = on_frame,
                                      .on_peer_learn = on_peer_learn,
                                      .on_peer_up = on_peer_up,
                                      .on_peer_down = on_peer_down,
                                      .on_peer_refused = on_peer_refused,
+                                     .on_called = on_called,
                                      .arg = real};
     err = net_start(&net, &real->net, why);
     free(members);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* node_start and node_stop, and the world of the daemon. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -9,6 +10,7 @@
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/log.h"
+#include "sys/process.h"
 #include "sys/random.h"
 
 static void (*real_on_fatal)(enum err err, const char *text, void *arg);
@@ -59,18 +61,40 @@ static void world_disk_submit(void *arg, struct node_disk_job *job)
     real_disk_submit(&real->disk, job);
 }
 
+static enum err real_start_lane(struct real *real, unsigned lane, struct why *why)
+{
+    static const char *const names[] = {"lethe-back",    "lethe-check", "lethe-backup",
+                                        "lethe-compact", "lethe-flush", "lethe-rows"};
+    const char *name = names[MIN(lane, (unsigned)NODE_BACKGROUND_READ)];
+    /* Clients wait for reads. Too many rows in memory stop writes. */
+    bool is_patient = lane < NODE_BACKGROUND_FLUSH;
+    if (real_background_start(&real->background[lane], name, is_patient, world_wake, real) != OK)
+        return why_set(why, ERR_INTERNAL, "cannot start the thread '%s'", name);
+    real->lanes_count = lane + 1;
+    return OK;
+}
+
+/* Most nodes never need more than a few read threads, so these start with their first job. */
 static void world_background_submit(void *arg, struct node_background_job *job)
 {
     struct real *real = arg;
     enum node_background_lane lane = node_background_lane(job);
+    struct why why;
+    assert(lane <= real->lanes_count);
+    if (lane == real->lanes_count && real_start_lane(real, lane, &why) != OK) {
+        real_fatal(real, why.err, why.text);
+        node_background_abandon(real->node, job);
+        return;
+    }
     real->background_jobs[lane] = job;
     real_background_submit(&real->background[lane], job);
 }
 
-static void world_pause_us(void *arg, uint64_t us)
+static bool world_pause_us(void *arg, uint64_t us)
 {
     (void)arg;
     (void)usleep((useconds_t)us); /* after an early return, the job calls it again */
+    return true;
 }
 
 static enum err ballast_set(const char *path, uint64_t bytes, struct why *why)
@@ -96,27 +120,21 @@ static void real_recall_alarms(struct real *real)
     struct buf text = BUF_INIT;
     struct why why = {0};
     enum err err = file_read(real->alarms_path, REAL_ALARMS_MAX_BYTES, &text, &why);
-    if (err == OK) {
+    if (err == OK)
         err = node_recall_alarms(real->node, buf_bytes(&text), &why);
-    }
-    if (err != OK && err != ERR_NOT_FOUND) {
-        log_warn("node", "cannot read the saved alarms, starting without them", "detail=%s",
-                 LOG_QUOTED(why.text));
-    }
+    if (err != OK && err != ERR_NOT_FOUND)
+        log_warn("node", "cannot read the saved alarms, starting without them", "detail=%s", LOG_QUOTED(why.text));
     buf_done(&text);
 }
 
 void real_fatal(void *arg, enum err err, const char *text)
 {
     struct real *real = arg;
-    if (atomic_exchange(&real->is_failed, true)) {
+    if (atomic_exchange(&real->is_failed, true))
         return;
-    }
-    log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err),
-              LOG_QUOTED(text));
-    if (real_on_fatal == NULL) {
+    log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
+    if (real_on_fatal == NULL)
         _exit(EXIT_FAILURE);
-    }
     real_on_fatal(err, text, real_on_fatal_arg);
 }
 
@@ -135,7 +153,7 @@ static const struct node_world real_world = {
     .send_response = links_send_response,
     .send_frame = links_send_frame,
     .is_sending = links_is_sending,
-    .link_figures = links_figures,
+    .link_stats = links_get_stats,
     .save_alarms = world_save_alarms,
     .set_members = links_set_members,
     .heard_ms = links_heard_ms,
@@ -152,9 +170,8 @@ enum { REAL_LINGER_MS = 50, REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 };
 static bool real_is_over(struct real *real)
 {
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
-    if (stop_at_ms == 0) {
+    if (stop_at_ms == 0)
         return false;
-    }
     uint64_t now_ms = clock_mono_ms();
     if (real->calls_ended_ms == 0 && (node_is_drained(real->node) || now_ms >= stop_at_ms)) {
         node_end_calls(real->node);
@@ -162,9 +179,8 @@ static bool real_is_over(struct real *real)
         real->calls_ended_ms = now_ms;
     }
     bool has_background = false;
-    for (unsigned i = 0; i < NODE_BACKGROUND_LANES; i++) {
+    for (unsigned i = 0; i < real->lanes_count; i++)
         has_background |= real->background_jobs[i] != NULL;
-    }
     return real->calls_ended_ms != 0 && real->job == NULL && !has_background &&
            (node_is_failed(real->node) || node_is_idle(real->node)) &&
            (real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS);
@@ -178,24 +194,21 @@ static uint64_t real_turn(void *arg)
         real->is_claimed = true;
     }
     struct node_disk_job *job = real->job;
-    for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--) {
-        if (node_disk_done(real->node, job)) {
+    for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--)
+        if (node_disk_done(real->node, job))
             real->job = NULL;
-        }
-    }
-    for (unsigned i = 0; i < NODE_BACKGROUND_LANES; i++) {
+    for (unsigned i = 0; i < real->lanes_count; i++) {
         if (real_background_take_done(&real->background[i])) {
             struct node_background_job *done = real->background_jobs[i];
             real->background_jobs[i] = NULL;
             node_background_done(real->node, done);
         }
     }
+    atomic_fetch_add(&real->watch.steps, 1);
     node_turn(real->node);
+    atomic_fetch_add(&real->watch.steps, 1);
     /* The next turn follows at once, but the links are read first: one sync then covers all that arrived during this job. */
     bool did_job = real_disk_run_here(&real->disk, real->node);
-    if (did_job) {
-        real->job = NULL;
-    }
     bool is_over = real_is_over(real);
     node_report_news(real->node);
     if (is_over) {
@@ -205,9 +218,8 @@ static uint64_t real_turn(void *arg)
     uint64_t next_ms = did_job ? 0 : node_next_deadline_ms(real->node);
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
     if (stop_at_ms != 0) {
-        uint64_t wanted_ms =
-            real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;
-        next_ms = wanted_ms < next_ms ? wanted_ms : next_ms;
+        uint64_t wanted_ms = real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;
+        next_ms = MIN(wanted_ms, next_ms);
     }
     return next_ms == 0 ? 1 : next_ms;
 }
@@ -222,14 +234,13 @@ static char *real_path(const struct node_options *options, const char *name)
 }
 
 /* Looks for the ballast file. One of another size is removed; the node creates a new one. */
-static enum err real_find_ballast(struct real *real, const struct node_options *options,
-                                  struct node_boot *boot, struct why *why)
+static enum err real_find_ballast(struct real *real, const struct node_options *options, struct node_boot *boot,
+                                  struct why *why)
 {
     uint64_t bytes;
     enum err err = file_size(real->ballast_path, &bytes, why);
-    if (err == ERR_NOT_FOUND) {
+    if (err == ERR_NOT_FOUND)
         return OK;
-    }
     boot->has_ballast = err == OK && bytes != 0 && bytes == options->disk_ballast_bytes;
     return err != OK || boot->has_ballast ? err : ballast_set(real->ballast_path, 0, why);
 }
@@ -238,9 +249,8 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
 static bool real_free_ballast(struct real *real, struct node_boot *boot)
 {
     struct why why;
-    if (!boot->has_ballast) {
+    if (!boot->has_ballast)
         return false;
-    }
     if (ballast_set(real->ballast_path, 0, &why) != OK) {
         log_error("node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
         return false;
@@ -251,19 +261,30 @@ static bool real_free_ballast(struct real *real, struct node_boot *boot)
     return true;
 }
 
+static enum err real_remove_leftovers(const char *data_dir, const char *backup_dir, struct file_disk *ret_disk,
+                                      struct why *why)
+{
+    if (store_remove_leftovers(data_dir, backup_dir, why) != OK)
+        log_warn("node", "cannot remove unfinished files", "detail=%s", LOG_QUOTED(why->text));
+    return file_disk_of(data_dir, ret_disk, why);
+}
+
 /* RocksDB 7.8 aborts the process if the disk becomes full while it opens. */
-static enum err real_check_room(struct real *real, const struct node_options *options,
-                                struct node_boot *boot, struct why *why)
+static enum err real_check_room(struct real *real, const struct node_options *options, struct node_boot *boot,
+                                struct why *why)
 {
     struct file_disk disk;
     enum err err = file_disk_of(options->data_dir, &disk, why);
-    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_free_ballast(real, boot)) {
+    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES)
+        err = real_remove_leftovers(options->data_dir, NULL, &disk, why);
+    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_free_ballast(real, boot))
         err = file_disk_of(options->data_dir, &disk, why);
-    }
+    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) /* last, because that volume may hang */
+        err = real_remove_leftovers(options->data_dir, options->backup_dir, &disk, why);
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) {
         return why_set(why, ERR_DISK_FULL,
                        "%" PRIu64 " bytes are free in '%s', a start needs %d: free some space and "
-                       "start again, nothing was changed",
+                       "start again, no data was changed",
                        disk.free_bytes, options->data_dir, REAL_START_MIN_FREE_BYTES);
     }
     return err;
@@ -272,66 +293,79 @@ static enum err real_check_room(struct real *real, const struct node_options *op
 /* The files are private whatever the mode of the directory is, but their names and sizes are not. */
 static void real_check_access(const char *data_dir)
 {
-    if (file_is_open_to_others(data_dir)) {
-        log_warn("node", "other users can list the data directory: set its mode to 0750",
-                 "data_dir=%s", data_dir);
-    }
+    if (file_is_open_to_others(data_dir))
+        log_warn("node", "other users can list the data directory: set its mode to 0750", "data_dir=%s", data_dir);
 }
 
-static enum err real_open_store(struct real *real, const struct node_options *options,
+/* The parts of storage.memory_bytes. */
+struct real_memory {
+    uint64_t memtables, channels, blocks;
+};
+
+/* By default, most memory is left to the cache of the operating system, which holds tables in their compressed form.
+ * Memtables above STORE_MEMTABLE_BYTES would make purges and the start after a crash slower. */
+static struct real_memory real_divide_memory(const struct node_options *options)
+{
+    uint64_t limit = process_memory_limit("");
+    uint64_t bytes = options->memory_bytes != 0 ? options->memory_bytes : MAX(limit / 4, CONFIG_MEMORY_MIN_BYTES);
+    struct real_memory ret = {.memtables = MIN(bytes / 2, (uint64_t)STORE_MEMTABLE_BYTES), .channels = bytes / 4};
+    ret.blocks = bytes - ret.memtables - ret.channels;
+    log_info("node", "memory for caches",
+             "total_mib=%llu memtables_mib=%llu channels_mib=%llu blocks_mib=%llu limit_mib=%llu",
+             (unsigned long long)bytes >> 20, (unsigned long long)ret.memtables >> 20,
+             (unsigned long long)ret.channels >> 20, (unsigned long long)ret.blocks >> 20,
+             (unsigned long long)limit >> 20);
+    if (bytes > limit / 4 * 3)
+        log_warn("node", "'storage.memory_bytes' leaves too little memory, so the system may kill the node: lower it",
+                 "total_mib=%llu limit_mib=%llu", (unsigned long long)bytes >> 20, (unsigned long long)limit >> 20);
+    return ret;
+}
+
+static enum err real_open_store(struct real *real, const struct node_options *options, struct real_memory memory,
                                 struct node_boot *boot, struct why *why)
 {
     struct store_options store;
     store_options_init(&store);
     store.dir = options->data_dir;
     store.create = true;
+    /* Only other nodes can replace a damaged log. 'cluster.members' may name more or fewer than the cluster has. */
+    store.accept_short_log = options->members_count > 1;
+    store.has_peers = node_has_peers;
     store.cluster_id = options->cluster_id;
     store.node_id = options->id;
     store.slot_count = options->slot_count;
     store.new_incarnation = random_u64();
-    store.block_cache_bytes = options->block_cache_bytes;
-    store.memtable_bytes = options->memtable_bytes;
+    store.block_cache_bytes = memory.blocks;
+    store.memtable_bytes = memory.memtables;
     enum err err = file_make_dirs(options->data_dir, 0750, why);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     real_check_access(options->data_dir);
     real->ballast_path = real_path(options, "ballast");
     err = real_find_ballast(real, options, boot, why);
-    if (err == OK) {
+    if (err == OK)
         err = real_check_room(real, options, boot, why);
-    }
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     err = store_open(&store, &real->store, why);
-    if (err == ERR_DISK_FULL && real_free_ballast(real, boot)) {
+    if (err == ERR_DISK_FULL && real_free_ballast(real, boot))
         err = store_open(&store, &real->store, why);
-    }
-    if (err == OK && store_has_damaged_log(real->store)) {
-        boot->suspect_log =
-            options->members_count > 1 && !node_ran_since_boot(real->store, clock_boot_id());
-        log_warn("node", "a part of the Raft log is damaged", "trusts_the_rest=%d",
-                 !boot->suspect_log);
-    }
-    if (err == ERR_LOG_TOO_SHORT && options->members_count > 1) {
-        log_error("node", "the log is damaged, this node does not vote until it is up to date",
-                  "detail=%s", LOG_QUOTED(why->text));
-        store.accept_short_log = true;
-        boot->suspect_log = true;
-        err = store_open(&store, &real->store, why);
-    }
+    if (err == OK && store_has_damaged_log(real->store))
+        log_warn("node", "a part of the Raft log is damaged", "data_dir=%s", LOG_QUOTED(options->data_dir));
     return err;
 }
 
 /* Frees everything. The loop has ended, or never started. */
 static void real_free(struct real *real)
 {
+    real_watch_stop(&real->watch);
     real_disk_stop(&real->disk);
-    for (unsigned i = 0; i < NODE_BACKGROUND_LANES; i++) {
+    for (unsigned i = 0; i < real->lanes_count; i++)
         real_background_stop(&real->background[i]);
-    }
     node_free(real->node);
+    struct why why = {0};
+    if (real->has_stopped && !atomic_load(&real->is_failed) && store_sync_promises(real->store, true, &why) != OK)
+        log_error("node", "cannot sync the promise file", "detail=%s", LOG_QUOTED(why.text));
     net_stop(real->net);
     net_loop_free(real->loop);
     msg_free(real->msg);
@@ -344,22 +378,14 @@ static void real_free(struct real *real)
 
 static enum err real_start_background(struct real *real, struct why *why)
 {
-    static const char *const names[NODE_BACKGROUND_LANES] = {
-        "lethe-back", "lethe-check", "lethe-backup", "lethe-compact", "lethe-query", "lethe-flush"};
-    for (unsigned i = 0; i < NODE_BACKGROUND_LANES; i++) {
-        /* Clients wait for queries, as they do for reads of the HTTP threads. Too many rows in memory stop writes. */
-        bool is_patient = i != NODE_BACKGROUND_QUERY && i != NODE_BACKGROUND_FLUSH;
-        if (real_background_start(&real->background[i], names[i], is_patient, world_wake, real) !=
-            OK) {
-            return why_set(why, ERR_INTERNAL, "cannot start the thread '%s'", names[i]);
-        }
-    }
-    return OK;
+    enum err err = OK;
+    for (unsigned lane = 0; err == OK && lane <= NODE_BACKGROUND_READ; lane++)
+        err = real_start_lane(real, lane, why);
+    return err;
 }
 
 /* Each data directory has a key of its own. */
-static enum err real_open_key(struct real *real, const struct node_options *options,
-                              struct why *why)
+static enum err real_open_key(struct real *real, const struct node_options *options, struct why *why)
 {
     char *path = real_path(options, "certificate-key.pem");
     enum err err = certificate_key_open(path, &real->key, why);
@@ -372,16 +398,16 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     struct real *real = alloc_zero(sizeof(*real));
     struct node_boot boot = {0};
     struct why own;
-    enum err err = real_open_store(real, options, &boot, &own);
-    if (err == OK) {
+    struct real_memory memory = real_divide_memory(options);
+    (void)process_raise_file_limit(); /* each table is an open file */
+    enum err err = real_open_store(real, options, memory, &boot, &own);
+    if (err == OK)
         err = real_open_key(real, options, &own);
-    }
-    if (err == OK) {
+    if (err == OK)
         err = net_loop_new(real_turn, real, &real->loop, &own);
-    }
     if (err == OK) {
-        real->msg =
-            msg_new(&(struct msg_options){.store = real->store, .slot_count = options->slot_count});
+        real->msg = msg_new(&(struct msg_options){
+            .store = real->store, .slot_count = options->slot_count, .memory_bytes = memory.channels});
         struct node_world world = real_world;
         world.arg = real;
         world.key = real->key;
@@ -394,20 +420,18 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     }
     if (err == OK) {
         err = real_disk_start(&real->disk, world_wake, real);
-        if (err != OK) {
+        if (err != OK)
             err = why_set(&own, err, "cannot start the disk thread");
-        }
     }
-    if (err == OK) {
+    if (err == OK)
         err = real_start_background(real, &own);
-    }
+    if (err == OK)
+        err = real_watch_start(&real->watch, &own);
     struct node *node = real->node;
-    if (err == OK) {
+    if (err == OK)
         err = links_start(real, options, &own);
-    }
-    if (err == OK) {
+    if (err == OK)
         err = net_loop_start(real->loop, "lethe-loop", &own);
-    }
     if (err != OK) {
         real_free(real);
         return why_set(why, err, "%s", own.text);
@@ -424,12 +448,12 @@ enum err node_reload(struct node *node, struct why *why)
 
 void node_stop(struct node *node, uint32_t timeout_ms)
 {
-    if (node == NULL) {
+    if (node == NULL)
         return;
-    }
     struct real *real = node_world_arg(node);
     atomic_store(&real->stop_at_ms, clock_mono_ms() + timeout_ms);
     node_drain(node);
     net_loop_join(real->loop);
+    real->has_stopped = true;
     real_free(real);
 }

@@ -9,35 +9,39 @@
 
 enum { LOOK_MAX_MS = 60000 };
 
+static void read_state(struct node *node, slot_id slot, uint64_t unused)
+{
+    (void)unused;
+    enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
+    (void)err; /* the look meets it again */
+}
+
 void dedup_generation_second(struct group *group, uint64_t now_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t window_ms = node->options.dedup_window_ms, quarter_ms = window_ms / 4;
     uint64_t look_ms = quarter_ms / 8 < LOOK_MAX_MS ? quarter_ms / 8 : LOOK_MAX_MS;
-    if (quarter_ms == 0 || group->role != RAFT_LEADER ||
+    if (quarter_ms == 0 || group->role != RAFT_LEADER || replica_is_halted(group) ||
         node->now_ms - upkeep->generation_ms < look_ms) {
         return;
     }
     /* A clock that jumps for a moment starts no generation in the future. */
-    if (!time_is_steady(node)) {
+    if (!time_is_steady(node) || !reads_pass(&upkeep->generation_gate, group, read_state, 0))
         return;
-    }
     upkeep->generation_ms = node->now_ms;
     struct msg_slot_state state;
     struct why why;
     enum err err = msg_get_slot_state(node->msg, group->slot, &state, &why);
-    if (err == ERR_CORRUPT) {
+    if (err == ERR_CORRUPT)
         damage_found(node, group->slot);
-    } else if (err != OK) {
+    else if (err != OK)
         node_fail(node, err, why.text);
-    }
     /* After the clock was set back, the newest generation may be in the future: wait until it is not. */
     if (err == OK && state.dedup_rows > 0 && now_ms > state.dedup_started_ms &&
         now_ms - state.dedup_started_ms >= quarter_ms) {
-        struct command command = {
-            .kind = COMMAND_DEDUP_GENERATION,
-            .dedup_generation = {.window_ms = now_ms - node_ago_ms(node, window_ms)}};
+        struct command command = {.kind = COMMAND_DEDUP_GENERATION,
+                                  .dedup_generation = {.window_ms = now_ms - node_ago_ms(node, window_ms)}};
         struct raft_pos pos;
         (void)route_propose_own(group, &command, &pos); /* refused: the next look tries again */
     }

@@ -4,17 +4,21 @@
  *
  * A flush writes the rows of all slots to a table, on a background thread. It begins when there are enough rows for a
  * table, when something waits for it, or after NODE_FLUSH_MS. More flushes would cost more writes to the disk: RocksDB
- * merges each small table into a large one. */
+ * merges each small table into a large one. If the table may not fit on the disk, the rows stay in memory. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/background.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
 #include "sys/failpoint.h"
+#include "sys/log.h"
 
 struct flush {
     struct node_background_job job;
     bool is_wanted, is_busy;
     uint64_t since_ms; /* since then there are rows that no flush has written */
+    uint64_t retry_ms; /* after a full disk */
     enum err err;      /* the background thread writes this and why */
     struct why why;
 };
@@ -46,6 +50,7 @@ static void flush_run(struct node_background_job *job)
 static void group_durable(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
+    assert(upkeep->flushing <= group->applied);
     if (upkeep->flushing > group->durable_applied) {
         group->durable_applied = upkeep->flushing;
         raft_applied(group->raft, group->durable_applied, true);
@@ -53,9 +58,8 @@ static void group_durable(struct group *group)
         group_touch(group);
     }
     upkeep->flushing = 0;
-    if (group->durable_applied == group->applied) {
+    if (group->durable_applied == group->applied)
         list_remove(&group->undurable);
-    }
     raft_log_continue(group);
 }
 
@@ -63,7 +67,15 @@ static void flush_done(struct node_background_job *job)
 {
     struct flush *flush = CONTAINER_OF(job, struct flush, job);
     struct list *undurable = &job->node->undurable;
+    assert(flush->is_busy);
     flush->is_busy = false;
+    if (flush->err == ERR_DISK_FULL) {
+        log_every(60000, LOG_LEVEL_WARN, "node", "cannot write the rows in memory to a table, trying again",
+                  "detail=%s", LOG_QUOTED(flush->why.text));
+        flush->is_wanted = true;
+        flush->retry_ms = job->node->now_ms + NODE_SECOND_MS;
+        return;
+    }
     if (flush->err != OK) {
         node_fail(job->node, flush->err, flush->why.text);
         return;
@@ -88,11 +100,10 @@ void flush_tick(struct node *node)
         flush->is_wanted = false;
         return;
     }
-    bool is_due = flush->is_wanted || store_is_flush_due(node->store) ||
-                  node->now_ms - flush->since_ms >= NODE_FLUSH_MS;
-    if (flush->is_busy || !is_due) {
+    bool is_due =
+        flush->is_wanted || store_is_flush_due(node->store) || node->now_ms - flush->since_ms >= NODE_FLUSH_MS;
+    if (flush->is_busy || !is_due || node->now_ms < flush->retry_ms)
         return;
-    }
     for (struct list *item = node->undurable.next; item != &node->undurable; item = item->next) {
         struct group *group = CONTAINER_OF(item, struct group, undurable);
         upkeep_of(group)->flushing = group->applied;
@@ -100,9 +111,7 @@ void flush_tick(struct node *node)
     flush->is_wanted = false;
     flush->is_busy = true;
     flush->since_ms = node->now_ms;
-    flush->job = (struct node_background_job){.lane = NODE_BACKGROUND_FLUSH,
-                                              .run = flush_run,
-                                              .done = flush_done,
-                                              .forget = flush_forget};
+    flush->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_FLUSH, .run = flush_run, .done = flush_done, .forget = flush_forget};
     background_submit(node, &flush->job);
 }

@@ -12,10 +12,13 @@
  * Ages and sizes come from marks: now and then the index, the time and the number of bytes are noted, and a
  * compaction ends at a mark. After a start the marks for the existing log are estimated from a few of its
  * entries. A compaction removes at most NODE_COMPACT_MAX_ENTRIES, in a batch that is written anyway. */
+#include <stdio.h>
+
 #include "base/alloc.h"
 #include "base/origin.h"
 #include "node/calls/calls.h"
 #include "node/catchup/catchup.h"
+#include "node/engine/alarm.h"
 #include "node/engine/disk.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
@@ -29,13 +32,11 @@ enum { SAMPLES = 16, MARK_MINUTES = 30 };
 
 static void add_mark(struct slot_upkeep *upkeep, raft_index index, uint64_t time_ms)
 {
-    if (upkeep->marks == NULL) {
+    if (upkeep->marks == NULL)
         upkeep->marks = alloc_array(NODE_MARKS_MAX, sizeof(struct log_mark));
-    }
     if (upkeep->marks_count == NODE_MARKS_MAX) { /* keep every other one: the oldest stays */
-        for (uint32_t i = 0; i < NODE_MARKS_MAX / 2; i++) {
+        for (uint32_t i = 0; i < NODE_MARKS_MAX / 2; i++)
             upkeep->marks[i] = upkeep->marks[i * 2];
-        }
         upkeep->marks_count = NODE_MARKS_MAX / 2;
     }
     upkeep->marks[upkeep->marks_count++] = (struct log_mark){index, time_ms, upkeep->log_bytes};
@@ -50,14 +51,14 @@ void raft_log_reset(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     upkeep->marks_count = 0;
-    upkeep->log_bytes = upkeep->flushing = upkeep->commit = 0;
+    upkeep->raft_log.blocked_by = NULL;
+    upkeep->log_bytes = upkeep->flushing = upkeep->commit = upkeep->damaged = 0;
 }
 
 uint64_t raft_log_bytes(const struct group *group)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
-    return upkeep->marks_count == 0 ? upkeep->log_bytes
-                                    : upkeep->log_bytes - upkeep->marks[0].bytes;
+    return upkeep->marks_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->marks[0].bytes;
 }
 
 /* Estimates marks for the log that was there at the start, from the time and size of a few entries. */
@@ -76,13 +77,10 @@ static void sample_log(struct group *group)
         raft_index index = from + (to - from) * i / SAMPLES;
         struct raftlog_entry row;
         struct command command;
-        if (store_get_entry(node->store, group->slot, index, &value, &row) != OK) {
+        if (store_get_entry(node->store, group->slot, index, &value, &row) != OK)
             break; /* a read that needs this entry reports the error */
-        }
-        if (row.kind == RAFT_ENTRY_DATA &&
-            command_decode(row.payload, &node->scratch, &command, NULL) == OK) {
+        if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, NULL) == OK)
             time_ms = command.time_ms;
-        }
         raft_log_appended(group, row.payload.len * ((to - from) / SAMPLES));
         add_mark(upkeep, index, time_ms);
     }
@@ -93,9 +91,8 @@ static void sample_log(struct group *group)
 static void mark_applied(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (upkeep->marks_count == 0) {
+    if (upkeep->marks_count == 0)
         sample_log(group);
-    }
     const struct log_mark *newest = &upkeep->marks[upkeep->marks_count - 1];
     uint64_t step_bytes = group->node->options.log_max_bytes / 16 + 1;
     uint64_t step_ms = MARK_MINUTES * 60000ull;
@@ -119,11 +116,9 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
     const struct slot_upkeep *upkeep = upkeep_of(group);
     raft_index by_age = 0, by_bytes = 0;
     uint64_t keep_ms = options->log_keep_hours * 3600000ull;
-    for (uint32_t i = 0; i < upkeep->marks_count; i++) {
-        if (upkeep->marks[i].time_ms + keep_ms <= time_ms) {
+    for (uint32_t i = 0; i < upkeep->marks_count; i++)
+        if (upkeep->marks[i].time_ms + keep_ms <= time_ms)
             by_age = upkeep->marks[i].index;
-        }
-    }
     uint64_t kept = raft_log_bytes(group);
     uint64_t max_bytes = options->log_max_bytes == 0 ? UINT64_MAX : options->log_max_bytes;
     for (uint32_t i = 0; i < upkeep->marks_count && kept > max_bytes; i++) {
@@ -132,21 +127,19 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
     }
     raft_index to = below(group->applied, options->log_keep_applied);
     raft_index by_count = below(group->last.index, options->log_min_keep);
-    if (keep_ms == 0) {
+    if (keep_ms == 0)
         by_age = group->applied;
-    }
-    to = by_age < to ? by_age : to;
-    to = by_count < to ? by_count : to;
-    return by_bytes > to ? by_bytes : to;
+    to = MIN(by_age, to);
+    to = MIN(by_count, to);
+    return MAX(by_bytes, to);
 }
 
 /* Returns `to`, or a lower index if entries up to `to` are still needed; *ret_why says what for. */
 static raft_index limit_target(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
-    if (MUTANT(compact_past_applied)) {
+    if (MUTANT(compact_past_applied))
         return group->last.index;
-    }
     raft_index pin = sender_pin(group);
     if (to > group->durable_applied) {
         to = group->durable_applied;
@@ -163,10 +156,8 @@ static raft_index limit_target(const struct group *group, raft_index to, const c
 static void end_long_catchups(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
-    if (max_bytes != 0 && raft_log_bytes(group) > 2 * max_bytes &&
-        sender_pin(group) != UINT64_MAX) {
+    if (max_bytes != 0 && raft_log_bytes(group) > 2 * max_bytes && sender_pin(group) != UINT64_MAX)
         sender_unpin(group, "the log has grown to twice log_max_bytes");
-    }
 }
 
 /* ---- removing it ----------------------------------------------------------------------------- */
@@ -179,22 +170,21 @@ static void remove_configs(struct group *group, raft_index to)
         store_remove_config(disk_batch(group->node), group->slot, group->config_rows[drop]);
         drop++;
     }
-    for (uint32_t i = drop; i < group->config_rows_count; i++) {
+    for (uint32_t i = drop; i < group->config_rows_count; i++)
         group->config_rows[i - drop] = group->config_rows[i];
-    }
     group->config_rows_count -= drop;
 }
 
 /* Removes entries through `to` with the next batch. Returns false if these are fewer than `least`. */
 static bool compact_through(struct group *group, raft_index to, raft_index least)
 {
-    if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES) {
+    assert(!raft_log_is_compacting(group) && group->state != REPLICA_INSTALLING);
+    assert(to <= group->durable_applied || MUTANT(compact_past_applied));
+    if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
-    }
     raft_term term = to < group->base.index + least ? 0 : raft_term_at(group->raft, to);
-    if (term == 0) {
+    if (term == 0)
         return false;
-    }
     store_compact_prefix(disk_batch(group->node), group->slot, to, term);
     remove_configs(group, to);
     disk_add_compaction(group->node, group->slot, to);
@@ -204,6 +194,7 @@ static bool compact_through(struct group *group, raft_index to, raft_index least
 
 void raft_log_remove_applied(struct group *group, struct store_batch *batch)
 {
+    assert(!raft_log_is_compacting(group));
     raft_index to = group->durable_applied;
     raft_term term = to <= group->base.index ? 0 : raft_term_at(group->raft, to);
     if (term != 0) {
@@ -217,16 +208,15 @@ void raft_log_remove_applied(struct group *group, struct store_batch *batch)
 static raft_index find_old(struct group *group)
 {
     const char *why;
-    raft_index old =
-        store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
-    if (old == 0 || limit_target(group, old, &why) >= old) {
+    raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
+    if (old == 0 || (group->state != REPLICA_INSTALLING && limit_target(group, old, &why) >= old))
         return old;
-    }
-    if (old > group->durable_applied && old <= group->applied) {
+    if (group->state != REPLICA_INSTALLING && old > group->durable_applied && old <= group->applied) {
         flush_want(group->node);
         return 0;
     }
-    disk_move_log(group->node, group->slot);
+    if (!MUTANT(stuck_slot_keeps_log))
+        disk_move_log(group->node, group->slot);
     return 0;
 }
 
@@ -244,24 +234,40 @@ void raft_log_save_commit(struct group *group)
 void raft_log_second(struct group *group, uint64_t time_ms)
 {
     raft_log_save_commit(group);
-    raft_index old = find_old(group);
-    if (raft_log_is_compacting(group) || group->last.index == group->base.index ||
-        group->is_installing) {
+    raft_index old = find_old(group), damaged = upkeep_of(group)->damaged;
+    old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
+    if (raft_log_is_compacting(group) || group->last.index == group->base.index || group->state == REPLICA_INSTALLING)
         return;
-    }
     mark_applied(group, time_ms);
     end_long_catchups(group);
     const char *why;
     raft_index wanted = find_target(group, time_ms);
-    raft_index target = old > wanted ? old : wanted, to = limit_target(group, target, &why);
+    raft_index target = MAX(old, wanted), to = limit_target(group, target, &why);
     uint64_t max_bytes = group->node->options.log_max_bytes;
     bool is_large = max_bytes != 0 && raft_log_bytes(group) > max_bytes; /* has few large entries */
-    uint64_t least = old > wanted || is_large ? 0 : group->node->options.log_min_keep / 4;
+    uint64_t least = old != 0 || is_large ? 0 : group->node->options.log_min_keep / 4;
     least = least < NODE_COMPACT_MIN_ENTRIES ? least + 1 : NODE_COMPACT_MIN_ENTRIES;
-    if (target > group->durable_applied && target >= group->base.index + least) {
+    if (target > group->durable_applied && target >= group->base.index + least && !MUTANT(log_waits_for_flush))
         flush_want(group->node);
-    }
-    (void)compact_through(group, to, least);
+    bool is_owed = !compact_through(group, to, least) && target >= group->base.index + least;
+    owed_set(&upkeep_of(group)->raft_log, group->node->now_ms, is_owed ? why : NULL);
+}
+
+bool raft_log_has_damaged(const struct group *group)
+{
+    return upkeep_of(group)->damaged > group->base.index;
+}
+
+void raft_log_damaged(struct group *group, raft_index index)
+{
+    assert(index <= group->applied);
+    if (index <= upkeep_of(group)->damaged)
+        return;
+    upkeep_of(group)->damaged = index;
+    log_error("node", "an applied log entry is damaged, replicas that need it get a copy instead",
+              "slot=%u index=%" PRIu64, group->slot, index);
+    alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u: entry %" PRIu64 " of the Raft log is damaged", group->slot,
+                index);
 }
 
 bool raft_log_is_compacting(const struct group *group)
@@ -272,12 +278,10 @@ bool raft_log_is_compacting(const struct group *group)
 static void drop_marks(struct slot_upkeep *upkeep, raft_index to)
 {
     uint32_t drop = 0;
-    while (drop + 1 < upkeep->marks_count && upkeep->marks[drop + 1].index <= to) {
+    while (drop + 1 < upkeep->marks_count && upkeep->marks[drop + 1].index <= to)
         drop++;
-    }
-    for (uint32_t i = drop; i < upkeep->marks_count; i++) {
+    for (uint32_t i = drop; i < upkeep->marks_count; i++)
         upkeep->marks[i - drop] = upkeep->marks[i];
-    }
     upkeep->marks_count -= drop;
 }
 
@@ -287,6 +291,7 @@ void raft_log_compacted(struct group *group, raft_index to)
     assert(upkeep->compacting == to);
     FAILPOINT("compact.done");
     upkeep->compacting = 0;
+    upkeep->raft_log.blocked_by = NULL;
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
     raft_compacted(group->raft, to);
     uint64_t before = group->tail.bytes;
@@ -303,24 +308,18 @@ void raft_log_compacted(struct group *group, raft_index to)
 const char *raft_log_shorten(struct group *group, raft_index to, bool is_patient)
 {
     const char *why;
-    if (to <= group->base.index) {
+    if (to <= group->base.index)
         return NULL;
-    }
-    if (group->is_installing) {
+    if (group->state == REPLICA_INSTALLING)
         return "installing";
-    }
-    if (raft_log_is_compacting(group)) {
+    if (raft_log_is_compacting(group))
         return "raft_log";
-    }
-    if (is_patient && raft_shared(group->raft) < to) { /* a member has not received them yet */
+    if (is_patient && raft_shared(group->raft) < to) /* a member has not received them yet */
         return "replica_behind";
-    }
-    if (group->durable_applied < to) {
+    if (group->durable_applied < to)
         flush_want(group->node);
-    }
-    if (compact_through(group, limit_target(group, to, &why), 1)) {
+    if (compact_through(group, limit_target(group, to, &why), 1))
         disk_want_sync(group->node);
-    }
     return why == NULL ? "raft_log" : why;
 }
 
@@ -328,24 +327,23 @@ const char *raft_log_shorten(struct group *group, raft_index to, bool is_patient
 
 static void compact_replica(struct group *group, struct node_call *call)
 {
-    raft_index to = below(group->applied, call->keep);
-    if (call->through_index != 0 && call->through_index < to) {
-        to = call->through_index;
-    }
-    call->index = to;
-    call->stage = WAITER_PENDING;
+    raft_index to = below(group->applied, call->compact.keep);
+    if (call->compact.through_index != 0 && call->compact.through_index < to)
+        to = call->compact.through_index;
+    call->priv.index = to;
+    call->priv.stage = WAITER_PENDING;
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
-    call->admin->items[0] = (struct node_admin_item){.node = group->node->options.id,
-                                                     .first_before = group->base.index + 1};
-    list_append(&upkeep_of(group)->compacts, &call->link);
+    call->admin->items[0] =
+        (struct node_admin_item){.node = group->node->options.id, .first_before = group->base.index + 1};
+    list_append(&upkeep_of(group)->compacts, &call->priv.link);
     disk_renew_log(group->node); /* also if all that can go is gone already */
     raft_log_continue(group);
 }
 
 void raft_log_compact(struct group *group, struct node_call *call)
 {
-    if (call->only_here) {
+    if (call->priv.is_part) {
         compact_replica(group, call);
         return;
     }
@@ -355,9 +353,8 @@ void raft_log_compact(struct group *group, struct node_call *call)
     }
     /* Without a replica this node does not know the members of the slot: one of them calls the others. */
     node_id to = group_route(group);
-    if (to == 0 || !forward_call(group, call, to)) {
+    if (to == 0 || !forward_call(group, call, to))
         waiter_finish(group->node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
-    }
 }
 
 /* why: what stopped the compaction before the requested index, or NULL. */
@@ -366,14 +363,12 @@ static void answer(struct group *group, struct node_call *call, const char *why)
     struct node_admin_item *item = &call->admin->items[0];
     item->first_after = group->base.index + 1;
     item->applied = group->durable_applied;
-    if (why == NULL && item->first_after == item->first_before) {
+    if (why == NULL && item->first_after == item->first_before)
         why = "nothing_to_do";
-    }
-    (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s",
-                   why == NULL ? "" : why);
+    (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", why == NULL ? "" : why);
     log_info("node", "Raft log compacted on request",
-             "slot=%u first_before=%" PRIu64 " first_after=%" PRIu64 " skipped=%s " ORIGIN_FIELDS,
-             group->slot, item->first_before, item->first_after, item->skipped_reason,
+             "slot=%u first_before=%" PRIu64 " first_after=%" PRIu64 " skipped=%s " ORIGIN_FIELDS, group->slot,
+             item->first_before, item->first_after, item->skipped_reason,
              ORIGIN_ARGS(node_origin_id(call), node_origin_trace(call)));
     waiter_finish(group->node, call, OK, NULL);
 }
@@ -384,16 +379,16 @@ void raft_log_continue(struct group *group)
     struct slot_upkeep *upkeep = upkeep_of(group);
     while (!list_is_empty(&upkeep->compacts) && upkeep->compacting == 0) {
         struct node_call *call = WAITER_OF(list_first(&upkeep->compacts));
-        const char *why = group->is_installing ? "installing" : NULL;
-        if (why != NULL || call->index <= group->base.index) {
+        const char *why = group->state == REPLICA_INSTALLING ? "installing" : NULL;
+        if (why != NULL || call->priv.index <= group->base.index) {
             answer(group, call, why);
             continue;
         }
-        if (call->index > group->durable_applied && call->index <= group->applied) {
+        if (call->priv.index > group->durable_applied && call->priv.index <= group->applied) {
             flush_want(node);
             return;
         }
-        raft_index to = limit_target(group, call->index, &why);
+        raft_index to = limit_target(group, call->priv.index, &why);
         if (!compact_through(group, to, 1)) {
             answer(group, call, why);
             continue;

@@ -1,53 +1,80 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
+#include "wire/command.h"
 
 struct upkeep *upkeep_new(uint32_t slots)
 {
     struct upkeep *upkeep = alloc_zero(sizeof(*upkeep));
     upkeep->slots = alloc_array(slots, sizeof(struct slot_upkeep));
     upkeep->slots_count = slots;
-    for (uint32_t i = 0; i < slots; i++) {
+    for (uint32_t i = 0; i < slots; i++)
         list_init(&upkeep->slots[i].compacts);
-    }
     upkeep->flush = flush_new();
-    upkeep->retention = retention_new();
-    upkeep->purge = purge_new(slots);
-    upkeep->user_deletions = user_deletions_new(slots);
+    upkeep->retention = retention_new(slots);
     return upkeep;
 }
 
 void upkeep_free(struct upkeep *upkeep)
 {
-    for (uint32_t i = 0; i < upkeep->slots_count; i++) {
+    for (uint32_t i = 0; i < upkeep->slots_count; i++)
         free(upkeep->slots[i].marks);
-    }
     flush_free(upkeep->flush);
-    retention_free(upkeep->retention);
-    purge_free(upkeep->purge);
-    user_deletions_free(upkeep->user_deletions, upkeep->slots_count);
+    retention_free(upkeep->retention, upkeep->slots_count);
     free(upkeep->slots);
     free(upkeep);
+}
+
+enum err upkeep_check_command(const struct group *group, const struct command *command, struct why *why)
+{
+    if (!group_is_only_voter(group) || MUTANT(own_delete_unchecked))
+        return OK;
+    struct blob *encoded = command_encode(command);
+    enum err err = msg_check_needed(group->node->msg, group->slot, blob_bytes(encoded), why);
+    blob_unref(encoded);
+    return err;
+}
+
+enum err upkeep_check_delete(const struct group *group, struct channel channel, const struct range *ranges,
+                             uint32_t ranges_count, struct why *why)
+{
+    struct command command = {.kind = COMMAND_DELETE,
+                              .delete_ = {.channel = channel, .ranges = ranges, .ranges_count = ranges_count}};
+    return upkeep_check_command(group, &command, why);
 }
 
 void upkeep_second(struct node *node)
 {
     struct upkeep *upkeep = node->upkeep;
     uint64_t now_ms = node_time_ms(node);
-    uint32_t count =
-        node->groups_count < NODE_COMPACT_GROUPS ? node->groups_count : NODE_COMPACT_GROUPS;
+    uint32_t count = MIN(node->groups_count, NODE_COMPACT_GROUPS);
     upkeep->entries_bytes = 0;
-    for (uint32_t i = 0; i < node->groups_count; i++) {
+    for (uint32_t i = 0; i < node->groups_count; i++)
         upkeep->entries_bytes += raft_log_bytes(&node->groups[i]);
-    }
     for (uint32_t i = 0; i < count && !node->is_failed; i++) {
         struct group *group = &node->groups[upkeep->next];
         upkeep->next = (upkeep->next + 1) % node->groups_count;
         raft_log_second(group, now_ms);
         dedup_generation_second(group, now_ms);
         delete_log_second(group);
+        consumer_lag_second(group);
     }
     retention_second(node);
-    user_deletions_second(node);
+}
+
+void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
+{
+    ret->consumer_lag_s = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct slot_upkeep *slot = &node->upkeep->slots[i];
+        overdue_offer_owed(ret, NODE_WORK_RAFT_LOG, (int32_t)i, &slot->raft_log, node->now_ms);
+        if (node->groups[i].role == RAFT_LEADER) {
+            overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)i, &slot->delete_log, node->now_ms);
+            overdue_offer_owed(ret, NODE_WORK_EXPIRY, (int32_t)i, &slot->expiry, node->now_ms);
+            consumer_lag_offer(&node->groups[i], ret);
+        }
+    }
 }

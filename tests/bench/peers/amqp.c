@@ -54,8 +54,7 @@ static struct out method(unsigned class, unsigned number)
     return out;
 }
 
-static void send_frame(struct evbuffer *to, unsigned type, unsigned channel, const void *bytes,
-                       size_t len)
+static void send_frame(struct evbuffer *to, unsigned type, unsigned channel, const void *bytes, size_t len)
 {
     struct out head = {.len = 0};
     put_u8(&head, type);
@@ -158,10 +157,9 @@ static bool greet(struct peer *peer, struct evbuffer *in)
         evbuffer_add(bufferevent_get_output(peer->link), "AMQP\0\0\x9\x1", 8);
         peer->stage = 1;
     }
-    while (next_frame(in, &type, body)) {
+    while (next_frame(in, &type, body))
         if (type == FRAME_METHOD && answer(peer, body[0] << 8 | body[1], body[2] << 8 | body[3]))
             return true;
-    }
     return false;
 }
 
@@ -195,8 +193,7 @@ static unsigned take(struct peer *peer, struct evbuffer *in)
     while (next_frame(in, &type, body)) {
         if (type == FRAME_HEARTBEAT)
             continue;
-        unsigned class = (unsigned)body[0] << 8 | body[1],
-                 number = (unsigned)body[2] << 8 | body[3];
+        unsigned class = (unsigned)body[0] << 8 | body[1], number = (unsigned)body[2] << 8 | body[3];
         bool is_refusal = number == 120; /* nack: not stored */
         if (class != 60 || (number != 80 && !is_refusal))
             fail("rabbitmq: unexpected class %u, method %u", class, number);
@@ -212,4 +209,4 @@ static unsigned take(struct peer *peer, struct evbuffer *in)
     return ended;
 }
 
-const struct system amqp_system = {"amqp", greet, begin, take};
+const struct system amqp_system = {"amqp", greet, begin, take, NULL};

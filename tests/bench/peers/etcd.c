@@ -14,8 +14,7 @@ static void key_base64(uint64_t key, char ret[17])
     char text[16];
     snprintf(text, sizeof(text), "k%011llu", (unsigned long long)(key % 100000000000ULL));
     for (unsigned i = 0; i < 4; i++) {
-        uint32_t bits = (uint32_t)(uint8_t)text[3 * i] << 16 |
-                        (uint32_t)(uint8_t)text[3 * i + 1] << 8 |
+        uint32_t bits = (uint32_t)(uint8_t)text[3 * i] << 16 | (uint32_t)(uint8_t)text[3 * i + 1] << 8 |
                         (uint32_t)(uint8_t)text[3 * i + 2];
         for (unsigned k = 0; k < 4; k++)
             ret[4 * i + k] = digits[bits >> (18 - 6 * k) & 63];
@@ -53,17 +52,17 @@ static void begin(struct peer *peer, struct evbuffer *out)
     const char *path = "/v3/kv/range";
     const char *how = bench->serializable ? "true" : "false";
     switch (bench->op) {
+    case OP_RECENT:
+        fail("etcd: op=recent is not supported");
     case OP_PUT:
         path = "/v3/kv/put";
-        len =
-            snprintf(body, most, "{\"key\":\"%s\",\"value\":\"%s\"}", first, bench->payload_base64);
+        len = snprintf(body, most, "{\"key\":\"%s\",\"value\":\"%s\"}", first, bench->payload_base64);
         break;
     case OP_POINT:
         len = snprintf(body, most, "{\"key\":\"%s\",\"serializable\":%s}", first, how);
         break;
     case OP_PAGE:
-        len = snprintf(body, most, "{\"key\":\"%s\",\"range_end\":\"%s\",\"serializable\":%s}",
-                       first, after, how);
+        len = snprintf(body, most, "{\"key\":\"%s\",\"range_end\":\"%s\",\"serializable\":%s}", first, after, how);
         break;
     case OP_DELETE:
         path = "/v3/kv/deleterange";
@@ -117,4 +116,4 @@ static unsigned take(struct peer *peer, struct evbuffer *in)
     return count;
 }
 
-const struct system etcd_system = {"etcd", greet, begin, take};
+const struct system etcd_system = {"etcd", greet, begin, take, NULL};

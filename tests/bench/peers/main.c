@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* peer-bench: see usage(). Prints one JSON object. */
+/* peer-bench: see usage(). Prints one JSON object for each run. */
 #include <arpa/inet.h>
 #include <event2/event.h>
 #include <netinet/tcp.h>
@@ -12,10 +12,10 @@
 #include "bench/histogram.h"
 #include "peer.h"
 
-enum { TARGETS_MAX = 16 };
+enum { TARGETS_MAX = 16, CLIENTS_MAX = 10000 };
 
-static const struct system *const systems[] = {&etcd_system, &redis_system, &nats_system,
-                                               &amqp_system};
+static const struct system *const systems[] = {&etcd_system, &redis_system, &nats_system, &amqp_system,
+                                               &postgresql_system};
 static struct histogram latencies;
 static uint64_t counted;
 static struct sockaddr_in targets[TARGETS_MAX];
@@ -139,7 +139,8 @@ static void open_peer(struct bench *bench, struct peer *peer, unsigned index)
 /* ---- command line ------------------------------------------------------------------------------- */
 static void usage(void)
 {
-    fputs("usage: peer-bench etcd|redis|nats|amqp PORT,... [FLAG=VALUE ...]\n"
+    fputs("usage: peer-bench etcd|redis|nats|amqp|postgresql PORT,... [FLAG=VALUE ...] [-]\n"
+          "  -  a run for each line of flags on the standard input, over the same connections\n"
           "  op=put|point|page|delete  put\n"
           "  clients=N  connections (64)         window=N   operations in progress on each (1)\n"
           "  size=BYTES of a payload (128)       keys=N     used by reads (0)\n"
@@ -147,7 +148,10 @@ static void usage(void)
           "  count=N    stop after this many operations instead\n"
           "  first=N    the first key of writes (0)  page=N  keys per page and per delete (100)\n"
           "  serializable=1  etcd: reads without a quorum\n"
-          "  wait=0     Redis: do not WAIT for two replicas after each write\n",
+          "  wait=0     Redis: do not WAIT for two replicas after each write\n"
+          "PostgreSQL gets the messages of lethe-bench chat; keys=N of them are stored:\n"
+          "  op=recent  the newest page of a room  batch=N  messages in each write (1)\n"
+          "  statements=FILE  SQL that prepares them  sentences=FILE  as for lethe-bench\n",
           stderr);
     exit(2);
 }
@@ -163,11 +167,10 @@ static uint64_t number_of(const char *text)
 
 static enum op op_of(const char *text)
 {
-    static const char *const names[] = {"put", "point", "page", "delete"};
-    for (unsigned i = 0; i < 4; i++) {
+    static const char *const names[] = {"put", "point", "page", "delete", "recent"};
+    for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (strcmp(text, names[i]) == 0)
             return (enum op)i;
-    }
     usage();
     return OP_PUT;
 }
@@ -192,6 +195,12 @@ static void read_flag(struct bench *bench, char *flag, uint64_t *seconds, uint64
         bench->first_key = (unsigned)number_of(value);
     else if (strcmp(flag, "page") == 0)
         bench->page = (unsigned)number_of(value);
+    else if (strcmp(flag, "batch") == 0)
+        bench->batch = (unsigned)number_of(value);
+    else if (strcmp(flag, "statements") == 0)
+        bench->statements = value;
+    else if (strcmp(flag, "sentences") == 0)
+        bench->sentences = value;
     else if (strcmp(flag, "count") == 0)
         bench->limit = number_of(value);
     else if (strcmp(flag, "seconds") == 0)
@@ -208,8 +217,7 @@ static void read_flag(struct bench *bench, char *flag, uint64_t *seconds, uint64
 
 static void read_targets(char *text)
 {
-    for (char *save = NULL, *at = strtok_r(text, ",", &save); at != NULL;
-         at = strtok_r(NULL, ",", &save)) {
+    for (char *save = NULL, *at = strtok_r(text, ",", &save); at != NULL; at = strtok_r(NULL, ",", &save)) {
         if (targets_count == TARGETS_MAX)
             usage();
         targets[targets_count++] = (struct sockaddr_in){.sin_family = AF_INET,
@@ -251,51 +259,87 @@ static void on_late(evutil_socket_t fd, short what, void *arg)
     fail("%s did not reply for 30 s", ((struct bench *)arg)->system->name);
 }
 
+/* Opens the connections that earlier runs have not left, and prints the results. False if no operation ended. */
+static bool run(struct bench *bench, struct peer *peers, uint64_t seconds, uint64_t warmup)
+{
+    unsigned clients = bench->clients;
+    if (bench->system->prepare != NULL)
+        bench->system->prepare(bench);
+    bench->start_us = now_us();
+    bench->measure_us = bench->limit > 0 ? bench->start_us : bench->start_us + warmup * 1000000;
+    bench->end_us = bench->measure_us + seconds * 1000000;
+    bench->begun = bench->refused = counted = 0;
+    histogram_clear(&latencies);
+    for (unsigned i = 0; i < clients; i++) {
+        if (peers[i].link == NULL) {
+            open_peer(bench, &peers[i], i);
+            continue;
+        }
+        bufferevent_enable(peers[i].link, EV_READ | EV_WRITE);
+        begin_some(&peers[i]);
+    }
+    struct timeval late = {.tv_sec = (time_t)(bench->limit > 0 ? 600 : seconds + warmup + 30)};
+    struct event *timer = evtimer_new(bench->base, on_late, bench);
+    evtimer_add(timer, &late);
+    event_base_dispatch(bench->base);
+    event_free(timer);
+    bench->clients = clients;
+    uint64_t end_us = bench->limit > 0 ? now_us() : bench->end_us;
+    double taken = (double)(end_us - bench->measure_us) / 1e6;
+    printf("{\"system\":\"%s\",\"clients\":%u,\"window\":%u,\"seconds\":%.3f,\"operations\":%llu,"
+           "\"per_second\":%.1f,\"refused\":%llu,\"p50_ms\":%.3f,\"p99_ms\":%.3f}\n",
+           bench->system->name, clients, bench->window, taken, (unsigned long long)counted, (double)counted / taken,
+           (unsigned long long)bench->refused, (double)histogram_percentile(&latencies, 50) / 1000,
+           (double)histogram_percentile(&latencies, 99) / 1000);
+    fflush(stdout);
+    return counted != 0;
+}
+
+static void check_flags(const struct bench *bench)
+{
+    if (bench->clients == 0 || bench->clients > CLIENTS_MAX || bench->window == 0 || bench->size == 0 ||
+        bench->batch == 0)
+        usage();
+    if (bench->op == OP_RECENT && bench->system != &postgresql_system)
+        usage();
+}
+
+/* A run for each line of the standard input. */
+static bool run_lines(struct bench *bench, struct peer *peers, uint64_t seconds, uint64_t warmup)
+{
+    const struct bench first = *bench;
+    char line[1024], *save = NULL;
+    while (fgets(line, sizeof(line), stdin) != NULL) {
+        for (char *flag = strtok_r(line, " \n", &save); flag != NULL; flag = strtok_r(NULL, " \n", &save))
+            read_flag(bench, flag, &seconds, &warmup);
+        check_flags(bench);
+        if (bench->window != first.window || bench->size != first.size || bench->limit < bench->clients * bench->window)
+            fail("a line cannot change window and size, and needs a count that keeps all clients busy");
+        if (!run(bench, peers, seconds, warmup))
+            return false;
+    }
+    return true;
+}
+
 int main(int argc, char **argv)
 {
-    struct bench bench = {.clients = 64,
-                          .window = 1,
-                          .size = 128,
-                          .page = 100,
-                          .wait = true,
-                          .random = 88172645463325252ULL};
+    static struct peer peers[CLIENTS_MAX];
+    struct bench bench = {
+        .clients = 64, .window = 1, .batch = 1, .size = 128, .page = 100, .wait = true, .random = 88172645463325252ULL};
     uint64_t seconds = 10, warmup = 1;
     if (argc < 3)
         usage();
-    for (unsigned i = 0; i < sizeof(systems) / sizeof(systems[0]); i++) {
+    for (unsigned i = 0; i < sizeof(systems) / sizeof(systems[0]); i++)
         if (strcmp(argv[1], systems[i]->name) == 0)
             bench.system = systems[i];
-    }
     if (bench.system == NULL)
         usage();
     read_targets(argv[2]);
-    for (int i = 3; i < argc; i++)
+    bool reads_lines = strcmp(argv[argc - 1], "-") == 0;
+    for (int i = 3; i < argc - reads_lines; i++)
         read_flag(&bench, argv[i], &seconds, &warmup);
-    if (bench.clients == 0 || bench.window == 0 || bench.size == 0)
-        usage();
+    check_flags(&bench);
     make_payload(&bench);
     bench.base = event_base_new();
-    bench.start_us = now_us();
-    bench.measure_us = bench.limit > 0 ? bench.start_us : bench.start_us + warmup * 1000000;
-    bench.end_us = bench.measure_us + seconds * 1000000;
-    histogram_clear(&latencies);
-    unsigned clients = bench.clients;
-    struct peer *peers = calloc(clients, sizeof(*peers));
-    if (peers == NULL)
-        fail("no memory");
-    for (unsigned i = 0; i < clients; i++)
-        open_peer(&bench, &peers[i], i);
-    struct timeval late = {.tv_sec = (time_t)(bench.limit > 0 ? 600 : seconds + warmup + 30)};
-    struct event *timer = evtimer_new(bench.base, on_late, &bench);
-    evtimer_add(timer, &late);
-    event_base_dispatch(bench.base);
-    uint64_t end_us = bench.limit > 0 ? now_us() : bench.end_us;
-    double taken = (double)(end_us - bench.measure_us) / 1e6;
-    printf("{\"system\":\"%s\",\"clients\":%u,\"window\":%u,\"seconds\":%.3f,\"operations\":%llu,"
-           "\"per_second\":%.1f,\"refused\":%llu,\"p50_ms\":%.3f,\"p99_ms\":%.3f}\n",
-           bench.system->name, clients, bench.window, taken, (unsigned long long)counted,
-           (double)counted / taken, (unsigned long long)bench.refused,
-           (double)histogram_percentile(&latencies, 50) / 1000,
-           (double)histogram_percentile(&latencies, 99) / 1000);
-    return counted == 0;
+    return !(reads_lines ? run_lines : run)(&bench, peers, seconds, warmup);
 }

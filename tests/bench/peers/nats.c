@@ -31,9 +31,8 @@ static void begin(struct peer *peer, struct evbuffer *out)
     struct bench *bench = peer->bench;
     if (bench->op != OP_PUT)
         fail("nats: supports only put");
-    evbuffer_add_printf(out, "PUB bench.%llu r%u.%llu %zu\r\n%s\r\n",
-                        (unsigned long long)(bench->begun % 64), peer->index,
-                        (unsigned long long)peer->sequence++, bench->size, bench->payload);
+    evbuffer_add_printf(out, "PUB bench.%llu r%u.%llu %zu\r\n%s\r\n", (unsigned long long)(bench->begun % 64),
+                        peer->index, (unsigned long long)peer->sequence++, bench->size, bench->payload);
 }
 
 static bool take_one(struct peer *peer, struct evbuffer *in, unsigned *ended)
@@ -78,4 +77,4 @@ static unsigned take(struct peer *peer, struct evbuffer *in)
     return ended;
 }
 
-const struct system nats_system = {"nats", greet, begin, take};
+const struct system nats_system = {"nats", greet, begin, take, NULL};

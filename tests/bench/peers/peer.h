@@ -2,7 +2,7 @@
 /* A load generator for the systems that Lethe is compared with. It opens connections to their
  * own protocols and keeps `window` operations in progress on each. One thread, libevent.
  *
- * A system provides three functions. Operations on one connection must end in the order in which
+ * A system provides a few functions. Operations on one connection must end in the order in which
  * they began. Servers are trusted: there is no protection against invalid replies. */
 #ifndef BENCH_PEERS_PEER_H
 #define BENCH_PEERS_PEER_H
@@ -13,7 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum op { OP_PUT, OP_POINT, OP_PAGE, OP_DELETE };
+enum op { OP_PUT, OP_POINT, OP_PAGE, OP_DELETE, OP_RECENT };
 
 struct bench {
     const struct system *system;
@@ -22,6 +22,8 @@ struct bench {
     bool wait;         /* Redis: WAIT for two replicas after each write */
     unsigned clients, window, keys, first_key, page;
     size_t size;
+    unsigned batch;                     /* PostgreSQL: messages in each write */
+    const char *statements, *sentences; /* PostgreSQL: files */
     uint64_t start_us, measure_us, end_us, random;
     uint64_t limit, begun; /* limit 0: stop after a time */
     uint64_t refused;      /* answered, but not executed; included in the results */
@@ -47,9 +49,11 @@ struct system {
     void (*begin)(struct peer *peer, struct evbuffer *out);
     /* Removes complete replies from `in`. Returns the number of operations that ended. */
     unsigned (*take)(struct peer *peer, struct evbuffer *in);
+    /* May be NULL. Called for each run, before the clock starts. */
+    void (*prepare)(const struct bench *bench);
 };
 
-extern const struct system etcd_system, redis_system, nats_system, amqp_system;
+extern const struct system etcd_system, redis_system, nats_system, amqp_system, postgresql_system;
 
 /* Ends the program, because a reply of the server makes the results useless. */
 void fail(const char *format, ...) __attribute__((noreturn, format(printf, 1, 2)));

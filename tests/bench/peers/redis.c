@@ -19,9 +19,8 @@ static void begin(struct peer *peer, struct evbuffer *out)
     char stream[24], id[40], count[24];
     snprintf(stream, sizeof(stream), "s%llu", (unsigned long long)(bench->begun % 64));
     if (bench->op == OP_PUT) {
-        evbuffer_add_printf(
-            out, "*5\r\n$4\r\nXADD\r\n$%zu\r\n%s\r\n$1\r\n*\r\n$1\r\np\r\n$%zu\r\n%s\r\n",
-            strlen(stream), stream, bench->size, bench->payload);
+        evbuffer_add_printf(out, "*5\r\n$4\r\nXADD\r\n$%zu\r\n%s\r\n$1\r\n*\r\n$1\r\np\r\n$%zu\r\n%s\r\n",
+                            strlen(stream), stream, bench->size, bench->payload);
         if (bench->wait)
             evbuffer_add_printf(out, "*3\r\n$4\r\nWAIT\r\n$1\r\n2\r\n$5\r\n10000\r\n");
         return;
@@ -29,15 +28,13 @@ static void begin(struct peer *peer, struct evbuffer *out)
     if (bench->op == OP_DELETE)
         fail("redis: ranges cannot be deleted");
     /* Ids are times in ms. A page begins at a random time since the stream was created. */
-    snprintf(
-        id, sizeof(id), "%llu-0",
-        (unsigned long long)(bench->first_key == 0 ? 0 : next_random(bench) % bench->first_key));
+    snprintf(id, sizeof(id), "%llu-0",
+             (unsigned long long)(bench->first_key == 0 ? 0 : next_random(bench) % bench->first_key));
     snprintf(count, sizeof(count), "%u", bench->op == OP_PAGE ? bench->page : 1);
-    evbuffer_add_printf(
-        out,
-        "*6\r\n$6\r\nXRANGE\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n$1\r\n+\r\n$5\r\nCOUNT\r\n"
-        "$%zu\r\n%s\r\n",
-        strlen(stream), stream, strlen(id), id, strlen(count), count);
+    evbuffer_add_printf(out,
+                        "*6\r\n$6\r\nXRANGE\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n$1\r\n+\r\n$5\r\nCOUNT\r\n"
+                        "$%zu\r\n%s\r\n",
+                        strlen(stream), stream, strlen(id), id, strlen(count), count);
 }
 
 /* Length of the complete RESP value at `at`, or 0 if it is incomplete. */
@@ -89,4 +86,4 @@ static unsigned take(struct peer *peer, struct evbuffer *in)
     return ended;
 }
 
-const struct system redis_system = {"redis", greet, begin, take};
+const struct system redis_system = {"redis", greet, begin, take, NULL};

@@ -30,7 +30,7 @@ def is_open(form):
     return not form or "keep" in form or "before" in form
 
 
-def misfit(args, state, delete, least, gone):
+def mismatch(args, state, delete, least, gone):
     """Returns how a delete differs from its request, or None. state: before the delete; least: the highest
     seq that was acknowledged before the request started; gone: how many messages other deletes may have
     removed meanwhile. Messages up to least must be considered, later ones must not."""
@@ -41,7 +41,7 @@ def misfit(args, state, delete, least, gone):
         return None if done.pairs() == wanted else f"covers {done.pairs()}, requested were {wanted}"
     left = [seq for seq in state.visible(1, state.last_seq) if seq not in done]
     if "before" in form:
-        return misfit_of_age(form["before"], state, done, [seq for seq in left if seq <= least])
+        return mismatch_of_age(form["before"], state, done, [seq for seq in left if seq <= least])
     keep = form.get("keep", 0)
     if len(left) + gone < keep:
         return f"should keep {keep} messages, kept {len(left)} of at most {len(left) + gone}"
@@ -49,7 +49,7 @@ def misfit(args, state, delete, least, gone):
     return f"should keep {keep} messages, also kept {overlooked[:5]} of 1-{least}" if len(overlooked) > keep else None
 
 
-def misfit_of_age(before, state, done, left):
+def mismatch_of_age(before, state, done, left):
     """left: the seqs that were visible to the request and still are."""
     young = [seq for start, end in done.pairs() for seq in state.visible(start, end)
              if state.messages[seq].timestamp >= before]
@@ -66,7 +66,7 @@ def done_by(deletes, ends):
     return list(itertools.accumulate(answered, min))[::-1]
 
 
-def misfits(events, attempts, lasts, ends):
+def mismatches(events, attempts, lasts, ends):
     """Returns [(delete, difference)] for the deletes of one channel that match no request with their
     reason.
 
@@ -78,7 +78,7 @@ def misfits(events, attempts, lasts, ends):
     taken = [0]  # number of deleted messages after each delete
     for event in events:
         if isinstance(event, model.Delete) and attempts.get(event.name):
-            wrong = [misfit(args, state, event, lasts.within(start, start)[0] if lasts else 0,
+            wrong = [mismatch(args, state, event, lasts.within(start, start)[0] if lasts else 0,
                             taken[-1] - taken[bisect.bisect_right(done, start, hi=len(taken) - 1)])
                      for args, start in attempts[event.name]]
             if None not in wrong:
@@ -122,7 +122,7 @@ def is_preview(record):
         record["status"] == 200 and "ranges" in record and record["delete_id"] is None)
 
 
-def misfit_of_preview(record, state):
+def mismatch_of_preview(record, state):
     """Returns what is wrong with such a reply, or None. state: the channel at the index in the reply."""
     args = record["args"]
     is_refused = record["status"] != 200

@@ -3,7 +3,7 @@
 them. When it returns, it must catch up by a delta. With full=True the delete log is removed too, and
 only a full copy can help."""
 from .cluster import ABSENT
-from .context import expect, wait_until
+from .context import expect, seconds_until, wait_until
 from .history import slot_of
 
 SNAP = {"raft_log_retention": {"keep_applied_logs": 50, "keep_hours": 0, "min_keep_logs": 50}}
@@ -144,7 +144,7 @@ class Behind:
     def wait_whole(self, timeout=60):
         """Waits until all slots of the node are normal, and checks it meanwhile. Returns the seconds that
         it took."""
-        return wait_until(self.is_caught_up, timeout, f"node {self.third.id} has caught up", pause=0.1)
+        return seconds_until(self.is_caught_up, timeout, f"node {self.third.id} has caught up", pause=0.1)
 
     def modes(self, starts=1):
         """How the slots of the node caught up since its last starts: ["full", "delta", ...]."""

@@ -6,10 +6,10 @@ import os
 import signal
 import subprocess
 
+from .checks import Skip
 from .context import expect, wait_until
-from .daemon import BUILD, Skip, die_with_parent
+from .programs import LETHE_BENCH, die_with_parent, run
 
-PROGRAM = os.path.join(BUILD, "bin", "lethe-bench")
 CHANNELS, PRELOAD = 32, 40
 MIX = "append=80,page=5,point=5,delete=10"
 
@@ -18,13 +18,13 @@ class Bench:
     """One run with single sends and deletes. It starts at once; begun() waits for its first messages."""
 
     def __init__(self, context, name, nodes, rate):
-        if not os.access(PROGRAM, os.X_OK):
-            raise Skip(f"no {PROGRAM}")
+        if not os.access(LETHE_BENCH, os.X_OK):
+            raise Skip(f"no {LETHE_BENCH}")
         self.journal = os.path.join(context.directory, f"bench-{name}.journal")
         self.errors = open(os.path.join(context.directory, f"bench-{name}.err"), "w+b")
         self.result = None
         self.process = subprocess.Popen(
-            [PROGRAM, "mixed", "--mix", MIX, "--numbers", "--json", "--quiet", "--target",
+            [LETHE_BENCH, "mixed", "--mix", MIX, "--numbers", "--json", "--quiet", "--target",
              ",".join(f"127.0.0.1:{node.port}" for node in nodes), "--rate", str(rate), "--clients",
              "24", "--channels", str(CHANNELS), "--preload", str(PRELOAD), "--prefix", f"{name}-",
              "--duration", "3600s", "--timeout", "10s", "--journal", self.journal],
@@ -64,13 +64,9 @@ class Bench:
     def verify(self, nodes):
         """Verifies that each acknowledged message is stored once and that deleted messages are gone, also
         in the store of each node. Returns the number of messages checked."""
-        done = subprocess.run(
-            [PROGRAM, "verify", "--journal", self.journal, "--verify-local", "--json", "--quiet",
-             "--target", ",".join(f"127.0.0.1:{node.port}" for node in nodes)],
-            capture_output=True, text=True, timeout=300, check=False)
-        expect(done.returncode == 0, f"lethe-bench verify exited with {done.returncode}: "
-               f"{done.stdout[-1500:]} {done.stderr[-1500:]}")
-        return json.loads(done.stdout.splitlines()[0])
+        out = run([LETHE_BENCH, "verify", "--journal", self.journal, "--verify-local", "--json", "--quiet",
+                   "--target", ",".join(node.address for node in nodes)], 300)[1]
+        return json.loads(out.splitlines()[0])
 
     def close(self):
         if self.process.poll() is None:

@@ -25,8 +25,10 @@ linearly with the history.
 
 No findings means that no violation is visible in the history and the dumps.
 """
+import hashlib
 import itertools
 import math
+import struct
 
 from . import asked, counters, floors, model
 from .history import outcome
@@ -75,14 +77,16 @@ class Checker:
 
     # ---- witness ---------------------------------------------------------------------------------
     def build_witness(self):
-        seen = {}
+        seen, names = {}, names_by_id(self.records, self.dumps)
         for dump in self.dumps:
             for slot, rows in dump.rows.items():
                 for row in itertools.chain.from_iterable(rows.values()):
                     if "channel_id" in row:
                         self.slots[channel_of(row)] = slot
                 for row in rows.get("dedup", []):
-                    self.add_message(seen, row, row["log_index"], row["position"])
+                    sender, number = names.get(row["id"], ("", row["id"]))
+                    named = dict(row, from_uid=sender, client_msg_no=number)
+                    self.add_message(seen, named, row["log_index"], row["position"])
                 for row in rows.get("message", []):
                     message_id = int(row["message_id"])
                     index = (message_id >> POSITION_BITS) & ((1 << INDEX_BITS) - 1)
@@ -276,7 +280,7 @@ class Checker:
                     ends[reason] = min(ends.get(reason, math.inf), record["end"])
         lasts = asked.lasts_of(self.records, self.messages)
         for channel, events in self.events.items():
-            for event, wrong in asked.misfits(events, attempts, lasts.get(channel), ends):
+            for event, wrong in asked.mismatches(events, attempts, lasts.get(channel), ends):
                 self.found("C2", f"{channel}: {event} {wrong}")
         for record, wrong in asked.misplaced_appends(self.records, lasts):
             self.found("C8", f"{name_of(record)}: {wrong}")
@@ -378,7 +382,7 @@ class Checker:
                 elif record["op"] == "read":
                     self.check_figures(record, state)
                 else:
-                    wrong = asked.misfit_of_preview(record, state)
+                    wrong = asked.mismatch_of_preview(record, state)
                     if wrong:
                         self.found("P", f"{name_of(record)}: {wrong}")
 
@@ -471,8 +475,22 @@ class Checker:
         deletes = [(self.slots[channel], row) for traces in self.deletes.values()
                    for channel, _, row in traces]
         held = {dump.node: set(dump.slots) for dump in self.dumps}
-        for wrong in counters.misfits(self.counted, self.records, self.stored, deletes, held):
+        for wrong in counters.mismatches(self.counted, self.records, self.stored, deletes, held):
             self.found("M", wrong)
+
+
+def dedup_id(channel, sender, number):
+    """The id of a dedup record in a dump."""
+    name, sender = channel[1].encode(), sender.encode()
+    return hashlib.sha256(struct.pack("<3Q", channel[0], len(name), len(sender)) + name + sender + number.encode()).hexdigest()[:32]
+
+
+def names_by_id(records, dumps):
+    """Dedup records have no names. Returns {id: (sender, number)} of all messages that were sent or are stored."""
+    sent = {(tuple(record["channel"]), *item) for record in records if record["op"] == "append" for item in record["args"]["items"]}
+    stored = {(channel_of(row), row["from_uid"], row["client_msg_no"])
+              for dump in dumps for rows in dump.rows.values() for row in rows.get("message", [])}
+    return {dedup_id(*message): message[1:] for message in sent | stored}
 
 
 def channel_of(row):
@@ -505,8 +523,8 @@ def check_replicas(dumps):
     return checker.findings
 
 
-def witness(dumps):
+def witness(records, dumps):
     """channel -> everything that was applied to it, in log order: model.Message and model.Delete."""
-    checker = Checker([], dumps)
+    checker = Checker(records, dumps)
     checker.build_witness()
     return checker.events

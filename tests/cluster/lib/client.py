@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """An HTTP client that keeps its connections open and records every call in the history."""
-import base64
 import hashlib
 import http.client
 import json
@@ -104,8 +103,7 @@ class Client:
         return f"{self.name}-{self.sent}"
 
     def item(self, number):
-        return {"payload": base64.b64encode(payload_of(number).encode()).decode(),
-                "from_uid": self.name, "client_msg_no": number}
+        return {"payload": payload_of(number), "from_uid": self.name, "client_msg_no": number}
 
     def append(self, node, channel, number=None, sender=None, expected=None):
         """Sends one message. number: client_msg_no of an earlier message, to retry it."""
@@ -199,8 +197,4 @@ def result_of(status, reply):
 def message_of(message):
     """[seq, sender, number, whether the payload belongs to the number]"""
     number = message.get("client_msg_no", "")
-    payload = message["payload"]
-    if message["payload_encoding"] == "base64":
-        payload = base64.b64decode(payload).decode("utf-8", "replace")
-    return [message["message_seq"], message.get("from_uid", ""), number,
-            payload == payload_of(number)]
+    return [message["message_seq"], message.get("from_uid", ""), number, message["payload"] == payload_of(number)]

@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of several nodes with a static list of members."""
+import contextlib
 import copy
-import http.client
-import json
 import os
-import time
+import shutil
+import tempfile
 from urllib.parse import urlencode
 
-from .daemon import Failure, Node, free_port
+from .checks import NO_REPLY, Failure, check, wait_until
+from .daemon import FOR_FAULTS, Node
+from .programs import free_port
 from .proxy import Proxy
+from .request import wait_job
 
 ABSENT = ("none", "leaving", "left")  # replica_state of a node that holds no replica
 
@@ -19,7 +22,7 @@ class Cluster:
     one link, whose source is 0."""
 
     def __init__(self, directory, count=3, slot_count=4, proxied=False, settings=None,
-                 cluster_id="test", spares=()):
+                 cluster_id="test", spares=(), defaults=FOR_FAULTS):
         self.slot_count = slot_count
         self.replica_count = ((settings or {}).get("cluster") or {}).get("replica_count", 3)
         self.proxy = None
@@ -41,13 +44,17 @@ class Cluster:
             if count > 1:
                 own["cluster"] = {"listen": f"127.0.0.1:{peer_ports[i]}", "members": members,
                                   **own["cluster"]}
-            self.nodes.append(Node(os.path.join(directory, f"node{i}"), i, own))
+            self.nodes.append(Node(os.path.join(directory, f"node{i}"), i, own, defaults))
 
     def node(self, node_id):
         return self.nodes[node_id - 1]
 
     def others(self, node):
         return [other for other in self.nodes if other is not node]
+
+    def servers(self):
+        """The HTTP addresses, as lethectl and lethe-bench take them."""
+        return ",".join(node.address for node in self.nodes)
 
     def cut_off(self, node, **rules):
         """Sets the rules of all links of a node, in both directions."""
@@ -67,10 +74,8 @@ class Cluster:
     def close(self):
         """Kills all processes."""
         for node in self.nodes:
-            try:
+            with contextlib.suppress(Failure):
                 node.kill()
-            except Failure:
-                pass
         if self.proxy is not None:
             self.proxy.close()
 
@@ -78,53 +83,41 @@ class Cluster:
     def slot(self, node, slot, local=True):
         """GET /v1/slots/{n}[/local] of a node, or None when it does not reply."""
         try:
-            status, _, body = node.get(f"/v1/slots/{slot}" + ("/local" if local else ""), timeout=3)
-        except (OSError, http.client.HTTPException):
+            reply = node.ask("GET", f"/v1/slots/{slot}" + ("/local" if local else ""), timeout=3)
+        except NO_REPLY:
             return None
-        return json.loads(body) if status == 200 else None
+        return reply.json if reply.status == 200 else None
+
+    def awake(self, among=None):
+        return [node for node in among or self.nodes if node.is_running() and not node.is_paused]
 
     def leader(self, slot, timeout=15, among=None):
         """Waits for a leader and returns it: of the nodes that report to lead, the one with the highest
         term."""
-        end = time.monotonic() + timeout
-        while time.monotonic() < end:
-            best = None
-            for node in among or self.nodes:
-                state = self.slot(node, slot) if node.is_running() and not node.is_paused else None
-                if state and state["leader"] == node.id and (not best or state["term"] > best[0]):
-                    best = (state["term"], node)
-            if best:
-                return best[1]
-            time.sleep(0.1)
-        raise Failure(f"slot {slot} has no leader after {timeout} s")
+        def best():
+            terms = {node: state["term"] for node in self.awake(among)
+                     if (state := self.slot(node, slot)) and state["leader"] == node.id}
+            return max(terms, key=terms.get, default=None)
+        return wait_until(best, timeout, f"slot {slot} has a leader", pause=0.1)
 
     def settle(self, timeout=60):
         """Waits until every slot has its full number of replicas, all normal, with equal digests at equal
         applied indexes."""
-        end = time.monotonic() + timeout
-        wrong = "no slot was checked"
-        while time.monotonic() < end:
+        def settled():
             wrong = self.unsettled()
-            if wrong is None:
-                return self
-            time.sleep(0.15)
-        raise Failure(f"the replicas are not all normal and equal after {timeout} s: {wrong}")
+            check(wrong is None, wrong)
+            return self
+        return wait_until(settled, timeout, "all replicas are normal and equal", pause=0.15, ignore=Failure)
 
     @staticmethod
     def wait_saved(node, timeout=20):
         """Has the node write its rows to tables: after a kill, a dump has everything that it applied. No writes may
         run."""
-        end = time.monotonic() + timeout
-        job = None
-        while time.monotonic() < end:
-            if job is None:  # each compaction begins with it; another one may be running
-                status, _, text = node.get("/v1/admin/compactions", method="POST", body='{"family":"default"}',
-                                           headers={"Content-Type": "application/json"})
-                job = json.loads(text)["id"] if status == 202 else None
-            elif json.loads(node.get(f"/v1/jobs/{job}")[2])["state"] == "done":
-                return
-            time.sleep(0.05)
-        raise Failure(f"node {node.id} has not written its rows after {timeout} s")
+        def compact():  # each compaction begins with it; another one may be running
+            return node.ask("POST", "/v1/admin/compactions", {"family": "default"}, expect=202).json
+        job = wait_until(compact, timeout, f"node {node.id} starts a compaction", ignore=Failure)
+        job = wait_job(node, f"/v1/jobs/{job['id']}", timeout)
+        check(job["state"] == "done", f"node {node.id} has not written its rows: {job}")
 
     def unsettled(self):
         for slot in range(self.slot_count):
@@ -164,10 +157,7 @@ class Cluster:
         records, cursor = [], None
         while True:
             query = {"limit": 1000, **({"cursor": cursor} if cursor else {})}
-            status, _, body = node.get("/v1/deletes?" + urlencode(query), timeout=20)
-            if status != 200:
-                raise Failure(f"GET /v1/deletes returns {status}: {body[:300]}")
-            page = json.loads(body)
+            page = node.ask("GET", "/v1/deletes?" + urlencode(query), expect=200, timeout=20).json
             records += page["deletes"]
             cursor = page.get("next_cursor")
             if not page["more"]:
@@ -175,23 +165,22 @@ class Cluster:
 
     def admin(self, path, body, wanted=(200, 202), timeout=20, among=None):
         """Sends an admin request to one node after the other until one of them executes it."""
-        end, reply = time.monotonic() + timeout, "no node replied"
-        while time.monotonic() < end:
-            for node in among or self.nodes:
-                if not node.is_running() or node.is_paused:
-                    continue
+        def executed():
+            last = "no node runs"
+            for node in self.awake(among):
                 try:
-                    status, _, data = node.get(path, timeout=10, method="POST",
-                                               body=json.dumps(body),
-                                               headers={"Content-Type": "application/json"})
-                except (OSError, http.client.HTTPException) as problem:
-                    reply = repr(problem)
-                    continue
-                reply = f"{status} {data[:300]}"
-                if status in wanted:
-                    return json.loads(data)
-            time.sleep(0.2)
-        raise Failure(f"POST {path} returns {reply}")
+                    last = node.ask("POST", path, body, timeout=10)
+                    if last.status in wanted:
+                        return last
+                except NO_REPLY as problem:
+                    last = problem
+            raise Failure(repr(last))
+        return wait_until(executed, timeout, f"a node executes POST {path}", pause=0.2, ignore=Failure).json
+
+    def tails(self, lines):
+        """The end of the log of each node."""
+        return "\n".join(f"--- node {node.id} ({node.log_path})\n{node.log_tail(lines)}"
+                         for node in self.nodes if os.path.exists(node.log_path))
 
     def metric(self, node, name):
         """Sum of all series with this name (without prefix) in a node's /metrics."""
@@ -201,3 +190,27 @@ class Cluster:
         if not values:
             raise Failure(f"node {node.id} has no metric lethe_{name}")
         return sum(values)
+
+
+class TemporaryCluster(Cluster):
+    """Three nodes for a `with` block, in a temporary folder. They have the defaults of lethed, except for the flags."""
+
+    def __init__(self, *flags, program=None, count=3):
+        self.directory = tempfile.mkdtemp(prefix="lethe-nodes-")
+        super().__init__(self.directory, count, slot_count=64, cluster_id="lethe", defaults={})
+        for node in self.nodes:
+            node.arguments += flags
+            node.program = program or node.program
+
+    def __enter__(self):
+        with contextlib.ExitStack() as on_failure:
+            on_failure.push(self)
+            self.start(timeout=60)
+            on_failure.pop_all()
+        return self
+
+    def __exit__(self, _kind, fault, _trace):
+        self.close()
+        if fault is not None:
+            fault.add_note(self.tails(8))
+        shutil.rmtree(self.directory)

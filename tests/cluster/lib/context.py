@@ -1,20 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 """What a test receives: a folder, seeds, nodes that are always stopped in the end, and the final check."""
-import json
 import os
 import random
 import shutil
 import tempfile
-import time
 
 from . import checkers, counters
+from .checks import Failure, check as expect, seconds_until, wait_until
 from .client import Client
 from .cluster import ABSENT, Cluster
-from .daemon import Failure, Node
+from .daemon import FOR_FAULTS, Node
 from .dump import dump
 from .history import History, now, slot_of
 from .workload import Load
 
+__all__ = ["Context", "expect", "name_of", "seconds_until", "wait_until"]
 FINDINGS_SHOWN = 12
 ALARM_ENDS_S = 20
 
@@ -38,6 +38,9 @@ class Context:
 
     # ---- nodes -----------------------------------------------------------------------------------
     def cluster(self, count=3, **options):
+        """The balancer moves leaders at times that no test can foresee, so it runs only if the test sets BALANCES."""
+        balance = "true" if getattr(self.test, "BALANCES", False) else "false"
+        options.setdefault("defaults", {**FOR_FAULTS, "cluster": {"balance": balance}})
         made = Cluster(os.path.join(self.directory, f"c{len(self.clusters)}"), count, **options)
         self.clusters.append(made)
         return made
@@ -119,15 +122,12 @@ class Context:
         for it."""
         provoked = ("slow_disk", *getattr(self.test, "ALARMS", ()))
 
-        def armed():
-            return [f"node {node.id}: {alarm['kind']}: {alarm['detail']}" for node in cluster.nodes
-                    for alarm in json.loads(node.get("/v1/alarms", timeout=5)[2])["alarms"]
-                    if alarm["kind"] not in provoked]
-        end = time.monotonic() + ALARM_ENDS_S
-        while armed() and time.monotonic() < end:
-            time.sleep(0.5)
-        left = armed()
-        expect(not left, "unexpected alarms: " + "; ".join(left))
+        def are_clear():
+            left = [f"node {node.id}: {alarm['kind']}: {alarm['detail']}" for node in cluster.nodes
+                    for alarm in node.ask("GET", "/v1/alarms", timeout=5).json["alarms"] if alarm["kind"] not in provoked]
+            expect(not left, "unexpected alarms: " + "; ".join(left))
+            return True
+        wait_until(are_clear, ALARM_ENDS_S, "no alarm", pause=0.5, ignore=Failure)
 
     def stop_and_dump(self, cluster, stop="mixed"):
         """Stops all nodes and returns dumps of the slots that they hold."""
@@ -204,21 +204,4 @@ class Context:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def tails(self, lines):
-        return "\n".join(f"--- node {node.id} ({node.log_path})\n{node.log_tail(lines)}"
-                         for cluster in self.clusters for node in cluster.nodes
-                         if os.path.exists(node.log_path))
-
-
-def expect(is_right, text):
-    if not is_right:
-        raise Failure(text)
-
-
-def wait_until(condition, timeout, text, pause=0.05):
-    """Waits until condition() is true and returns the seconds that it took."""
-    begun = time.monotonic()
-    while time.monotonic() - begun < timeout:
-        if condition():
-            return time.monotonic() - begun
-        time.sleep(pause)
-    raise Failure(f"timeout after {timeout} s, expected: {text}")
+        return "\n".join(cluster.tails(lines) for cluster in self.clusters)

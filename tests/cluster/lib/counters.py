@@ -36,17 +36,17 @@ def read(cluster, moment):
     return Counted(nodes, placement["revision"] <= 1)  # 1: unchanged since the cluster was created
 
 
-def misfits(counted, records, stored, deletes, held):
+def mismatches(counted, records, stored, deletes, held):
     """Returns a sentence for each difference. stored: number of messages ever stored; deletes: [(slot,
     row)]; held: node -> slots that it holds."""
-    found = misfits_of_sends(counted, records, stored)
+    found = mismatches_of_sends(counted, records, stored)
     for figures in counted.nodes:
-        found += misfits_of_deletes(figures, deletes, held.get(figures.node, set()), counted.is_whole)
-        found += misfits_of_answers(figures, records)
+        found += mismatches_of_deletes(figures, deletes, held.get(figures.node, set()), counted.is_whole)
+        found += mismatches_of_answers(figures, records)
     return found
 
 
-def misfits_of_sends(counted, records, stored):
+def mismatches_of_sends(counted, records, stored):
     results = [result for record in records if record["op"] == "append"
                for result in record.get("results") or [] if outcome(result["status"]) == "done"]
     again = sum(result["duplicate"] for result in results)
@@ -62,7 +62,7 @@ def misfits_of_sends(counted, records, stored):
     return []
 
 
-def misfits_of_deletes(figures, deletes, held, is_whole):
+def mismatches_of_deletes(figures, deletes, held, is_whole):
     """If replicas have moved, a node may have counted deletes of a slot that it no longer holds."""
     values, found = figures.values, []
     if values["replica_recovery_total"]:
@@ -84,7 +84,7 @@ def route_of(record):
     return "channel" if args.get("figures") else "read"
 
 
-def misfits_of_answers(figures, records):
+def mismatches_of_answers(figures, records):
     answers = {}
     for record in records:
         if (record["node"], record["boot"]) == (figures.node, figures.boot) and record["status"] and \

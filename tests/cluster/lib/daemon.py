@@ -1,55 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 """One lethed process: its folder, configuration and log; start, stop and kill."""
 import contextlib
-import ctypes
-import http.client
 import os
-import random
+import re
+import shutil
 import signal
-import socket
+import ssl
 import subprocess
+import tempfile
 import threading
-import time
 
-BUILD = os.environ.get("BUILD", "build")
-LETHED = os.environ.get("LETHED", os.path.join(BUILD, "bin", "lethed"))
-NEXT = os.environ.get("LETHED_NEXT", os.path.join(BUILD, "next", "bin", "lethed"))
+from .checks import NO_REPLY, Failure, Skip, check, wait_until
+from .programs import BUILD, LETHED, NEXT, die_with_parent, free_port, run
+from .request import Connection
+
+__all__ = ["BUILD", "LETHED", "NEXT", "Daemon", "Failure", "Node", "Skip", "failpoints", "free_port"]
 FAILPOINTS = os.environ.get("LETHED_FAILPOINTS", os.path.join(BUILD + "-failpoints", "bin", "lethed"))
-PR_SET_PDEATHSIG = 1
-LIBC = ctypes.CDLL(None)
-used_ports = {}  # port -> socket that reserves it
-
-
-class Failure(Exception):
-    """A test has found a fault."""
-
-
-class Skip(Exception):
-    """A test cannot run here; the text gives the reason."""
-
-
-def free_port():
-    """Returns a port that is not in use, below those that the kernel assigns to outgoing connections, so
-    that it is still free when the node restarts."""
-    for _ in range(1000):
-        port = random.randint(18000, 32000)
-        if port in used_ports:
-            continue
-        claim = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        try:  # a bound socket reserves the port against other runs on this machine
-            claim.bind(f"\0lethe-test-port-{port}")
-        except OSError:
-            claim.close()
-            continue
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                claim.close()
-                continue
-        used_ports[port] = claim
-        return port
-    raise Failure("no free port between 18000 and 32000")
+# Tests with faults wait less for a reply, and use small disks.
+FOR_FAULTS = {"http": {"request_timeout": "5s"}, "storage": {"soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}}
 
 
 def failpoints():
@@ -57,14 +25,8 @@ def failpoints():
     build."""
     if not os.access(FAILPOINTS, os.X_OK):
         raise Skip(f"no {FAILPOINTS}: run 'make failpoints'")
-    done = subprocess.run([FAILPOINTS], env=dict(os.environ, LETHE_FAIL="list"), check=True,
-                          capture_output=True, text=True, timeout=20)
-    return {line.split()[0]: line.endswith(" error") for line in done.stdout.splitlines()}
-
-
-def die_with_parent():
-    """The kernel ends the node when the test ends."""
-    LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    lines = run([FAILPOINTS], LETHE_FAIL="list")[1].splitlines()
+    return {line.split()[0]: line.endswith(" error") for line in lines}
 
 
 def yaml_lines(settings, indent=0):
@@ -84,25 +46,29 @@ def yaml_lines(settings, indent=0):
 
 
 class Node:
-    def __init__(self, directory, node_id=1, settings=None):
+    """settings and defaults are {section: {key: value}} of its configuration file; settings win."""
+
+    def __init__(self, directory, node_id=1, settings=None, defaults=FOR_FAULTS):
         self.id = node_id
         self.directory = directory
         self.data_dir = os.path.join(directory, "data")
         self.log_path = os.path.join(directory, "log")
         self.config_path = os.path.join(directory, "lethe.yaml")
         self.port = free_port()
+        self.address = f"127.0.0.1:{self.port}"
+        self.arguments = ["--config", self.config_path]
         self.process = None
         self.boot = 0  # number of starts by this test; tells the processes of a node apart in the history
         self.is_paused = False
         self.trust = None  # an ssl.SSLContext for https, or None for http
         self.token = None
         self.network = contextlib.nullcontext()  # network of the node and its clients: a netns.Namespace
-        self.program = LETHED  # set it to another build to use that from the next start on
+        # Set it to another build to use that from the next start on.
+        self.program = os.environ.get(f"LETHED_{self.id}", LETHED)
         os.makedirs(directory, exist_ok=True)
-        self.settings = {"node": {"id": node_id, "data_dir": self.data_dir},
-                         "http": {"listen": f"127.0.0.1:{self.port}", "request_timeout": "5s"},
-                         "storage": {"soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}}
-        for section, values in (settings or {}).items():
+        self.settings = {"node": {"id": node_id, "data_dir": self.data_dir}, "http": {"listen": self.address},
+                         "storage": {"memory_bytes": "256MiB"}}
+        for section, values in (*defaults.items(), *(settings or {}).items()):
             self.settings.setdefault(section, {}).update(values)
         self.write_config()
 
@@ -127,7 +93,7 @@ class Node:
             log.flush()
             with self.network:
                 self.process = subprocess.Popen(
-                    [*wrapper, program, "--config", self.config_path, *extra],
+                    [*wrapper, program, *self.arguments, *extra],
                     stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
                     preexec_fn=die_with_parent)
         return self
@@ -135,44 +101,42 @@ class Node:
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
+    def is_ready(self, path="/readyz"):
+        try:
+            return self.ask("GET", path, timeout=2).status == 200
+        except NO_REPLY:
+            return False
+
     def wait_ready(self, timeout=20, path="/readyz"):
         """Waits until the node is ready. Fails if the process exits."""
-        end = time.monotonic() + timeout
-        while time.monotonic() < end:
-            if not self.is_running():
-                raise Failure(f"node {self.id} exited with {self.process.returncode} while starting")
-            try:
-                if self.get(path, timeout=2)[0] == 200:
-                    return self
-            except (OSError, http.client.HTTPException):
-                pass
-            time.sleep(0.03)
-        raise Failure(f"node {self.id} is not ready after {timeout} s")
+        def is_ready():
+            check(self.is_running(), f"node {self.id} exited with {self.process.returncode} while starting")
+            return self.is_ready(path)
+        wait_until(is_ready, timeout, f"node {self.id} is ready", pause=0.03)
+        return self
+
+    def connect(self, timeout):
+        return contextlib.closing(Connection(self.port, timeout, self.trust, self.network))
+
+    def with_token(self, headers):
+        return {**({} if self.token is None else {"Authorization": "Bearer " + self.token}), **(headers or {})}
+
+    def ask(self, method, path, body=None, headers=None, expect=None, timeout=15):
+        """Connection.ask on a new connection."""
+        with self.connect(timeout) as connection:
+            return connection.ask(method, path, body, self.with_token(headers), expect)
 
     def get(self, path, timeout=5, method="GET", body=None, headers=None):
-        """Sends a request on a new connection and returns (status, headers, body)."""
-        if self.trust is not None:
-            connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=timeout,
-                                                     context=self.trust)
-        else:
-            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout)
-        headers = dict(headers or {})
-        if self.token is not None:
-            headers.setdefault("Authorization", "Bearer " + self.token)
-        try:
-            with self.network:
-                connection.connect()
-            connection.request(method, path, body=body, headers=headers)
-            reply = connection.getresponse()
-            return reply.status, reply.headers, reply.read()
-        finally:
-            connection.close()
+        """Sends the body as it is, on a new connection. Returns (status, headers, body)."""
+        with self.connect(timeout) as connection:
+            reply = connection.exchange(method, path, body, self.with_token(headers))
+        return reply.status, reply.headers, reply.body
 
     def kill(self):
         """Sends SIGKILL and waits for the end of the process."""
         if self.is_running():
             self.process.send_signal(signal.SIGKILL)
-        return self.wait_end(10)
+        return self.wait_end(60)  # threads with a low priority must run to end, too
 
     def terminate(self):
         self.process.send_signal(signal.SIGTERM)
@@ -209,6 +173,13 @@ class Node:
             return text
         return "---- start".join(text.split("---- start")[-starts:])
 
+    def reload(self, words):
+        """Sends SIGHUP. Returns what was logged since then, once it has these words."""
+        before = len(self.log_text())
+        self.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: words in self.log_text()[before:], 10, f"node {self.id} logs '{words}'", pause=0.02)
+        return self.log_text()[before:]
+
     def failed_at(self):
         """The failpoint that was triggered since the last start, or None."""
         for line in self.log_text(starts=1).splitlines():
@@ -218,3 +189,45 @@ class Node:
 
     def log_tail(self, lines=25):
         return "\n".join(self.log_text().splitlines()[-lines:])
+
+
+class Daemon(Node):
+    """A single node for a `with` block. It has a temporary folder and flags instead of a configuration file. At the
+    end of the block it must exit with 0. authority: the certificate to trust, for https. probe: the path that tells
+    that it is ready. timeout: for starting and stopping."""
+
+    def __init__(self, *flags, authority=None, wrapper=(), probe="/readyz", timeout=30):
+        super().__init__(tempfile.mkdtemp(prefix="lethe-daemon-"))
+        self.arguments = ["--data-dir", self.data_dir, "--http-listen", self.address, *flags]
+        self.trust = authority and ssl.create_default_context(cafile=authority)
+        self.wrapper, self.probe, self.timeout = wrapper, probe, timeout
+
+    def __enter__(self):
+        with contextlib.ExitStack() as on_failure:
+            on_failure.push(self)
+            self.restart()
+            on_failure.pop_all()
+        return self
+
+    def __exit__(self, _kind, fault, _trace):
+        try:
+            if fault is None:
+                self.stop_cleanly()
+            elif self.process is not None:
+                fault.add_note(f"--- log of lethed\n{self.log_tail(8)}")
+        finally:
+            self.kill()
+            shutil.rmtree(self.directory)
+
+    def stop_cleanly(self):
+        code = self.stop(self.timeout)
+        if code:
+            raise Failure(f"lethed exited with {code}:\n{self.log_tail()}")
+
+    def restart(self):
+        self.stop_cleanly()
+        self.start(self.wrapper).wait_ready(self.timeout, self.probe)
+
+    def log_text(self, starts=None):
+        """Only what lethed has written."""
+        return re.sub(r"(?m)^---- start .*\n", "", super().log_text(starts))

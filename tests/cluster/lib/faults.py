@@ -9,7 +9,8 @@ import struct
 import subprocess
 import time
 
-from .daemon import Failure, Skip
+from .checks import Skip, retry, wait_until
+from .programs import run
 
 
 # ---- data directories --------------------------------------------------------------------------------
@@ -64,17 +65,13 @@ class Strace:
 
     def wait_attached(self):
         """Waits until all threads are traced. Skips the test if strace cannot attach."""
-        end = time.monotonic() + 10
-        while time.monotonic() < end:
-            if self.process.poll() is not None:
-                if self.injected() > 0:
-                    return  # the node has already exited
+        def is_attached():
+            if self.process.poll() is None:
+                return all(map(self.has_tracer, glob.glob(f"/proc/{self.node.process.pid}/task/*/status")))
+            if self.injected() == 0:
                 raise Skip("strace cannot attach: " + self.process.stderr.read().strip()[:200])
-            if all(self.has_tracer(task) for task in
-                   glob.glob(f"/proc/{self.node.process.pid}/task/*/status")):
-                return
-            time.sleep(0.02)
-        raise Failure("strace has not attached within 10 s")
+            return True  # the node has already exited
+        wait_until(is_attached, 10, "strace has attached", pause=0.02)
 
     @staticmethod
     def has_tracer(path):
@@ -188,13 +185,8 @@ class PowerDisk:
         self.mount()
 
     def unmount(self):
-        for _ in range(50):
-            if subprocess.run(["umount", self.directory], capture_output=True,
-                              check=False).returncode == 0:
-                self.is_mounted = False
-                return
-            time.sleep(0.1)
-        raise Failure(f"{self.directory} cannot be unmounted")
+        retry(lambda: run(["umount", self.directory]), 5, f"{self.directory} is unmounted")
+        self.is_mounted = False
 
     def close(self):
         if self.is_mounted:

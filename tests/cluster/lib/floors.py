@@ -37,7 +37,7 @@ def has_applied(record):
 def stale(records):
     """Returns [(record, what is wrong)] for the answered calls on one slot."""
     floor = Highest((r["end"], shown_by(r)) for r in records)
-    found = [(r, wrong) for r in records for wrong in [misfit(r, floor.before(r["start"]))] if wrong]
+    found = [(r, wrong) for r in records for wrong in [mismatch(r, floor.before(r["start"]))] if wrong]
     lives = {}
     for record in records:
         lives.setdefault((record["node"], record["boot"]), []).append(record)
@@ -46,7 +46,7 @@ def stale(records):
     return found
 
 
-def misfit(record, least):
+def mismatch(record, least):
     """Returns what is wrong, or None. least: highest index shown before the call started."""
     shown = record.get("applied_index") or 0
     if record["op"] == "read":

@@ -1,23 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Adds nodes to a running cluster and removes them."""
 import copy
-import http.client
-import json
 import os
-import time
 
-from .context import expect, wait_until
+from .checks import NO_REPLY, Failure
+from .context import expect, seconds_until, wait_until
 from .daemon import Node, free_port
 
 
 def ask(node, method, path, body=None, expect_status=None):
     """Sends an admin request and returns (status, document)."""
-    headers = {"Content-Type": "application/json"} if body is not None else {}
-    status, _, text = node.get(path, method=method, timeout=10, headers=headers,
-                               body=None if body is None else json.dumps(body))
-    document = json.loads(text)
-    expect(expect_status is None or status == expect_status, f"{method} {path}: {status} {document}")
-    return status, document
+    reply = node.ask(method, path, body, expect=expect_status, timeout=10)
+    return reply.status, reply.json
 
 
 def make_joiner(context, cluster, node_id):
@@ -37,30 +31,21 @@ def make_joiner(context, cluster, node_id):
     return node
 
 
-def is_ready(node):
-    try:
-        return node.get("/readyz", timeout=2)[0] == 200
-    except (OSError, http.client.HTTPException):
-        return False
-
-
 def add(context, cluster, node, **more):
     """Starts a node and adds it through another node that is ready. A node that was just added may not be
     ready yet."""
     body = {"id": node.id, "address": node.peer_address, **more}
-    others = [other for other in cluster.nodes if is_ready(other)]
+    others = [other for other in cluster.nodes if other.is_ready()]
     expect(others, "no node is ready to add another")
     node.start()
-    plan = None
 
     # the cluster connects to the new node, so its listener must exist; 503: a write is in progress, try again
     def is_taken():
-        nonlocal plan
         status, plan = ask(context.random.choice(others), "POST", "/v1/admin/nodes", body)
         expect(status in (202, 503) or "no node answers" in plan["detail"], f"{status} {plan}")
-        return status == 202
+        return status == 202 and plan
 
-    wait_until(is_taken, 20, f"node {node.id} is added", pause=0.2)
+    plan = wait_until(is_taken, 20, f"node {node.id} is added", pause=0.2)
     cluster.nodes.append(node)
     return plan
 
@@ -68,7 +53,7 @@ def add(context, cluster, node, **more):
 def placement(node):
     try:
         status, document = ask(node, "GET", "/v1/admin/placement")
-    except (OSError, http.client.HTTPException, ValueError):
+    except (*NO_REPLY, ValueError):
         return None
     return document if status == 200 else None
 
@@ -81,14 +66,14 @@ def is_done(node):
 
 def wait_done(nodes, timeout=90):
     """Waits until the membership change has ended, as reported by the first of `nodes` that replies."""
-    return wait_until(lambda: any(is_done(node) for node in nodes if node.is_running()), timeout,
-                      f"the membership change has ended; placement: {[placement(n) for n in nodes[:1]]}", pause=0.3)
+    return seconds_until(lambda: any(is_done(node) for node in nodes if node.is_running()), timeout,
+                         f"the membership change has ended; placement: {[placement(n) for n in nodes[:1]]}", pause=0.3)
 
 
 def remove(cluster, node, by):
     def is_taken():
         status, document = ask(by, "DELETE", f"/v1/admin/nodes/{node.id}")
-        expect(status in (202, 503) or "under way" in document["detail"], f"{status} {document}")
+        expect(status in (202, 503) or "in progress" in document["detail"], f"{status} {document}")
         return status == 202
 
     wait_until(is_taken, 30, f"node {node.id} can be removed", pause=0.5)
@@ -108,17 +93,18 @@ def insist(context, cluster, method, path, body=None, timeout=60):
         node = context.random.choice([n for n in cluster.nodes if n.is_running()])
         try:
             answers.append(ask(node, method, path, body))
-        except (OSError, http.client.HTTPException, ValueError) as problem:
+        except (*NO_REPLY, ValueError) as problem:
             answers.append((None, {"detail": repr(problem)}))
         status, document = answers[-1]
         is_made = any(words in document.get("detail", "") for words in MADE_ALREADY)
         expect(status in (None, 202, 409, 503, 504) or is_made, f"{method} {path}: {status} {document}")
         return status == 202 or is_made
 
-    begun = time.monotonic()
-    while not is_taken():
-        expect(time.monotonic() - begun < timeout, f"{method} {path} is still refused: {answers[-1]}")
-        time.sleep(0.4)
+    try:
+        wait_until(is_taken, timeout, f"{method} {path} is accepted", pause=0.4)
+    except Failure as fault:
+        fault.add_note(f"last reply: {answers[-1]}")
+        raise
     return answers[-1][1]
 
 
@@ -143,4 +129,4 @@ def wait_shares(cluster, replicas, timeout=60):
     def is_even():
         counts = leads()
         return counts is not None and max(counts.values()) - min(counts.values()) <= 1
-    return wait_until(is_even, timeout, f"leaders are balanced: {leads()}", pause=0.5)
+    return seconds_until(is_even, timeout, f"leaders are balanced: {leads()}", pause=0.5)

@@ -1,39 +1,27 @@
 # SPDX-License-Identifier: Apache-2.0
 """Backups, journals, and new clusters from old data directories."""
 import json
-import os
-import subprocess
-import time
 
 from .client import channel_path
 from .context import expect
-from .daemon import LETHED, free_port
 from .members import ask
-
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
+from .programs import LETHECTL, LETHED, free_port, run
+from .request import wait_job
 
 
 def lethed(*words, code=None, text=None):
     """Runs a subcommand and returns (exit code, output). code, text: the expected exit code and a text
     that the output must contain."""
-    done = subprocess.run([LETHED, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          timeout=120)
-    said = done.stdout + done.stderr
-    expect(code is None or done.returncode == code, f"lethed {words}: {done.returncode}: {said}")
-    expect(text is None or text in said, f"lethed {words}: no '{text}' in: {said}")
-    return done.returncode, said
+    got, out, err = run([LETHED, *words], 120, may_fail=True)
+    expect(code in (None, got), f"lethed {words}: {got}: {out}{err}")
+    expect(text is None or text in out + err, f"lethed {words}: no '{text}' in: {out}{err}")
+    return got, out + err
 
 
 def back_up(node, name):
     """Makes a backup through the API, waits until it is verified, and returns its folder."""
     _, job = ask(node, "POST", "/v1/admin/backups", {"name": name}, 202)
-    end = time.monotonic() + 60
-    while True:
-        _, state = ask(node, "GET", "/v1/jobs/" + job["id"])
-        if state["state"] not in ("queued", "running"):
-            break
-        expect(time.monotonic() < end, f"the backup did not end in time: {state}")
-        time.sleep(0.1)
+    state = wait_job(node, "/v1/jobs/" + job["id"])
     expect(state["state"] == "done", f"the backup: {state}")
     backups = ask(node, "GET", "/v1/admin/backups")[1]["backups"]
     found = [one for one in backups if one["id"] == name]
@@ -42,11 +30,8 @@ def back_up(node, name):
 
 
 def write_journal(nodes, path):
-    """Writes a journal with the operator's script."""
-    servers = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
-    done = subprocess.run([os.path.join(ROOT, "scripts/ops/journal"), path, "--server", servers],
-                          capture_output=True, text=True, timeout=60)
-    expect(done.returncode == 0, f"journal: {done.stderr}")
+    """Writes a journal, and returns its lines."""
+    run([LETHECTL, "journal", "--file", path, "--server", ",".join(node.address for node in nodes)])
     with open(path, encoding="utf-8") as file:
         return [json.loads(line) for line in file]
 

@@ -4,6 +4,7 @@ stream ends, using only Last-Event-ID. judge() compares what it received with th
 
 A stream may end in the middle of an event. Only events that end with an empty line count.
 """
+import base64
 import http.client
 import json
 import threading
@@ -76,7 +77,12 @@ class Tail(threading.Thread):
 
     def place(self):
         """The seq and log index up to which the reader has received everything."""
-        return tuple(map(int, self.last_id.split("-"))) if self.last_id else (0, 0)
+        numbers, shift = [0], 0
+        for byte in base64.urlsafe_b64decode(self.last_id + "==")[13:] if self.last_id else b"\0":  # see position.c
+            numbers[-1] |= (byte & 127) << shift
+            shift = shift + 7 if byte > 127 else 0
+            numbers += [0] * (byte <= 127)
+        return numbers[1], numbers[0]
 
 
 def judge(tail, events):
@@ -94,8 +100,6 @@ def judge(tail, events):
                 faults.append(f"message {seq} has a payload that was never sent")
             if seq in told:
                 faults.append(f"message {seq} comes after its delete")
-            if indexes and index_of.get(seq, 0) < indexes[-1]:
-                faults.append(f"message {seq} of index {index_of.get(seq)} comes after delete {indexes[-1]}")
             last = max(last, seq)
             seen[seq] = (sender, number)
             continue

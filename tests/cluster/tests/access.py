@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Three nodes with TLS and tokens. Everything works as without them, each node records who deleted a
 message, a node with a foreign certificate is refused, and certificates are replaced without a restart."""
-import json
 import os
 import shutil
 import signal
@@ -15,7 +14,6 @@ from lib.daemon import LETHED, Node, free_port
 TITLE = "three nodes with mutual TLS, HTTPS and tokens"
 CI_SECONDS = 4
 SECONDS = 20
-JSON = {"Content-Type": "application/json"}
 
 
 def make_certs(directory, *words):
@@ -45,15 +43,10 @@ def secure(cluster, certs):
 
 def ask(node, method, path, body, wanted):
     """Repeats a request while the reply says that it was not applied."""
-    end = time.monotonic() + 15
-    while True:
-        status, _, data = node.get(path, method=method, body=json.dumps(body) if body else None,
-                                   headers=JSON if body else {}, timeout=10)
-        if status != 503 or time.monotonic() > end:
-            break
-        time.sleep(0.2)
-    expect(status == wanted, f"{method} {path} at node {node.id}: {status} {data[:300]}")
-    return json.loads(data)
+    def answer():
+        reply = node.ask(method, path, body, timeout=10)
+        return reply.status != 503 and reply
+    return wait_until(answer, 15, f"node {node.id} executes {method} {path}", pause=0.2).expect(wanted).json
 
 
 def check_stranger(context, cluster, victim):
@@ -109,10 +102,10 @@ def run(context):
     first, second, third = cluster.nodes
     path = "/v1/channels/2/secret/messages"
     for i in range(20):
-        ask(cluster.nodes[i % 3], "POST", path, {"payload": "aGk="}, 201)
+        ask(cluster.nodes[i % 3], "POST", path, {"payload": "hi"}, 201)
     third.kill()
     for i in range(20):
-        ask(cluster.nodes[i % 2], "POST", path, {"payload": "aGk="}, 201)
+        ask(cluster.nodes[i % 2], "POST", path, {"payload": "hi"}, 201)
     ask(second, "POST", "/v1/channels/2/secret/deletes",
         {"start_seq": 5, "end_seq": 30, "operator": "another operator"}, 200)
     check_stranger(context, cluster, third)
@@ -129,9 +122,9 @@ def run(context):
     third.start().wait_ready()
     cluster.settle()
     for i in range(10):
-        ask(cluster.nodes[i % 3], "POST", path, {"payload": "aGk="}, 201)
+        ask(cluster.nodes[i % 3], "POST", path, {"payload": "hi"}, 201)
     end = time.monotonic() + context.seconds
     while time.monotonic() < end:
-        ask(first, "POST", path, {"payload": "aGk="}, 201)
+        ask(first, "POST", path, {"payload": "hi"}, 201)
     cluster.settle()
     shutil.rmtree(certs)

@@ -8,6 +8,7 @@ from lib.context import expect, wait_until
 TITLE = "blocked, slow, lossy and half-open links"
 CI_SECONDS = 0
 SECONDS = 120
+BALANCES = True
 RULES = [{"clog": True}, {"half": True}, {"deaf": True}, {"delay": 0.4}, {"delay": 2.0},
          {"drop": 0.02}, {"drop": 0.3}, {"refuse": True}]
 MEMORY_MAX_KIB = 400 * 1024

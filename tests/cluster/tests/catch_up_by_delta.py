@@ -3,10 +3,10 @@
 returns. Node 3 catches up without a full copy and never shows these messages again."""
 import time
 
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 
 TITLE = "messages deleted while a node is down, log compacted: catches up by a delta"
-CI_SECONDS = 0
+CI_SECONDS = 12
 SECONDS = 12
 CHANNEL = (2, "second-case")
 SNAP = {"raft_log_retention": {"keep_applied_logs": 50, "keep_hours": 0, "min_keep_logs": 50}}
@@ -55,7 +55,7 @@ def run(context):
         reads.append(client.read(third, CHANNEL, 90, 210, 200, consistency="local",
                                  min_index=gone["log_index"]))
         return reads[-1]["status"] == 200
-    spent = wait_until(reads_there, 20, "node 3 serves reads at the index of the delete")
+    spent = seconds_until(reads_there, 20, "node 3 serves reads at the index of the delete")
     mine = reads[-1]
     shown = [m[0] for m in mine["messages"]]
     expect(not [seq for seq in shown if 100 <= seq <= 200], f"node 3 shows deleted messages: {shown}")

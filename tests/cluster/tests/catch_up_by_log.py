@@ -4,7 +4,7 @@ the log while it serves, and never shows these messages again."""
 import json
 import time
 
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 
 TITLE = "messages deleted while a node is down: catches up by the log"
 CI_SECONDS = 10
@@ -32,8 +32,8 @@ def run(context):
     expect(mine["status"] == 200, f"node 3 does not serve reads at the index of the delete: {mine['code']}")
     shown = [m[0] for m in mine["messages"]]
     expect(not [seq for seq in shown if 100 <= seq <= 200], f"node 3 shows deleted messages: {shown}")
-    spent = wait_until(lambda: applied_everywhere(cluster, gone["delete_id"]), 30,
-                       "the delete is reported as applied on all nodes")
+    spent = seconds_until(lambda: applied_everywhere(cluster, gone["delete_id"]), 30,
+                          "the delete is reported as applied on all nodes")
     time.sleep(context.seconds / 4)
     expect("catch-up accepted" not in third.log_text(starts=1), "it did not catch up by the log")
     context.note(f"applied on all nodes {spent:.1f} s after the return")

@@ -14,7 +14,7 @@ MIB = 1 << 20
 STUCK_SECONDS = 13  # a sender gives up after 10 s; a stuck disk stops the node after 30 s
 GIVEN_UP = "the peer fetched nothing for too long"
 SETTINGS = {"cluster": dict(SNAP, catchup_bytes_per_second="500KiB"),
-            "storage": {"memtable_bytes": "4MiB", "soft_free_bytes": "1MiB"}}
+            "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
 
 
 def one_round(context, cluster, behind, disk):

@@ -17,7 +17,7 @@ from lib.context import expect
 from lib.dump import dump
 
 TITLE = "messages deleted while a node is down, delete log collected: full copy replaces all rows"
-CI_SECONDS = 0
+CI_SECONDS = 20
 SECONDS = 40
 
 

@@ -10,8 +10,8 @@ import time
 from lib import rows
 from lib.behind import SNAP, Behind
 from lib.client import channel_path
-from lib.context import expect, wait_until
-from .check import ask, run_check
+from lib.context import expect, seconds_until, wait_until
+from .check import run_check
 
 TITLE = "damaged rows on one node are found and repaired"
 CI_SECONDS = 20
@@ -42,6 +42,7 @@ class Planted:
         self.cluster.settle()
         self.number = 0
         self.refusals, self.raised = set(), set()
+        self.last_term = None  # in which node 3 was seen to lead with wrong rows
 
     def slot(self, channel):
         return self.behind.slot_of(channel)
@@ -82,12 +83,22 @@ class Planted:
             problem = json.loads(body)
             expect(problem["code"] == "unready" and problem["detail"], f"a local read returned {problem}")
             self.refusals.add(problem["detail"])
-        if state["replica_state"] != "normal":
-            expect(state["leader"] != self.third.id, f"it leads while {state['replica_state']}")
-        for alarm in ask(self.third, "GET", "/v1/alarms")[1]["alarms"]:
+        if state["replica_state"] != "normal" and state["leader"] == self.third.id:
+            self.hands_over(channel, state, status)
+        for alarm in self.third.ask("GET", "/v1/alarms").json["alarms"]:
             self.raised |= {alarm["kind"]} if self.slot(channel) in alarm["slots"] else set()
         self.read_sound(channel)
         return status == 200 and state["replica_state"] == "normal" and self.copies() > 0
+
+    def hands_over(self, channel, state, read_status):
+        """A leader that finds its rows wrong keeps its role until another node has taken over. Meanwhile it serves no
+        read, and it is not elected again."""
+        expect(state["replica_state"] == "quarantined", f"it leads while {state['replica_state']}")
+        self.last_term = self.last_term or state["term"]
+        expect(state["term"] == self.last_term, f"it was elected in term {state['term']} while quarantined")
+        after = self.cluster.slot(self.third, self.slot(channel))
+        if after["term"] == state["term"] and after["leader"] == self.third.id:  # so it led during the read
+            expect(read_status == 503, f"a local read returned {read_status} during its handover")
 
     def copies(self):
         return self.cluster.metric(self.third, "replica_full_sync_total")
@@ -110,13 +121,13 @@ class Planted:
                 expect(bool(one.get("reason")) or not is_third, f"slot {slot} without a reason: {item}")
 
     def alarms(self):
-        return [alarm for node in self.cluster.nodes for alarm in ask(node, "GET", "/v1/alarms")[1]["alarms"]]
+        return [alarm for node in self.cluster.nodes for alarm in node.ask("GET", "/v1/alarms").json["alarms"]]
 
     def clear(self):
         for alarm in self.alarms():
             expect(alarm["kind"] in ("diverged", "corrupt"), f"an unexpected alarm: {alarm}")
             node = self.cluster.node(alarm["node"])
-            ask(node, "POST", f"/v1/alarms/{alarm['id']}:clear", "{}")
+            node.ask("POST", f"/v1/alarms/{alarm['id']}:clear", {})
 
     # ---- one round -----------------------------------------------------------------------------------
     def lead(self, channel):
@@ -127,7 +138,7 @@ class Planted:
     def one_round(self, kind, found_by, leads=False):
         channel = self.channels[self.number % len(self.channels)]
         self.number += 1
-        self.raised = set()
+        self.raised, self.last_term = set(), None
         self.third.stop()
         self.plant(kind, channel)
         if found_by == "next write":
@@ -142,7 +153,7 @@ class Planted:
         else:
             wait_until(lambda: self.is_up() and self.copies() + self.unfit(channel) > 0, 30,
                        f"a {kind} is found by the {found_by}", pause=0.02)
-        spent = wait_until(lambda: self.is_repaired(channel), 30, f"{kind}: node 3 is repaired", pause=0.05)
+        spent = seconds_until(lambda: self.is_repaired(channel), 30, f"{kind}: node 3 is repaired", pause=0.05)
         self.cluster.settle()
         self.client.read(self.third, channel, 1, None, 1000, consistency="local")
         expect(self.behind.modes() == ["full"], f"{kind}: it was repaired by {self.behind.modes()}")

@@ -2,9 +2,9 @@
 """Checks the consistency of three nodes under load, started on any of them: all replicas are equal. With one
 node down, each slot is reported as not checked, with the node and the reason. When the node is back, all
 are equal again."""
-import json
 import time
 
+from lib import wait_job
 from lib.context import expect, wait_until
 
 TITLE = "consistency checks under load, and with a node down"
@@ -12,22 +12,9 @@ CI_SECONDS = 6
 SECONDS = 15
 
 
-def ask(node, method, path, body=None):
-    status, headers, reply = node.get(path, 10, method, body, {"Content-Type": "application/json"})
-    return status, json.loads(reply or b"null"), headers.get("Location")
-
-
 def run_check(node):
     """Runs a check and returns its items by slot."""
-    status, reply, path = ask(node, "POST", "/v1/admin/checks", "{}")
-    expect(status == 202 and path, f"a check returned {status} {reply}")
-    jobs = []
-
-    def ended():
-        jobs.append(ask(node, "GET", path)[1])
-        return jobs[-1]["state"] not in ("queued", "running")
-    wait_until(ended, 60, f"{path} of node {node.id} has ended")
-    job = jobs[-1]
+    job = wait_job(node, node.ask("POST", "/v1/admin/checks", {}, expect=202).headers["Location"])
     expect(job["state"] == "done" and job["progress"] == 1, f"the check exited with {job}")
     return {item["slot"]: item for item in job["items"]}
 

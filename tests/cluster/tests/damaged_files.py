@@ -139,7 +139,7 @@ def one_round(context, cluster, copies, old):
 
 
 def run(context):
-    cluster = context.cluster(3, settings={"storage": {"memtable_bytes": "4MiB",
+    cluster = context.cluster(3, settings={"storage": {"memory_bytes": "8MiB",
                                                        "soft_free_bytes": "1MiB"}}).start()
     third = cluster.node(3)
     load = context.load(cluster, {"W1": 3, "W2": 2}, rate=300)

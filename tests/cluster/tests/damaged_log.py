@@ -105,7 +105,7 @@ def starts_whole_or_refuses(node, title, held):
 
 def run(context):
     cluster, node = context.single(slot_count=2, settings={
-        "storage": {"memtable_bytes": "4MiB", "soft_free_bytes": "1MiB"}})
+        "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}})
     held = fill(context, cluster, node)
     expect([len(held[channel]["seqs"]) for channel in (CHANNEL, MIDDLE)] == [41, 7], f"wrong setup: {held}")
     copy = node.data_dir + "-copy"

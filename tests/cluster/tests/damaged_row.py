@@ -7,7 +7,7 @@ import json
 
 from lib import rows
 from lib.client import channel_path
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 
 TITLE = "a damaged row is repaired after a read or a delete that needs it"
 CI_SECONDS = 15
@@ -60,7 +60,7 @@ class Rotted:
         return self.copies() > copies and is_normal and self.local(channel)[0] == 200
 
     def healed(self, channel, copies, gone):
-        spent = wait_until(lambda: self.is_repaired(channel, copies), 60, f"slot 0 is repaired ({channel})", pause=0.05)
+        spent = seconds_until(lambda: self.is_repaired(channel, copies), 60, f"slot 0 is repaired ({channel})", pause=0.05)
         self.cluster.settle()
         record = self.client.read(self.node, channel, 1, None, 200, consistency="local")
         expect(record["status"] == 200, f"a local read after the repair: {record}")

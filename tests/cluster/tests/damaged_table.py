@@ -88,6 +88,8 @@ def met_by(context, how):
         ask(spoilt.cluster.nodes[0], "POST", "/v1/admin/checks", {}, 202)
     else:
         spoilt.compact()
+    if how != "start":  # without further requests, which would meet the block again
+        wait_until(lambda: "removed damaged blocks" in spoilt.node.log_text(), 60, f"the block is gone after a {how}")
 
     def repaired():
         expect(spoilt.node.process.pid == process and spoilt.node.is_running(), "the node stopped")

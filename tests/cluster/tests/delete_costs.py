@@ -9,6 +9,7 @@ may be busy. Processor time per call is less affected by other programs than lat
 import os
 import time
 
+from lib import happens
 from lib.behind import SNAP, Behind
 from lib.context import expect, wait_until
 
@@ -109,9 +110,8 @@ def beside_a_transfer(context):
     without = calls_since(context, begun)
     third.start()
     wait_until(behind.offered, 30, "a transfer begins")
-    begun, end = len(context.history.records), time.monotonic() + seconds
-    while time.monotonic() < end and len(behind.modes()) < cluster.slot_count:
-        time.sleep(0.1)
+    begun = len(context.history.records)
+    happens(lambda: len(behind.modes()) >= cluster.slot_count, seconds)
     beside = calls_since(context, begun)
     load.stop()
     received = cluster.metric(third, "catchup_received_bytes_total")

@@ -8,13 +8,13 @@ import os
 import time
 
 from lib import faults
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 
 TITLE = "a single node with a full disk"
 CI_SECONDS = 0
 SECONDS = 60
 MIB = 1 << 20
-STORAGE = {"memtable_bytes": "4MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "8MiB",
+STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB", "hard_free_bytes": "8MiB",
            "ballast_bytes": "24MiB"}
 
 
@@ -26,8 +26,8 @@ def alarms_of(node):
 
 def below_the_soft_mark(context, cluster, client, node, disk, channels):
     disk.fill(16 * MIB)
-    spent = wait_until(lambda: client.append(node, (2, "full"))["status"] == 507, 10,
-                       "sends get 507 when free space is below the soft limit")
+    spent = seconds_until(lambda: client.append(node, (2, "full"))["status"] == 507, 10,
+                          "sends get 507 when free space is below the soft limit")
     before = client.read(node, (2, channels[0][1]), limit=20)
     expect(before["status"] == 200, f"reads give {before['status']} on a full disk")
     gone = client.delete(node, channels[0], {"keep": 1}, "while full")

@@ -13,12 +13,13 @@ TITLE = "the space of deleted messages comes back by itself"
 CI_SECONDS = 0
 SECONDS = 30
 CHANNELS = 8
-STORAGE = {"memtable_bytes": "4MiB", "soft_free_bytes": "256MiB", "hard_free_bytes": "16MiB", "ballast_bytes": 0}
+STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "256MiB", "hard_free_bytes": "16MiB", "ballast_bytes": 0}
 
 
 def send(node, channel):
     payload = base64.b64encode(os.urandom(192 * 1024)).decode()  # random, so that it is not compressed
-    status, _, _ = node.get(f"/v1/channels/2/big{channel}/messages", method="POST", body=json.dumps({"payload": payload}),
+    body = json.dumps({"payload": payload, "payload_encoding": "base64"})
+    status, _, _ = node.get(f"/v1/channels/2/big{channel}/messages", method="POST", body=body,
                             headers={"Content-Type": "application/json"})
     return status
 

@@ -13,7 +13,7 @@ CI_SECONDS = 0
 SECONDS = 40
 MIB = 1 << 20
 CHANNEL = (2, "full-three")
-SETTINGS = {"storage": {"memtable_bytes": "4MiB", "soft_free_bytes": "24MiB",
+SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB",
                         "ballast_bytes": "16MiB"}}
 
 
@@ -22,9 +22,12 @@ def one_round(context, cluster, client, disks, which):
     others = cluster.others(leader)
     low = {"follower": others[:1], "leader": [leader], "all": cluster.nodes}[which]
     before = {n: n.log_text().count("nearly full") for n in low}
-    for node in low:
-        disks[node.id].fill(16 * MIB)
-    wait_until(lambda: all(n.log_text().count("nearly full") > before[n] for n in low), 15, "the nodes notice it")
+
+    def is_noticed():
+        for node in low:  # again and again, because a purge frees space
+            disks[node.id].fill(16 * MIB)
+        return all(n.log_text().count("nearly full") > before[n] for n in low)
+    wait_until(is_noticed, 15, "the nodes notice it")
     if which == "all":
         wait_until(lambda: client.append(low[0], CHANNEL)["status"] == 507, 15, "507 everywhere")
     else:

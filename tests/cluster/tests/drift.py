@@ -22,12 +22,13 @@ from lib.watch import Watch
 TITLE = "long run with faults: memory, descriptors, disk, latency"
 CI_SECONDS = 0
 SECONDS = 240
+BALANCES = True
 JUDGED_FROM_S = 900  # shorter runs only print the report, because caches still fill up
 KEEP = 400
 SETTINGS = {"cluster": dict(SNAP, raft_log_retention=dict(SNAP["raft_log_retention"],
                                                           max_bytes="4MiB")),
             "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1},
-            "storage": {"memtable_bytes": "8MiB", "block_cache_bytes": "8MiB",
+            "storage": {"memory_bytes": "16MiB",
                         "soft_free_bytes": "1MiB"}}
 
 

@@ -10,7 +10,7 @@ import subprocess
 from lib.behind import SNAP
 from lib.client import channel_path
 from lib.context import expect, wait_until
-from lib.daemon import LETHED, free_port
+from lib.programs import LETHECTL, free_port
 from lib.members import ask
 from lib.rescue import back_up, lethed, new_node, write_journal
 
@@ -51,17 +51,17 @@ def send_limits(node):
     for channel in (LONG, SHORT):
         data = os.urandom(1024 * 1024)
         send(node, channel, payload="")
-        send(node, channel, payload=base64.b64encode(data).decode(), from_uid="\u00fc" * 127 + "u",
-             client_msg_no="n" * 128, expected_last_seq=1)
-        send(node, channel, payload="\u0000\u001f\"\\\u20ac", payload_encoding="utf8", from_uid="u", client_msg_no="1")
+        send(node, channel, payload=base64.b64encode(data).decode(), payload_encoding="base64",
+             from_uid="\u00fc" * 127 + "u", client_msg_no="n" * 128, expected_last_seq=1)
+        send(node, channel, payload="\u0000\u001f\"\\\u20ac", from_uid="u", client_msg_no="1")
         send(node, channel, payload=None, payload_encoding="json")
         send(node, channel, payload=[{"": [-1.5e-300, SEQ_MAX, "\u0001"]}], payload_encoding="json")
     write(node, "POST", "/message/send",
         {"channel_id": LONG[1], "channel_type": LONG[0], "from_uid": "w" * 255, "client_msg_no": "w" * 128,
          "topic": "t" * 255, "expire": 2 ** 32 - 1, "setting": 255, "payload": "eA==",
-         "header": {"no_persist": 255, "red_dot": 255, "sync_once": 255}})
+         "header": {"red_dot": 255}})
     for number in range(6):  # unchanged later, so that a delta is smaller than a full copy
-        send(node, (2, f"bulk{number}"), payload="x" * 1024 * 1024, payload_encoding="utf8")
+        send(node, (2, f"bulk{number}"), payload="x" * 1024 * 1024)
     for _ in range(2 * RANGES_MAX // 1000):
         write(node, "POST", channel_path(WIDE) + "/messages:batch", {"messages": [{"payload": ""}] * 1000})
 
@@ -174,14 +174,13 @@ def tail(node, channel, last_seq):
 def copy(context, cluster, expected):
     """Exports the channels, and imports them into another cluster."""
     other = context.cluster(1, slot_count=SLOTS).start().node(1)
-    tool = os.path.join(os.path.dirname(LETHED), "lethectl")
     names = ("message_seq", "payload", "payload_encoding", "from_uid", "client_msg_no")
     for channel in (LONG, SHORT):
         file = os.path.join(context.directory, "export")
         for words in (["export", f"{channel[0]}/{channel[1]}", "--file", file, "--server",
                        f"127.0.0.1:{cluster.node(1).port}"],
                       ["import", file, "--server", f"127.0.0.1:{other.port}"]):
-            done = subprocess.run([tool, *words], capture_output=True, text=True, timeout=60)
+            done = subprocess.run([LETHECTL, *words], capture_output=True, text=True, timeout=60)
             expect(done.returncode == 0, f"lethectl {words[0]}: {done.stderr}")
         page, _ = read_messages(other, channel_path(channel))
         expect([[one[name] for name in names[1:]] for one in page] ==

@@ -14,7 +14,7 @@ TITLE = "a failed fsync stops the node without a false reply"
 CI_SECONDS = 0
 SECONDS = 60
 EXIT_FATAL = 70
-SETTINGS = {"storage": {"memtable_bytes": "4MiB", "soft_free_bytes": "1MiB"}}
+SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
 BATCH = 500
 
 
@@ -42,19 +42,19 @@ def press(context, client, node):
         client.batch(node, (2, f"press-{context.random.randint(0, 3)}"), BATCH, True)
 
 
-def vouches_for_nothing(context):
+def acknowledges_nothing(context):
     """Of three nodes, one is down, and the log sync of another one fails. The send must not be acknowledged."""
     cluster = context.cluster(3, slot_count=1).start()
-    client = context.client(cluster, "vouch")
+    client = context.client(cluster, "fsync")
     leader = cluster.leader(0)
     follower, away = cluster.others(leader)
-    wait_until(lambda: client.append(leader, (2, "vouch"))["status"] == 201, 15, "the first send succeeds")
+    wait_until(lambda: client.append(leader, (2, "fsync"))["status"] == 201, 15, "the first send succeeds")
     cluster.settle()
     away.kill()
     strace = faults.Strace(follower, "fdatasync,fsync:error=EIO:when=1",
                            only_path=[os.path.realpath(path) for path in faults.files_of(follower.data_dir, "log/*.log")])
     context.undo.append(strace.close)
-    sent = client.append(leader, (2, "vouch"))
+    sent = client.append(leader, (2, "fsync"))
     code = follower.wait_end(20)
     strace.close()
     expect(strace.injected() > 0, "no sync of the follower's log failed")
@@ -65,7 +65,7 @@ def vouches_for_nothing(context):
 
 
 def run(context):
-    vouches_for_nothing(context)
+    acknowledges_nothing(context)
     context.history.records.clear()  # belongs to a cluster that was already checked
     cluster, node = context.single(settings=SETTINGS)
     node.start().wait_ready()

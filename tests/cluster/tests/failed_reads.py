@@ -48,7 +48,7 @@ def list_channels(node):
 
 def run(context):
     cluster, node = context.single(settings={"storage": {
-        "memtable_bytes": "4MiB", "block_cache_bytes": "1MiB", "soft_free_bytes": "1MiB"}})
+        "memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}})
     node.start().wait_ready()
     client = context.client(cluster)
     for i in range(120):

@@ -6,14 +6,14 @@ import http.client
 import itertools
 import time
 
-from lib import faults
+from lib import faults, happens
 from lib.context import expect, wait_until
 
 TITLE = "failed disk reads during a copy, a check or a compaction stop the node"
 CI_SECONDS = 0
 SECONDS = 60
 EXIT_FATAL = 70
-SETTINGS = {"storage": {"memtable_bytes": "4MiB", "block_cache_bytes": "1MiB", "soft_free_bytes": "1MiB"}}
+SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
 CHANNELS, BATCHES, BATCH = 16, 12, 400
 
 
@@ -52,9 +52,7 @@ def one_round(context, cluster, what):
     strace = faults.Strace(victim, f"pread64:error=EIO:when={context.random.randint(1, 12)}+")
     context.undo.append(strace.close)
     give(victim, order)
-    end = time.monotonic() + 8
-    while victim.is_running() and time.monotonic() < end:
-        time.sleep(0.1)
+    happens(lambda: not victim.is_running(), 8)
     has_met = strace.injected() > 0
     strace.close()
     if has_met:

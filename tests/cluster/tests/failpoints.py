@@ -2,7 +2,6 @@
 """A node stops at each failpoint, as leader and as follower, under load, while logs are compacted, the
 delete log is collected, and a third node catches up. If the failpoint can also return an error, this is
 tested as well. The next start succeeds with all data, without a repair."""
-import http.client
 import time
 
 from lib import daemon
@@ -54,13 +53,6 @@ def collect(context, cluster, behind):
         pass  # the leader stopped at the failpoint
 
 
-def is_ready(node):
-    try:
-        return node.get("/readyz")[0] == 200
-    except (OSError, http.client.HTTPException):
-        return False
-
-
 def one_case(context, cluster, behind, case):
     """Returns whether the failpoint was reached."""
     name, action, nth, role = case
@@ -77,7 +69,7 @@ def one_case(context, cluster, behind, case):
         for node in behind.staying:
             node.kill()
             node.start(fail=text)
-            wait_until(lambda n=node: is_ready(n) or
+            wait_until(lambda n=node: n.is_ready() or
                        not all(m.is_running() for m in behind.staying), 30, "the node serves or has stopped")
             if not all(m.is_running() for m in behind.staying):
                 break

@@ -17,28 +17,29 @@ CI_SECONDS = 10
 SECONDS = 20
 CHANNEL = (2, "elsewhere")
 PATH = channel_path(CHANNEL)
+SOON_MS = int(time.time() + 12 * 3600) * 1000  # after every message
 SLOW = {"catchup_bytes_per_second": "128KiB"}
 BULK_BATCHES = 15
-JSON = {"Content-Type": "application/json"}
 NDJSON = {"Accept": "application/x-ndjson"}
 
 
 # ---- requests ----------------------------------------------------------------------------------------
 def ask(node, path, method="GET", body=None, headers=None):
     """(status, headers, document or text lines)."""
-    sent = None if body is None else json.dumps(body)
-    status, got, data = node.get(path, 10, method, sent, {**(headers or {}), **(JSON if sent else {})})
-    text = data.decode()
-    kind = got.get("Content-Type", "")
-    if "ndjson" in kind:
-        return status, got, [json.loads(line) for line in text.splitlines()]
-    return status, got, json.loads(text) if "json" in kind else text
+    reply = node.ask(method, path, body, headers, timeout=10)
+    content = reply.lines if "ndjson" in reply.type else reply.json if "json" in reply.type else reply.body.decode()
+    if "marks=1" in path and reply.status == 200:  # lists of backups have the time of the request
+        content = [line for line in content if "backups" not in line]
+    return reply.status, reply.headers, content
 
 
 def bare(document):
-    """A reply without the names of the serving node and the request. Replicas have no order."""
+    """A reply without the names of the serving node and the request. Replicas have no order. The position and the
+    cursor of a page have the applied index in them, which any entry of the slot changes."""
     if isinstance(document, dict):
-        ret = {key: value for key, value in document.items() if key not in ("read", "request_id")}
+        ret = {key: value for key, value in document.items() if key not in ("read", "request_id", "position")}
+        if "position" in document:
+            ret["next_cursor"] = document["next_cursor"] is not None
         if isinstance(ret.get("replicas"), list):
             ret["replicas"] = sorted(ret["replicas"], key=json.dumps)
         return ret
@@ -47,14 +48,14 @@ def bare(document):
 
 def send(node, text):
     status, _, reply = ask(node, PATH + "/messages", "POST",
-                           {"payload": text, "payload_encoding": "utf8", "from_uid": "u1",
+                           {"payload": text, "from_uid": "u1",
                             "client_msg_no": text})
     expect(status == 201, f"a send at node {node.id}: {status} {reply}")
     return reply
 
 
 def events(node, after, count):
-    """The first `count` events of a tail, without those about the serving node. Then closes the connection."""
+    """The first `count` events of a tail, without their positions, and without those about the serving node."""
     connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=8)
     try:
         connection.request("GET", f"{PATH}/messages:tail?after_seq={after}", headers=NDJSON)
@@ -63,7 +64,7 @@ def events(node, after, count):
         told = []
         while len(told) < count:
             event = json.loads(reply.readline())
-            told += [event] if event["event"] != "head" else []
+            told += [(event["event"], event["data"])] if event["event"] != "head" else []
         return told
     finally:
         connection.close()
@@ -122,7 +123,7 @@ def every_question(last):
             ("/channel/messagesync", {**sync, "pull_mode": 0, "start_message_seq": last}),
             ("/channel/messagesync", sync),
             (PATH + "/deletes", {"keep": 4, "dry_run": True}),
-            (PATH + "/deletes", {"before": "2100-01-01T00:00:00Z", "dry_run": True}),
+            (PATH + "/deletes", {"before": SOON_MS, "dry_run": True}),
             (PATH + "/deletes", {"through_seq": 6, "dry_run": True}),
             (PATH + "/deletes", {"start_seq": 3, "end_seq": 8, "dry_run": True, "reason": "why"})]
 
@@ -186,7 +187,7 @@ def expect_waiting(leader, stranger, last):
            and reply["messages"][0]["payload"] == "live" and reply["read"]["served_by"] != stranger.id,
            f"a long poll after {last} returned {status} {reply}")
     told = tail()
-    expect([event["event"] for event in told] == ["message", "delete"], f"a tail after {last}: {told}")
+    expect(sorted(name for name, _ in told) == ["delete", "message"], f"a tail after {last}: {told}")
     return sent["message_seq"]
 
 
@@ -199,7 +200,7 @@ def expect_deletes(leader, stranger):
     status, _, reply = ask(stranger, f"/v1/deletes/{kept['delete_id']}")
     expect(status == 200 and reply["deleted_count"] == kept["deleted_count"],
            f"the delete's status is {status} {reply}, expected {kept}")
-    status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"before": "2100-01-01T00:00:00Z"})
+    status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"before": SOON_MS})
     expect(status == 200 and gone["deleted_count"] == 6, f"a delete by before returned {status} {gone}")
     page = ask(stranger, PATH + "/messages?from_seq=1")[2]
     expect(page["messages"] == [], f"after all was deleted a page has {page['messages']}")
@@ -233,14 +234,13 @@ def expect_after_kill(cluster, leader, stranger, slot):
 
 def without_replica(context, cluster):
     slot = slot_of(CHANNEL[1], cluster.slot_count)
-    wait_until(lambda: {cluster.leader(s).id for s in range(cluster.slot_count)} == {1, 2, 3, 4}
-               and is_agreed(cluster, slot), 15, "leaders are balanced and known to all nodes")
+    wait_until(lambda: cluster.leader(slot) and is_agreed(cluster, slot), 15, "all nodes know the leader")
     leader, others, stranger = holders(cluster, slot)
     for i in range(12):
         last = send(cluster.nodes[i % 4], f"m{i}")["message_seq"]
     for i in range(6):
         status, _, reply = ask(others[0], channel_path((2, f"other{i}")) + "/messages", "POST",
-                               {"payload": "eA=="})
+                               {"payload": "x"})
         expect(status == 201, f"a send returned {status} {reply}")
     status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"seqs": [2, 4, 5], "reason": "three"})
     expect(status == 200 and gone["deleted_count"] == 3, f"a delete returned {status} {gone}")

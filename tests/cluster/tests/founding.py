@@ -6,7 +6,7 @@ import json
 import os
 import time
 
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 from lib.daemon import free_port
 from lib.members import wait_done
 
@@ -39,25 +39,23 @@ class Group:
 
 
 def send(node, channel, text):
-    body = json.dumps({"payload": text, "payload_encoding": "utf8"})
+    body = json.dumps({"payload": text})
     return node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages", method="POST", body=body, timeout=10,
                     headers={"Content-Type": "application/json"})[0]
 
 
 def accepts(node, text):
     """Whether it stores a message, perhaps after leaders have moved."""
-    return wait_until(lambda: send(node, CHANNELS[0], text) == 201, 15, f"node {node.id} accepts a message")
+    return seconds_until(lambda: send(node, CHANNELS[0], text) == 201, 15, f"node {node.id} accepts a message")
 
 
 def payloads(node, channel):
     """Repeats the read for a while: leaders move after a cluster has begun or grown."""
-    end = time.monotonic() + 15
-    while True:
-        status, _, body = node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages?limit=1000", timeout=10)
-        if status == 200:
-            return [message["payload"] for message in json.loads(body)["messages"]]
-        expect(status == 503 and time.monotonic() < end, f"node {node.id}: a read of {channel}: {status} {body}")
-        time.sleep(0.1)
+    def answer():
+        reply = node.ask("GET", f"/v1/channels/{channel[0]}/{channel[1]}/messages?limit=1000", timeout=10)
+        return reply.status != 503 and reply
+    page = wait_until(answer, 15, f"node {node.id} serves a read of {channel}", pause=0.1).expect(200).json
+    return [message["payload"] for message in page["messages"]]
 
 
 def reason(node):

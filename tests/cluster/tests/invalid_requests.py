@@ -5,7 +5,7 @@ nodes that belong to another cluster or have another slot count."""
 import time
 
 from lib.context import expect, wait_until
-from lib.members import add, ask, insist, is_ready, make_joiner, placement, wait_done
+from lib.members import add, ask, insist, make_joiner, placement, wait_done
 
 TITLE = "invalid admin requests about nodes change nothing"
 CI_SECONDS = 0
@@ -70,7 +70,7 @@ def run(context):
               foreign(context, cluster, 8, slot_count=cluster.slot_count * 2)]
     time.sleep(context.seconds / 3)
     for node in others:
-        expect(not is_ready(node), f"node {node.id} is ready, but does not belong to this cluster")
+        expect(not node.is_ready(), f"node {node.id} is ready, but does not belong to this cluster")
         expect(not node.is_running() or "refuse" in node.log_text(1), f"node {node.id} does not log why it was refused")
         node.kill()
     wait_until(lambda: placement(cluster.nodes[0]) is not None, 20, "the placement is available")
@@ -78,8 +78,8 @@ def run(context):
     expect((now["revision"], now["nodes"]) == (begun["revision"], begun["nodes"]),
            f"something was changed: {begun} {now}")
     add(context, cluster, make_joiner(context, cluster, 4))
-    refuse(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2", None, (409,), ["under way"])
-    refuse(cluster.nodes[0], "POST", "/v1/admin/nodes/2:drain", {}, (409,), ["under way"])
+    refuse(cluster.nodes[0], "DELETE", "/v1/admin/nodes/2", None, (409,), ["in progress"])
+    refuse(cluster.nodes[0], "POST", "/v1/admin/nodes/2:drain", {}, (409,), ["in progress"])
     wait_done(cluster.nodes)
     insist(context, cluster, "DELETE", "/v1/admin/nodes/4")
     leaver = cluster.nodes.pop()

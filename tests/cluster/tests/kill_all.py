@@ -5,6 +5,7 @@ import time
 TITLE = "all three nodes are killed at the same time"
 CI_SECONDS = 0
 SECONDS = 60
+BALANCES = True
 
 
 def run(context):

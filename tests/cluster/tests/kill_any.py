@@ -7,6 +7,7 @@ from lib.context import expect
 TITLE = "some or all of three nodes are killed every 1 to 5 s"
 CI_SECONDS = 25
 SECONDS = 300
+BALANCES = True
 
 
 def run(context):

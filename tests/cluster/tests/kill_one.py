@@ -9,6 +9,7 @@ from lib.dump import dump
 TITLE = "a single node is killed at random moments"
 CI_SECONDS = 0
 SECONDS = 90
+BALANCES = True
 SECONDS_A_ROUND = 2.0
 
 

@@ -58,13 +58,9 @@ def check_replicas(cluster, client, slots):
 
 
 def ask(node, path, body=None):
-    method = "GET" if body is None else "POST"
-    status, _, data = node.get(path, method=method, timeout=15,
-                               body=None if body is None else json.dumps(body),
-                               headers={"Content-Type": "application/json"})
-    reply = json.loads(data)
-    expect(status in (200, 202), f"{method} {path} at node {node.id} returns {status} {reply}")
-    return reply
+    reply = node.ask("GET" if body is None else "POST", path, body)
+    expect(reply.status in (200, 202), f"node {node.id}: {reply}")
+    return reply.json
 
 
 def check_new_leader(cluster, gone, down):

@@ -4,7 +4,7 @@ When the network works again, the delete is applied completely on all nodes, or 
 import threading
 import time
 
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 
 TITLE = "leader isolated during a delete"
 CI_SECONDS = 0
@@ -33,8 +33,8 @@ def one_round(context, cluster, client, number):
     worker.start()
     time.sleep(context.random.uniform(0.05, 0.3))
     cluster.proxy.split([leader.id], [n.id for n in rest])
-    spent = wait_until(lambda: others_client.append(rest[0], CHANNEL)["status"] == 201, 15,
-                       "the majority accepts sends")
+    spent = seconds_until(lambda: others_client.append(rest[0], CHANNEL)["status"] == 201, 15,
+                          "the majority accepts sends")
     time.sleep(context.random.uniform(0, 2))
     worker.join(20)
     expect(not worker.is_alive(), "the isolated leader does not reply within its deadline")

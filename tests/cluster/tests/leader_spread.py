@@ -7,11 +7,12 @@ import subprocess
 import time
 
 from lib import bench
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 
 TITLE = "leaders are balanced after a start and after an outage"
 CI_SECONDS = 0
 SECONDS = 10
+BALANCES = True
 SLOTS = 12
 
 
@@ -37,23 +38,23 @@ def appended(node):
 def forwarded(node, *flags):
     """Sends 200 messages to the node. Returns how many of them it left to other leaders."""
     before = appended(node)
-    subprocess.run([bench.PROGRAM, "single", "-q", "-c", "4", "-n", "200", "-t", f"127.0.0.1:{node.port}", *flags],
+    subprocess.run([bench.LETHE_BENCH, "single", "-q", "-c", "4", "-n", "200", "-t", f"127.0.0.1:{node.port}", *flags],
                    check=True, stdout=subprocess.DEVNULL, timeout=60)
     return 200 - (appended(node) - before)
 
 
 def run(context):
     cluster = context.cluster(3, slot_count=SLOTS).start()
-    first = wait_until(lambda: is_even(cluster), 40, "leaders are balanced after the start")
+    first = seconds_until(lambda: is_even(cluster), 40, "leaders are balanced after the start")
     context.load(cluster, {"W1": 2, "W2": 2}, rate=150)
     away = context.random.choice(cluster.nodes[1:])
     away.kill()
-    spent = wait_until(lambda: sum(n for i, n in leaders(cluster.node(1)).items()
-                                   if i not in (0, away.id)) == SLOTS, 15,
-                       "the others lead all slots")
+    spent = seconds_until(lambda: sum(n for i, n in leaders(cluster.node(1)).items()
+                                      if i not in (0, away.id)) == SLOTS, 15,
+                          "the others lead all slots")
     time.sleep(context.seconds / 4)
     away.start().wait_ready()
-    again = wait_until(lambda: is_even(cluster), 60, "leaders are balanced after the return")
+    again = seconds_until(lambda: is_even(cluster), 60, "leaders are balanced after the return")
     expect(cluster.node(1).is_running(), "node 1 has stopped")
     context.note(f"balanced after {first:.1f} s, replaced after {spent:.1f} s, balanced again after "
                  f"{again:.1f} s")

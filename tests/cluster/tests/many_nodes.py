@@ -5,12 +5,13 @@ isolated or paused. In the end nothing is lost and every slot has three complete
 import http.client
 import time
 
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until
 from lib.members import ask, insist, is_done, make_joiner, placement, wait_shares
 
 TITLE = "five to seven nodes: changes of the members, with kills and partitions"
 CI_SECONDS = 0
 SECONDS = 180
+BALANCES = True
 SLOTS, SPARES = 8, 24
 SETTINGS = {"cluster": {"raft_log_retention": {
     "keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}
@@ -168,8 +169,8 @@ class Life:
 
     # ---- the end of a change ----------------------------------------------------------------------
     def wait_done(self, name):
-        return wait_until(lambda: any(is_done(n) for n in self.nodes() if n.is_running()), 120,
-                          f"{name} has ended", pause=0.3)
+        return seconds_until(lambda: any(is_done(n) for n in self.nodes() if n.is_running()), 120,
+                             f"{name} has ended", pause=0.3)
 
 
 def run(context):

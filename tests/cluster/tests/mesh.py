@@ -11,6 +11,7 @@ from lib.history import slot_of
 TITLE = "five nodes with incomplete networks: bridge, ring, star, meshes, halves"
 CI_SECONDS = 0
 SECONDS = 150
+BALANCES = True
 ELECTIONS_BOUND_S = 10
 SETTLE_S, CALM_S = 10, 8
 TERMS_RISE = 3  # allowed within CALM_S after the first elections; an election storm has one per second

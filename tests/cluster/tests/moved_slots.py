@@ -20,7 +20,7 @@ def send(node, channel, count):
     """503: the slot has no leader at the moment."""
     def is_stored():
         status, answer = ask(node, "POST", f"/v1/channels/2/{channel[1]}/messages:batch",
-                             {"messages": [{"payload": "eA=="}] * count})
+                             {"messages": [{"payload": "x"}] * count})
         expect(status in (200, 503), f"a batch for {channel}: {status} {answer}")
         return status == 200
     wait_until(is_stored, 30, f"{channel} takes messages", pause=0.2)

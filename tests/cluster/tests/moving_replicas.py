@@ -13,6 +13,7 @@ from . import same_shape, late_chunks
 TITLE = "deleted messages stay deleted while replicas move"
 CI_SECONDS = 0
 SECONDS = 120
+BALANCES = True
 AWAY_S, BACK_S = 3, 5
 
 
@@ -114,7 +115,7 @@ def same_shapes(context):
     judge(context, cluster)
 
 
-def late_chunks(context):
+def chunks_come_late(context):
     cluster = made(context, 2, late_chunks.SLOW)
     behind = Behind(context, cluster).fill()
     refused = [late_chunks.one_round(context, cluster, behind, full, moving=True)
@@ -128,4 +129,4 @@ def run(context):
     returns(context)
     other_members(context)
     same_shapes(context)
-    late_chunks(context)
+    chunks_come_late(context)

@@ -6,6 +6,7 @@ import http.client
 import signal
 import time
 
+from lib import happens
 from lib.context import expect
 from lib.daemon import Failure
 from lib.preload import KINDS, Preload
@@ -61,9 +62,7 @@ def under_load(node, preload, what, failure):
     node.start(wrapper=preload.wrapper).wait_ready(HUNG_S)
     preload.forget()
     preload.fail(*failure)
-    end = time.monotonic() + 2.5
-    while time.monotonic() < end and node.is_running():
-        time.sleep(0.1)
+    happens(lambda: not node.is_running(), 2.5)
     fate = fate_of(node, what, is_single)
     if fate is None:
         expect(is_alive(node), f"{what}: it runs, but does not reply\n{node.log_tail(20)}")
@@ -80,7 +79,7 @@ def calls_of_a_start(node, preload):
 
 def run(context):
     cluster, node = context.single(settings={"storage": {
-        "memtable_bytes": "4MiB", "soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}})
+        "memory_bytes": "8MiB", "soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}})
     preload = Preload(node)
     counts = calls_of_a_start(node, preload)
     load = context.load(cluster, {"W1": 4, "W2": 2}, rate=250)

@@ -7,6 +7,7 @@ from lib.context import expect
 TITLE = "one node with all kinds of load, without faults"
 CI_SECONDS = 0
 SECONDS = 60
+BALANCES = True
 
 
 def check_metrics(context, cluster, loads):

@@ -5,12 +5,13 @@ keep increasing, and refused writes were not applied."""
 import itertools
 import time
 
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until
 from lib.history import slot_of
 
 TITLE = "partitions of three nodes, also in one direction only"
 CI_SECONDS = 0
 SECONDS = 180
+BALANCES = True
 ELECTIONS_BOUND_S = 10
 CHANNEL = (2, "partition")
 
@@ -28,7 +29,7 @@ def writes_within(cluster, client, nodes, text):
         for slot in range(cluster.slot_count):
             channel = next((2, name) for name in map("partition-{}".format, itertools.count())
                            if slot_of(name, cluster.slot_count) == slot)
-            slowest = max(slowest, wait_until(
+            slowest = max(slowest, seconds_until(
                 lambda n=node, c=channel: client.append(n, c)["status"] == 201,
                 ELECTIONS_BOUND_S, f"{text}: node {node.id} accepts sends for slot {slot}"))
     return slowest

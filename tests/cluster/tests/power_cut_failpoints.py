@@ -4,14 +4,14 @@ copy, around its last batch, during a log compaction, or between a synced batch 
 promise file. The node recovers, or reports that it lost data that it had promised to keep."""
 import time
 
-from lib import faults
+from lib import faults, happens
 from lib.behind import SNAP, Behind
 from lib.context import expect, wait_until
 
 TITLE = "power cut during a flush, a compaction, a promise update or a full copy"
 CI_SECONDS = 0
 SECONDS = 200
-SETTINGS = {"cluster": SNAP, "storage": {"memtable_bytes": "4MiB", "soft_free_bytes": "1MiB"}}
+SETTINGS = {"cluster": SNAP, "storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
 INSTALL = ["receiver.marked", "receiver.wrote", "install.last", "install.written",
            "install.synced", "receiver.durable"]
 ALWAYS = ["store.flush", "compact.begin", "compact.synced", "promise.page", "promise.begin",
@@ -34,9 +34,7 @@ def cut_at(context, cluster, behind, disks, name):
         if name.startswith("compact"):
             cluster.admin("/v1/admin/compact-log", {}, among=behind.staying)
         return third.failed_at() == name or not third.is_running()
-    end = time.monotonic() + 10
-    while not there() and time.monotonic() < end:
-        time.sleep(0.1)
+    happens(there, 10)
     was_reached = third.failed_at() == name
     faults.power_cut([third], disks)
     load.stop()

@@ -9,7 +9,7 @@ TITLE = "power cut of one node, and of two at once"
 CI_SECONDS = 0
 SECONDS = 1000
 SECONDS_A_ROUND = 5.0  # 100 power cuts of one node, and 100 of two, in SECONDS
-SETTINGS = {"storage": {"memtable_bytes": "4MiB", "soft_free_bytes": "1MiB"}}
+SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "1MiB"}}
 
 
 def start_again(nodes, text):

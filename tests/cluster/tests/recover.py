@@ -47,14 +47,15 @@ def is_fenced(context, cluster, node):
     slots = [cluster.slot(node, slot) for slot in range(cluster.slot_count)]
     third = cluster.node(3)
     third.start()
-    wait_until(lambda: "wrong_identity" in third.log_text(1) or "wrong_identity" in node.log_text(1), 20,
-               "an old node is refused")
+    wait_until(lambda: "wrong_identity" in third.log_text(1), 20, "an old node is refused")
     time.sleep(context.seconds / 6)
     expect(third.get("/readyz")[0] != 200, "an old node is ready")
     for slot in range(cluster.slot_count):
         now = cluster.slot(node, slot)
         expect((now["term"], now["leader"]) == (slots[slot]["term"], 1), f"slot {slot}: {now}")
     third.kill()
+    status, reply = ask(node, "POST", "/v1/channels/2/later/messages", {"payload": "x"})
+    expect(status == 201, f"an old node has stopped the new cluster: {status} {reply}")
 
 
 def run(context):
@@ -85,7 +86,7 @@ def run(context):
         found, last = whole_channel(node, channel)
         known += len(found)
         status, reply = ask(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages",
-                            {"payload": "bmV3", "from_uid": "after"})
+                            {"payload": "new", "from_uid": "after"})
         expect(status == 201 and reply["message_seq"] == last + 1, f"{channel}: {status} {reply}")
     judge_history(context, node, channels)
     is_fenced(context, cluster, node)

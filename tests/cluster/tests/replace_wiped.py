@@ -5,7 +5,7 @@ import shutil
 import time
 
 from lib.context import expect, wait_until
-from lib.members import add, ask, is_ready, make_joiner, wait_done
+from lib.members import add, ask, make_joiner, wait_done
 
 TITLE = "a node with an empty directory is refused, and replaced by a new one"
 CI_SECONDS = 6
@@ -29,7 +29,7 @@ def run(context):
     third.start()
     wait_until(lambda: "new data directory" in third.log_text(1), 30, "the empty node is refused")
     time.sleep(context.seconds / 3)
-    expect(not is_ready(third), "the empty node is ready")
+    expect(not third.is_ready(), "the empty node is ready")
     expect("replace" in third.log_text(1), "its log does not say how to replace it")
     refused = ask(cluster.node(1), "GET", "/v1/nodes/3")[1].get("refused", "")
     expect("replace" in refused, f"/v1/nodes/3 does not say why: '{refused}'")

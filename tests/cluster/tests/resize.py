@@ -13,6 +13,7 @@ from lib.members import add, make_joiner, remove, wait_done, wait_shares
 TITLE = "3 -> 5 -> 3 nodes under lethe-bench, without and with kills"
 CI_SECONDS = 0
 SECONDS = 60
+BALANCES = True
 SLOTS, RATE, FILL = 16, 200, 12
 SETTINGS = {"cluster": {"raft_log_retention": {
     "keep_applied_logs": 50, "min_keep_logs": 50, "keep_hours": 0}}}

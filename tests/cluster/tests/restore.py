@@ -21,8 +21,8 @@ def refuse(context, words, journal, lines):
     """Incomplete journals are refused, and nothing is created."""
     into = words[words.index("--data-dir") + 1]
     lethed("restore", *words, code=1, text="no journal")
-    deletes = [number for number, line in enumerate(lines) if "delete_id" in line]
-    for cut in ([context.random.choice(deletes[-3:])], list(range(len(lines) // 2, len(lines)))):
+    later = [number for number, line in enumerate(lines) if line.get("reason") in ("late", "gdpr-9")]  # than the backup
+    for cut in ([context.random.choice(later)], list(range(len(lines) // 2, len(lines)))):
         path = journal + ".cut"
         with open(path, "w", encoding="utf-8") as file:
             file.writelines(json.dumps(line) + "\n" for number, line in enumerate(lines)
@@ -45,7 +45,7 @@ def judge(node, channels, before, at_end):
         expect(not set(found) - set(at_end[channel][0]), f"{channel}: {set(found)} beyond the end")
         expect(last >= at_end[channel][1], f"{channel}: last seq fell to {last}")
         status, reply = ask(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages",
-                            {"payload": "bmV3", "from_uid": "after"})
+                            {"payload": "new", "from_uid": "after"})
         expect(status == 201, f"{channel}: {status} {reply}")
         expect(reply["message_seq"] > at_end[channel][1], f"{channel}: seq {reply['message_seq']} is used again")
         expect(reply["message_id"] not in ids, f"{channel}: a message id is used again")
@@ -81,7 +81,7 @@ def run(context):
     wide = (2, "many-ranges")  # later, a delete with more ranges than others
     for _ in range(6):
         ask(cluster.node(1), "POST", "/v1/channels/2/many-ranges/messages:batch",
-            {"messages": [{"payload": "eA=="}] * 100}, 200)
+            {"messages": [{"payload": "x"}] * 100}, 200)
     channels = context.channels() + [wide]
     before = {channel: whole_channel(cluster.node(1), channel) for channel in channels}
     backup = back_up(cluster.node(1), "first")
@@ -94,8 +94,9 @@ def run(context):
         if seqs:
             client.delete(cluster.node(2), channel, {"seqs": seqs[-2:]}, "late")
     ask(cluster.node(2), "POST", "/v1/channels/2/many-ranges/deletes", {"seqs": list(range(1, 600, 2))}, 200)
-    ask(cluster.node(2), "POST", "/v1/channels/2/new/messages", {"payload": "eA=="}, 201)
+    ask(cluster.node(2), "POST", "/v1/channels/2/new/messages", {"payload": "x"}, 201)
     ask(cluster.node(2), "POST", "/v1/channels/2/new/deletes", {"seqs": [1], "reason": "gdpr-9"}, 200)
+    ask(cluster.node(2), "POST", "/v1/channels/2/unknown/messages", {"payload": "x"}, 201)
     journal = os.path.join(context.directory, "journal")
     lines = write_journal(cluster.nodes, journal)
     at_end = {channel: whole_channel(cluster.node(2), channel) for channel in channels}
@@ -113,6 +114,8 @@ def run(context):
     node.start().wait_ready()
     judge_deletes(node, lines)
     judge(node, channels, before, at_end)
+    status, reply = ask(node, "POST", "/v1/channels/2/unknown/messages", {"payload": "new"})
+    expect(status == 201 and reply["message_seq"] == 1000001, f"a channel that the backup lacks: {status} {reply}")
     context.note(f"{len(channels)} channels, {sum('delete_id' in line for line in lines)} deletes in "
                  "the journal")
     grow(context, node, channels)
@@ -134,7 +137,7 @@ def stay_apart(context, backup, journal, slot_count):
     for node in nodes:
         wait_until(lambda one=node: b"has data of the cluster" in one.get("/readyz?verbose")[2], 20,
                    f"node {node.id} refuses the other")
-        status, reply = ask(node, "POST", "/v1/channels/2/twin/messages", {"payload": "bmV3"})
+        status, reply = ask(node, "POST", "/v1/channels/2/twin/messages", {"payload": "new"})
         expect(status == 503, f"node {node.id} accepts a message: {status} {reply}")
     for node in nodes:
         node.stop()

@@ -9,6 +9,7 @@ from lib import history as hist
 TITLE = "rolling restart under load: retries of refused requests succeed"
 CI_SECONDS = 0
 SECONDS = 60
+BALANCES = True
 
 
 def retry_all(context, cluster, client):

@@ -7,7 +7,7 @@ import time
 
 from lib import rows
 from lib.behind import SNAP
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until, wait_until
 from lib.history import slot_of
 
 TITLE = "leader changes with deletes of the same shape but other contents"
@@ -58,7 +58,7 @@ def one_change(context, cluster, clients, channels, number, moves=None):
     cluster.proxy.heal()
     if moves is not None:
         moves.stop()
-    spent = wait_until(lambda: cluster.unsettled() is None, 40, "all are equal again")
+    spent = seconds_until(lambda: cluster.unsettled() is None, 40, "all are equal again")
     return old, spent
 
 

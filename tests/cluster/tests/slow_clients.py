@@ -34,7 +34,7 @@ def short_body(step):
     """Announces 1,000 bytes, sends 20, and stops."""
     if step == 0:
         return (b"POST /v1/channels/2/slow/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json"
-                b"\r\nContent-Length: 1000\r\n\r\n{\"payload\":\"aGVsbG8=")
+                b"\r\nContent-Length: 1000\r\n\r\n{\"payload\":\"hello")
     return b""
 
 

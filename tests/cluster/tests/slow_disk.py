@@ -4,7 +4,7 @@ process exits, so that a supervisor can react."""
 import http.client
 import time
 
-from lib import faults
+from lib import faults, happens
 from lib.context import expect
 
 TITLE = "a single node with a slow disk, then with a disk that hangs"
@@ -48,8 +48,7 @@ def run(context):
     context.undo.append(hang.close)
     begun = time.monotonic()
     # strace delays the exit of the process. A node that has stopped no longer replies.
-    while answers(node) and time.monotonic() - begun < ABORT_AFTER_S + 25:
-        time.sleep(0.5)
+    happens(lambda: not answers(node), ABORT_AFTER_S + 25, pause=0.5)
     spent, is_over = time.monotonic() - begun, not answers(node)
     hang.close()
     expect(is_over, f"a node whose disk hangs still runs after {spent:.0f} s")

@@ -6,7 +6,7 @@ started."""
 import time
 
 from lib.behind import SNAP, Behind
-from lib.context import expect, wait_until
+from lib.context import expect, seconds_until
 from lib.netns import Network, loss
 from .partitions import terms
 
@@ -66,7 +66,7 @@ def come_back(context, cluster, net, behind, how, full):
             way.is_complete()
             time.sleep(0.5)
         net.heal()
-    spent = wait_until(way.is_complete, ARRIVES_S, f"node {behind.third.id} is up to date", pause=0.5)
+    spent = seconds_until(way.is_complete, ARRIVES_S, f"node {behind.third.id} is up to date", pause=0.5)
     load.stop()
     net.heal()
     modes = behind.modes()
@@ -79,8 +79,7 @@ WAYS = [(slow, True), (HOPELESS, True), (slow, False), (lossy(0.1), True), (loss
 
 
 def run(context):
-    # Disable balancing, because handing over leadership also starts an election.
-    cluster = context.cluster(3, slot_count=2, settings={"cluster": dict(SNAP, balance="false")})
+    cluster = context.cluster(3, slot_count=2, settings={"cluster": SNAP})
     net = Network(context, cluster)
     cluster.start()
     behind = Behind(context, cluster).fill()

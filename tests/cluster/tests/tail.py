@@ -69,7 +69,7 @@ def run(context):
     expect({node for tail in tails for node in tail.asked} == {1, 2, 3}, "a node had no reader")
     expect(streams > len(tails), "no reader had to continue at another node")
     context.finish(cluster)
-    witness = checkers.witness([dump(node) for node in cluster.nodes])
+    witness = checkers.witness(context.history.records, [dump(node) for node in cluster.nodes])
     for tail in tails:
         faults = judge(tail, witness.get(tail.channel, []))
         expect(not faults, f"a reader of {tail.channel}, {len(faults)} faults:\n  " + "\n  ".join(faults[:12]))

@@ -10,6 +10,7 @@ from .one_node import check_answers, check_metrics
 TITLE = "three nodes start in any order, with all kinds of load, without faults"
 CI_SECONDS = 8
 SECONDS = 60
+BALANCES = True
 
 
 def check_views(cluster):

@@ -10,14 +10,14 @@ import subprocess
 import threading
 import time
 
+from lib import BUILD, LETHED, NEXT, ROOT, Skip
 from lib.context import expect, wait_until
-from lib.daemon import BUILD, LETHED, NEXT, Skip
-from lib.members import add, ask, insist, is_ready, make_joiner, wait_done
+from lib.members import add, ask, insist, make_joiner, wait_done
 
 TITLE = "rolling upgrade and downgrade; unknown commands stop a node"
 CI_SECONDS = 0
 SECONDS = 60
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
+BALANCES = True
 NEWER = os.path.join(BUILD, "tools", "newer")
 
 
@@ -94,7 +94,7 @@ def refused(context, cluster, level):
     text = node.log_text(1)
     is_explained = "finalized" in text or "start a newer build" in text  # by another node, or by its own member table
     expect(is_explained and f"level {level}" in text, f"an older build says\n{node.log_tail(8)}")
-    expect(not is_ready(node), "an older build serves")
+    expect(not node.is_ready(), "an older build serves")
     node.kill()
     node.program = NEXT
     node.start().wait_ready()
@@ -112,7 +112,7 @@ def unknown_command(context):
     slot = client.read(cluster.nodes[0], channel)["slot"]
     cluster.settle()
     before = cluster.slot(cluster.nodes[0], slot)["applied_index"]
-    for node in cluster.nodes:
+    for node in reversed(cluster.nodes):  # node 1 last: without it the others could still commit an entry
         node.stop()
     done = subprocess.run([NEWER, cluster.nodes[0].data_dir, str(slot)], capture_output=True, text=True,
                           timeout=30, check=False)

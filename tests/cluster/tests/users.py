@@ -10,7 +10,7 @@ import threading
 import time
 
 from lib.behind import Behind
-from lib.checkers import channel_of
+from lib.checkers import channel_of, names_by_id
 from lib.context import expect, wait_until
 from lib.history import now
 
@@ -147,10 +147,11 @@ def check_rows(context, dumped, user, job):
     expect(not lost, f"{where} has lost {len(lost)} later messages of {user}: {lost[:5]}")
     channels = {channel for channel, _ in stored}
     for kind in rows:
-        named = [row for row in rows[kind] if kind not in ("message", "dedup") and user in json.dumps(row)
+        named = [row for row in rows[kind] if kind != "message" and user in json.dumps(row)
                  and not (kind == "user_channel" and channel_of(row) in channels)]
         expect(not named, f"{where} still has the name of {user}: {named[:3]}")
-    authors = {(channel_of(row), row["seq"]): row["from_uid"] for row in rows["dedup"]}
+    names = names_by_id(list(context.history.records), [dumped])
+    authors = {(channel_of(row), row["seq"]): names[row["id"]][0] for row in rows["dedup"]}
     gone = {(channel_of(row), seq) for row in rows["delete"] + context.collected if row["request_id"] == name
             for start, end in row["ranges"] for seq in range(start, end + 1)}
     wrong = [one for one in gone if authors[one] != user]

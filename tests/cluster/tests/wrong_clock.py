@@ -3,7 +3,7 @@
 deleted because of it, and timestamps are right."""
 import time
 
-from lib.context import expect
+from lib.context import expect, wait_until
 from lib.preload import Preload
 from lib.rescue import ask, back_up
 
@@ -16,7 +16,7 @@ DAY = 86400
 def send(node, channel):
     """Sends a message, and returns how far its timestamp is from the real time, in seconds."""
     _, sent = ask(node, "POST", f"/v1/channels/2/{channel}/messages",
-                  {"payload": "x", "payload_encoding": "utf8"}, 201)
+                  {"payload": "x"}, 201)
     return sent["timestamp"] / 1000 - time.time()
 
 
@@ -30,10 +30,7 @@ def alarms(node):
 
 def wait_for_alarm(node, kind, active):
     """active: True, False, or None if the alarm must end."""
-    end = time.monotonic() + 20
-    while alarms(node).get(kind) is not active:
-        expect(time.monotonic() < end, f"alarms of node {node.id}: {alarms(node)}, expected {kind}: {active}")
-        time.sleep(0.1)
+    wait_until(lambda: alarms(node).get(kind) is active, 20, f"alarm {kind} of node {node.id}: {active}", pause=0.1)
 
 
 def one_of_three(context):

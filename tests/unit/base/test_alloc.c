@@ -8,11 +8,7 @@
 
 START_TEST(zero_bytes_are_not_null)
 {
-    void *all[] = {alloc(0),
-                   alloc_zero(0),
-                   alloc_array(0, 8),
-                   alloc_array(8, 0),
-                   alloc_resize(NULL, 0, 1),
+    void *all[] = {alloc(0),           alloc_zero(0), alloc_array(0, 8), alloc_array(8, 0), alloc_resize(NULL, 0, 1),
                    alloc_copy(NULL, 0)};
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
         ck_assert_ptr_nonnull(all[i]);
@@ -91,6 +87,6 @@ END_TEST
 
 Suite *suite_alloc(void)
 {
-    return UNIT_SUITE("alloc", 20, zero_bytes_are_not_null, alloc_zero_clears_memory,
-                      resize_keeps_content, strings_are_copied, impossible_sizes_abort);
+    return UNIT_SUITE("alloc", 20, zero_bytes_are_not_null, alloc_zero_clears_memory, resize_keeps_content,
+                      strings_are_copied, impossible_sizes_abort);
 }

@@ -116,12 +116,9 @@ START_TEST(varints_are_leb128)
     const uint8_t too_long[] = {255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1};
     const uint8_t too_large[] = {255, 255, 255, 255, 255, 255, 255, 255, 255, 2};
     const uint8_t cut[] = {0x80, 0x80}, padded[] = {0x85, 0}, padded_more[] = {0xac, 0x82, 0x80, 0};
-    const struct bytes bad[] = {bytes_of(too_long, sizeof(too_long)),
-                                bytes_of(too_large, sizeof(too_large)),
-                                bytes_of(cut, sizeof(cut)),
-                                bytes_of(padded, sizeof(padded)),
-                                bytes_of(padded_more, sizeof(padded_more)),
-                                BYTES_NONE};
+    const struct bytes bad[] = {
+        bytes_of(too_long, sizeof(too_long)), bytes_of(too_large, sizeof(too_large)),     bytes_of(cut, sizeof(cut)),
+        bytes_of(padded, sizeof(padded)),     bytes_of(padded_more, sizeof(padded_more)), BYTES_NONE};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct reader reader = reader_of(bad[i]);
         ck_assert_uint_eq(reader_varint(&reader), 0);
@@ -256,7 +253,6 @@ END_TEST
 
 Suite *suite_buf(void)
 {
-    return UNIT_SUITE("buf", 60, append_clear_and_take, empty_appends, printf_appends, byte_orders,
-                      varints_are_leb128, round_trip_and_every_cut, too_long_block_fails,
-                      misuse_aborts);
+    return UNIT_SUITE("buf", 60, append_clear_and_take, empty_appends, printf_appends, byte_orders, varints_are_leb128,
+                      round_trip_and_every_cut, too_long_block_fails, misuse_aborts);
 }

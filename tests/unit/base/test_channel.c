@@ -60,8 +60,7 @@ START_TEST(ids_that_clients_remove_from_a_path_are_refused)
 {
     struct why why = {OK, ""};
     ck_assert_int_eq(channel_check(named("."), &why), ERR_BAD_CHANNEL);
-    ck_assert_str_eq(why.text,
-                     "'channel_id' must not be '.' or '..': clients remove these from a path");
+    ck_assert_str_eq(why.text, "'channel_id' must not be '.' or '..': clients remove these from a path");
     ck_assert_int_eq(channel_check(named(".."), NULL), ERR_BAD_CHANNEL);
     ck_assert_int_eq(channel_check(named("..."), NULL), OK);
     ck_assert_int_eq(channel_check(named(".a"), NULL), OK);
@@ -82,6 +81,5 @@ END_TEST
 Suite *suite_channel(void)
 {
     return UNIT_SUITE("channel", 10, slot_is_crc32_of_the_id, names_are_checked,
-                      ids_that_clients_remove_from_a_path_are_refused,
-                      equal_if_type_and_id_are_equal);
+                      ids_that_clients_remove_from_a_path_are_refused, equal_if_type_and_id_are_equal);
 }

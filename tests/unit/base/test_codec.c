@@ -158,8 +158,7 @@ END_TEST
 
 START_TEST(overlapping_ranges_are_refused)
 {
-    static const struct range overlapping[] = {{1, 5}, {5, 6}},
-                              behind_all[] = {{1, UINT64_MAX}, {0, 0}};
+    static const struct range overlapping[] = {{1, 5}, {5, 6}}, behind_all[] = {{1, UINT64_MAX}, {0, 0}};
     struct record record = sample;
     record.ranges_count = 2;
     ck_assert(is_accepted(record));
@@ -172,7 +171,6 @@ END_TEST
 
 Suite *suite_codec(void)
 {
-    return UNIT_SUITE("codec", 10, every_field_is_read_as_written,
-                      values_above_their_limit_are_refused, malformed_values_are_refused,
-                      overlapping_ranges_are_refused);
+    return UNIT_SUITE("codec", 10, every_field_is_read_as_written, values_above_their_limit_are_refused,
+                      malformed_values_are_refused, overlapping_ranges_are_refused);
 }

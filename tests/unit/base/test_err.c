@@ -58,6 +58,6 @@ END_TEST
 
 Suite *suite_err(void)
 {
-    return UNIT_SUITE("err", 10, every_error_has_slug_and_sentence, every_slug_is_found,
-                      kinds_of_errors, invalid_codes_abort);
+    return UNIT_SUITE("err", 10, every_error_has_slug_and_sentence, every_slug_is_found, kinds_of_errors,
+                      invalid_codes_abort);
 }

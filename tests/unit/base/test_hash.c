@@ -54,8 +54,7 @@ START_TEST(sums_carry_and_borrow)
 {
     struct hash128 sum = hash128_add((struct hash128){UINT64_MAX, 4}, (struct hash128){1, 0});
     ck_assert(hash128_is_equal(sum, (struct hash128){0, 5}));
-    ck_assert(hash128_is_equal(hash128_sub(sum, (struct hash128){1, 0}),
-                               (struct hash128){UINT64_MAX, 4}));
+    ck_assert(hash128_is_equal(hash128_sub(sum, (struct hash128){1, 0}), (struct hash128){UINT64_MAX, 4}));
     struct hash128 wrapped = hash128_sub((struct hash128){0, 0}, (struct hash128){1, 0});
     ck_assert(hash128_is_equal(wrapped, (struct hash128){UINT64_MAX, UINT64_MAX}));
     char text[HASH128_HEX_SIZE];
@@ -66,6 +65,6 @@ END_TEST
 
 Suite *suite_hash(void)
 {
-    return UNIT_SUITE("hash", 10, is_xxh3, hash_depends_on_key_and_every_bit,
-                      sums_do_not_depend_on_order, sums_carry_and_borrow);
+    return UNIT_SUITE("hash", 10, is_xxh3, hash_depends_on_key_and_every_bit, sums_do_not_depend_on_order,
+                      sums_carry_and_borrow);
 }

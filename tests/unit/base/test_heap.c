@@ -15,8 +15,7 @@ static struct heap_node *soonest(struct heap_node *nodes)
         struct heap_node *node = &nodes[i];
         if (node->place == 0)
             continue;
-        if (best == NULL || node->key < best->key ||
-            (node->key == best->key && node->order < best->order))
+        if (best == NULL || node->key < best->key || (node->key == best->key && node->order < best->order))
             best = node;
     }
     return best;
@@ -113,6 +112,6 @@ END_TEST
 
 Suite *suite_heap(void)
 {
-    return UNIT_SUITE("heap", 60, peek_returns_the_earliest, equal_keys_keep_their_order,
-                      sorts_all_keys, pushing_twice_aborts);
+    return UNIT_SUITE("heap", 60, peek_returns_the_earliest, equal_keys_keep_their_order, sorts_all_keys,
+                      pushing_twice_aborts);
 }

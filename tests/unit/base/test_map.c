@@ -20,16 +20,14 @@ struct model {
 static size_t model_find(const struct model *model, struct bytes key)
 {
     size_t at = 0;
-    while (at < model->count &&
-           !bytes_is_equal(bytes_of(model->rows[at].key, model->rows[at].len), key))
+    while (at < model->count && !bytes_is_equal(bytes_of(model->rows[at].key, model->rows[at].len), key))
         at++;
     return at;
 }
 
 static void model_remove(struct model *model, size_t at)
 {
-    memmove(&model->rows[at], &model->rows[at + 1],
-            (model->count - at - 1) * sizeof(model->rows[0]));
+    memmove(&model->rows[at], &model->rows[at + 1], (model->count - at - 1) * sizeof(model->rows[0]));
     model->count--;
 }
 
@@ -135,6 +133,6 @@ END_TEST
 
 Suite *suite_map(void)
 {
-    return UNIT_SUITE("map", 60, behaves_like_the_model, removed_entries_are_reused,
-                      finds_many_keys, copies_keys_and_frees_values, null_value_aborts);
+    return UNIT_SUITE("map", 60, behaves_like_the_model, removed_entries_are_reused, finds_many_keys,
+                      copies_keys_and_frees_values, null_value_aborts);
 }

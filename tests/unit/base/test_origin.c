@@ -108,6 +108,6 @@ END_TEST
 
 Suite *suite_origin(void)
 {
-    return UNIT_SUITE("origin", 10, valid_traceparents, invalid_traceparents,
-                      every_byte_of_a_traceparent_is_checked, valid_and_invalid_ids);
+    return UNIT_SUITE("origin", 10, valid_traceparents, invalid_traceparents, every_byte_of_a_traceparent_is_checked,
+                      valid_and_invalid_ids);
 }

@@ -104,6 +104,5 @@ END_TEST
 
 Suite *suite_ranges(void)
 {
-    return UNIT_SUITE("ranges", 60, behaves_like_a_bitmap, neighbours_are_merged,
-                      smallest_and_largest_numbers);
+    return UNIT_SUITE("ranges", 60, behaves_like_a_bitmap, neighbours_are_merged, smallest_and_largest_numbers);
 }

@@ -64,8 +64,7 @@ START_TEST(faults_are_found_at_every_position)
     ck_assert(utf8_is_valid(BYTES_NONE));
     ck_assert(!utf8_has_control(BYTES_NONE));
     ck_assert(!utf8_has_control(bytes_of_string("a\nb\xff")));
-    const char *const bad[] = {"\xc3\x28",     "\xe2\x82",         "\xe2\x28\xa1",
-                               "\xf0\x28\x8c", "\xf8\x88\x80\x80", "\xfe"};
+    const char *const bad[] = {"\xc3\x28", "\xe2\x82", "\xe2\x28\xa1", "\xf0\x28\x8c", "\xf8\x88\x80\x80", "\xfe"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert(!utf8_is_valid(bytes_of_string(bad[i])));
 }
@@ -73,6 +72,5 @@ END_TEST
 
 Suite *suite_utf8(void)
 {
-    return UNIT_SUITE("utf8", 60, every_code_point_in_every_length,
-                      faults_are_found_at_every_position);
+    return UNIT_SUITE("utf8", 60, every_code_point_in_every_length, faults_are_found_at_every_position);
 }

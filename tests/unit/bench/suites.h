@@ -10,5 +10,6 @@ Suite *suite_journal(void);
 Suite *suite_options(void);
 Suite *suite_verify(void);
 Suite *suite_load(void);
+Suite *suite_chat(void);
 
 #endif

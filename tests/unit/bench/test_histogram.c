@@ -53,9 +53,8 @@ START_TEST(test_large_values_are_close)
     for (size_t i = 0; i < sizeof(percents) / sizeof(percents[0]); i++) {
         uint64_t exact = values[(size_t)(percents[i] / 100 * COUNT + 0.5) - 1];
         uint64_t got = histogram_percentile(h, percents[i]);
-        ck_assert_msg(got >= exact && (double)got <= (double)exact * 1.001 + 1,
-                      "p%g is %llu, not %llu", percents[i], (unsigned long long)got,
-                      (unsigned long long)exact);
+        ck_assert_msg(got >= exact && (double)got <= (double)exact * 1.001 + 1, "p%g is %llu, not %llu", percents[i],
+                      (unsigned long long)got, (unsigned long long)exact);
     }
     ck_assert_uint_eq(histogram_percentile(h, 100), values[COUNT - 1]);
     free(values);
@@ -99,6 +98,6 @@ END_TEST
 
 Suite *suite_histogram(void)
 {
-    return UNIT_SUITE("histogram", 10, test_empty, test_small_values_are_exact,
-                      test_large_values_are_close, test_merge, test_extremes_fit);
+    return UNIT_SUITE("histogram", 10, test_empty, test_small_values_are_exact, test_large_values_are_close, test_merge,
+                      test_extremes_fit);
 }

@@ -60,11 +60,10 @@ END_TEST
 START_TEST(test_damaged_files_are_refused)
 {
     static const char good[] = "lethe-bench-journal 1 run=r1 prefix=p size=64 channels=3 type=2\n";
-    static const char *const rows[][2] = {
-        {"", "not a journal"},     {"hello\n", "not a journal"},
-        {"A 0 1 2", "line 2"},     {"A 0 1 2 3 4\n", "line 2"},
-        {"X 0 1 2 3\n", "line 2"}, {"A 0 1 2 3\nA 3 1 2 3\n", "line 3"},
-        {"\n", "line 2"}};
+    static const char *const rows[][2] = {{"", "not a journal"},     {"hello\n", "not a journal"},
+                                          {"A 0 1 2", "line 2"},     {"A 0 1 2 3 4\n", "line 2"},
+                                          {"X 0 1 2 3\n", "line 2"}, {"A 0 1 2 3\nA 3 1 2 3\n", "line 3"},
+                                          {"\n", "line 2"}};
     char *dir = unit_temp_dir();
     char path[600], text[1000];
     snprintf(path, sizeof(path), "%s/j", dir);
@@ -98,11 +97,9 @@ START_TEST(test_payloads_are_identified)
         ck_assert_uint_eq(number, 1234567);
         ck_assert(!journal_parse_payload("r1234abce", buf_bytes(&one), &client, &number));
     }
-    static const char *const strange[] = {"",      "r1",     "r1 ",     "r1 5",
-                                          "r1 5 ", "r1 5 6", "r1 x 6 ", "r15 6 7 "};
+    static const char *const strange[] = {"", "r1", "r1 ", "r1 5", "r1 5 ", "r1 5 6", "r1 x 6 ", "r15 6 7 "};
     for (size_t i = 0; i < sizeof(strange) / sizeof(strange[0]); i++)
-        ck_assert_msg(!journal_parse_payload("r1", bytes_of_string(strange[i]), &client, &number),
-                      "%s", strange[i]);
+        ck_assert_msg(!journal_parse_payload("r1", bytes_of_string(strange[i]), &client, &number), "%s", strange[i]);
     buf_done(&one);
     buf_done(&two);
 }

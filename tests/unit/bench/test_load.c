@@ -74,12 +74,10 @@ static void on_event(const struct journal_event *event, void *arg)
 }
 
 /* Runs the load, and returns the journal and the counts. */
-static struct fates *run(struct script *script, struct bench_options *options,
-                         struct load_counts *counts)
+static struct fates *run(struct script *script, struct bench_options *options, struct load_counts *counts)
 {
     static const volatile int never = 0;
-    struct journal_head head = {
-        .run = "r1", .prefix = "p-", .size = 64, .channels = 4, .channel_type = 2};
+    struct journal_head head = {.run = "r1", .prefix = "p-", .size = 64, .channels = 4, .channel_type = 2};
     struct journal *journal = NULL;
     struct load load;
     struct why why = {0};
@@ -91,7 +89,7 @@ static struct fates *run(struct script *script, struct bench_options *options,
     options->timeout_ms = 2000;
     options->channels = 4;
     options->size = 64;
-    ck_assert_int_eq(client_list_add(&options->targets, unit_server_url(server), NULL), OK);
+    ck_assert_int_eq(flag_list_add(&options->targets, unit_server_url(server), NULL), OK);
     ck_assert_int_eq(journal_create(NULL, &head, &journal, NULL), OK);
     enum err err = load_init(&load, options, &head, journal, last_seqs, false, &why);
     if (err == OK)
@@ -103,7 +101,7 @@ static struct fates *run(struct script *script, struct bench_options *options,
     ck_assert_int_eq(journal_close(journal, NULL), OK);
     ck_assert_int_eq(journal_read(NULL, journal, &head, on_event, fates, NULL), OK);
     journal_free(journal);
-    client_list_done(&options->targets);
+    flag_list_done(&options->targets);
     free(numbers);
     return fates;
 }
@@ -112,8 +110,7 @@ START_TEST(test_counted_run)
 {
     struct script *script = calloc(1, sizeof(*script));
     struct load_counts *counts = calloc(1, sizeof(*counts));
-    struct bench_options options = {
-        .workload = BENCH_SINGLE, .clients = 5, .threads = 2, .count = 500};
+    struct bench_options options = {.workload = BENCH_SINGLE, .clients = 5, .threads = 2, .count = 500};
     struct fates *fates = run(script, &options, counts);
     ck_assert_uint_eq(fates->acknowledged, 500);
     ck_assert_uint_eq(fates->unknown + fates->refused, 0);
@@ -130,8 +127,7 @@ START_TEST(test_batches_with_refusals)
 {
     struct script *script = calloc(1, sizeof(*script));
     struct load_counts *counts = calloc(1, sizeof(*counts));
-    struct bench_options options = {
-        .workload = BENCH_BATCH, .clients = 3, .threads = 1, .count = 30, .batch = 10};
+    struct bench_options options = {.workload = BENCH_BATCH, .clients = 3, .threads = 1, .count = 30, .batch = 10};
     script->refuse_every = 10;
     struct fates *fates = run(script, &options, counts);
     ck_assert_uint_eq(fates->acknowledged, 270);
@@ -178,12 +174,8 @@ START_TEST(test_patience_bounds_the_wait)
 {
     struct script *script = calloc(1, sizeof(*script));
     struct load_counts *counts = calloc(1, sizeof(*counts));
-    struct bench_options options = {.workload = BENCH_SINGLE,
-                                    .clients = 1,
-                                    .threads = 1,
-                                    .duration_ms = 1000,
-                                    .rate = 1000,
-                                    .patience_ms = 50};
+    struct bench_options options = {
+        .workload = BENCH_SINGLE, .clients = 1, .threads = 1, .duration_ms = 1000, .rate = 1000, .patience_ms = 50};
     script->slow_us = 10000;
     struct fates *fates = run(script, &options, counts);
     ck_assert_uint_ge(counts->requests, 10);
@@ -201,8 +193,7 @@ START_TEST(test_server_that_hangs_up)
 {
     struct script *script = calloc(1, sizeof(*script));
     struct load_counts *counts = calloc(1, sizeof(*counts));
-    struct bench_options options = {
-        .workload = BENCH_RAW, .clients = 4, .threads = 1, .count = 100};
+    struct bench_options options = {.workload = BENCH_RAW, .clients = 4, .threads = 1, .count = 100};
     script->hang_up_every = 25;
     struct fates *fates = run(script, &options, counts);
     ck_assert_uint_eq(fates->acknowledged, 96);
@@ -212,8 +203,8 @@ START_TEST(test_server_that_hangs_up)
 
     /* Numbered messages are sent again until their outcome is known. */
     *script = (struct script){.hang_up_every = 25};
-    options = (struct bench_options){
-        .workload = BENCH_RAW, .clients = 4, .threads = 1, .count = 100, .has_numbers = true};
+    options =
+        (struct bench_options){.workload = BENCH_RAW, .clients = 4, .threads = 1, .count = 100, .has_numbers = true};
     fates = run(script, &options, counts);
     ck_assert_uint_eq(fates->acknowledged, 100);
     ck_assert_uint_eq(fates->unknown, 0);
@@ -248,7 +239,7 @@ START_TEST(test_greedy_clients_ask_again_and_again)
     struct load load;
     struct greedy *greedy = NULL;
     script->hang_up_every = 1;
-    ck_assert_int_eq(client_list_add(&options.targets, unit_server_url(server), NULL), OK);
+    ck_assert_int_eq(flag_list_add(&options.targets, unit_server_url(server), NULL), OK);
     ck_assert_int_eq(load_init(&load, &options, &head, NULL, NULL, false, NULL), OK);
     ck_assert_int_eq(greedy_start(&load, GREEDY_SEQS, &greedy, NULL), OK);
     for (int i = 0; i < 2000 && unit_server_requests(server) < 50; i++)
@@ -256,7 +247,7 @@ START_TEST(test_greedy_clients_ask_again_and_again)
     ck_assert_uint_ge(greedy_stop(greedy), 34); /* 16 may be open */
     load_done(&load);
     unit_server_stop(server);
-    client_list_done(&options.targets);
+    flag_list_done(&options.targets);
     free(script);
 }
 END_TEST

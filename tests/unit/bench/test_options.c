@@ -7,8 +7,7 @@
 
 #define WORDS(...) ((char *[]){(char *)"lethe-bench", __VA_ARGS__, NULL})
 
-static enum err parse(struct bench_options *options, char **argv, enum bench_command *command,
-                      struct why *why)
+static enum err parse(struct bench_options *options, char **argv, enum bench_command *command, struct why *why)
 {
     int argc = 0;
     while (argv[argc] != NULL)
@@ -23,8 +22,8 @@ START_TEST(test_values)
     enum bench_command command;
     struct why why = {0};
     enum err err = parse(&options,
-                         WORDS("batch", "-c", "16", "--batch=200", "-t", "a:1,b", "--duration",
-                               "500ms", "--skew", "1.1", "--encoding", "base64", "--threads", "64"),
+                         WORDS("batch", "-c", "16", "--batch=200", "-t", "a:1,b", "--duration", "500ms", "--skew",
+                               "1.1", "--encoding", "base64", "--threads", "64"),
                          &command, &why);
     ck_assert_msg(err == OK, "%s", why.text);
     ck_assert_int_eq(command, BENCH_RUN);
@@ -73,14 +72,18 @@ START_TEST(test_refusals)
                                           {"mixed", "--mix", "append=50", "add up to 100"},
                                           {"mixed", "--mix", "append=50,x=50", "unknown kind"},
                                           {"mixed", "--mix", "append", "KIND=PERCENT"},
+                                          {"single", "--uniform", NULL, "need the workload chat"},
+                                          {"chat", "--verify", NULL, "not supported for chat"},
+                                          {"chat", "--size", "64", "not supported for chat"},
+                                          {"chat", "--stored", "5", "needs the --prefix"},
+                                          {"chat", "--mix", "page=100", "needs --stored"},
                                           {"verify", NULL, NULL, "needs --journal"}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct bench_options options;
         enum bench_command command;
         struct why why = {0};
         enum err err =
-            parse(&options, WORDS((char *)rows[i][0], (char *)rows[i][1], (char *)rows[i][2]),
-                  &command, &why);
+            parse(&options, WORDS((char *)rows[i][0], (char *)rows[i][1], (char *)rows[i][2]), &command, &why);
         ck_assert_int_eq(err, ERR_BAD_PARAMETER);
         ck_assert_msg(strstr(why.text, rows[i][3]) != NULL, "%zu: %s", i, why.text);
         bench_options_done(&options);
@@ -103,8 +106,7 @@ START_TEST(test_help)
     struct buf out = BUF_INIT;
     bench_options_help(&out);
     for (int i = 0; i < BENCH_WORKLOADS; i++)
-        ck_assert_ptr_nonnull(
-            strstr(buf_string(&out), bench_workload_name((enum bench_workload)i)));
+        ck_assert_ptr_nonnull(strstr(buf_string(&out), bench_workload_name((enum bench_workload)i)));
     ck_assert_ptr_nonnull(strstr(buf_string(&out), "--verify-local"));
     buf_done(&out);
 }
@@ -112,6 +114,5 @@ END_TEST
 
 Suite *suite_options(void)
 {
-    return UNIT_SUITE("options", 10, test_values, test_reads_and_deletes_preload, test_refusals,
-                      test_mix, test_help);
+    return UNIT_SUITE("options", 10, test_values, test_reads_and_deletes_preload, test_refusals, test_mix, test_help);
 }

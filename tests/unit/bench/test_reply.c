@@ -12,8 +12,7 @@ static enum reply_state parse(const char *text, struct reply *ret)
 START_TEST(test_length)
 {
     struct reply reply;
-    const char *text =
-        "HTTP/1.1 201 Created\r\nLethe-Node: 1\r\ncontent-LENGTH: 5\r\n\r\nhellomore";
+    const char *text = "HTTP/1.1 201 Created\r\nLethe-Node: 1\r\ncontent-LENGTH: 5\r\n\r\nhellomore";
     ck_assert_int_eq(parse(text, &reply), REPLY_COMPLETE);
     ck_assert_int_eq(reply.status, 201);
     ck_assert_uint_eq(reply.body.len, 5);
@@ -45,8 +44,7 @@ START_TEST(test_every_prefix_needs_more)
     for (size_t i = 0; i < 2; i++) {
         struct reply reply;
         for (size_t len = 0; len < strlen(texts[i]); len++)
-            ck_assert_int_eq(reply_parse(bytes_of(texts[i], len), &scratch, &reply),
-                             REPLY_NEEDS_MORE);
+            ck_assert_int_eq(reply_parse(bytes_of(texts[i], len), &scratch, &reply), REPLY_NEEDS_MORE);
         ck_assert_int_eq(reply_parse(bytes_of_string(texts[i]), &scratch, &reply), REPLY_COMPLETE);
         ck_assert_uint_eq(reply.body.len, 3);
     }
@@ -60,18 +58,17 @@ START_TEST(test_broken)
     ck_assert_int_eq(parse("SMTP ready, hello there\r\n\r\n", &reply), REPLY_BROKEN);
     ck_assert_int_eq(parse("HTTP/1.1 2x0 OK\r\n\r\n", &reply), REPLY_BROKEN);
     ck_assert_int_eq(parse("HTTP/1.1 200 OK\r\nServer: x\r\n\r\n", &reply), REPLY_BROKEN);
-    ck_assert_int_eq(parse("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", &reply),
-                     REPLY_BROKEN);
+    ck_assert_int_eq(parse("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", &reply), REPLY_BROKEN);
     ck_assert_int_eq(parse("HTTP/1.1 304 Not Modified\r\n\r\n", &reply), REPLY_COMPLETE);
 }
 END_TEST
 
 START_TEST(test_items)
 {
-    struct bytes text = bytes_of_string(
-        "{\"results\":[{\"status\":201,\"message_seq\":42,\"x\":{\"status\":9,\"message_seq\":9}},"
-        "{\"status\":422,\"detail\":\"a } and a \\\" and \\\\\"},"
-        "{\"message_seq\":43,\"duplicate\":true,\"status\":200}],\"ok\":2,\"failed\":1}");
+    struct bytes text =
+        bytes_of_string("{\"results\":[{\"status\":201,\"message_seq\":42,\"x\":{\"status\":9,\"message_seq\":9}},"
+                        "{\"status\":422,\"detail\":\"a } and a \\\" and \\\\\"},"
+                        "{\"message_seq\":43,\"duplicate\":true,\"status\":200}],\"ok\":2,\"failed\":1}");
     size_t at = reply_items_start(text);
     struct reply_item item;
     ck_assert(reply_next_item(text, &at, &item));
@@ -107,6 +104,6 @@ END_TEST
 
 Suite *suite_reply(void)
 {
-    return UNIT_SUITE("reply", 10, test_length, test_chunks, test_every_prefix_needs_more,
-                      test_broken, test_items, test_lines);
+    return UNIT_SUITE("reply", 10, test_length, test_chunks, test_every_prefix_needs_more, test_broken, test_items,
+                      test_lines);
 }

@@ -30,48 +30,38 @@ static const char *show(const char *request, void *arg)
     buf_append_string(&body, "{\"messages\":[");
     for (size_t i = 0; i < shown->count; i++) {
         struct buf payload = BUF_INIT;
-        journal_payload(head.run, shown->messages[i].client, shown->messages[i].number, head.size,
-                        &payload);
+        journal_payload(head.run, shown->messages[i].client, shown->messages[i].number, head.size, &payload);
         if (shown->has_other_payload)
             payload.data[payload.len - 1] = '!';
-        buf_printf(
-            &body, "%s{\"message_seq\":%llu,\"payload_encoding\":\"utf8\",\"payload\":\"%s\"}",
-            i > 0 ? "," : "", (unsigned long long)shown->messages[i].seq, buf_string(&payload));
+        buf_printf(&body, "%s{\"message_seq\":%llu,\"payload_encoding\":\"utf8\",\"payload\":\"%s\"}", i > 0 ? "," : "",
+                   (unsigned long long)shown->messages[i].seq, buf_string(&payload));
         buf_done(&payload);
     }
     buf_append_string(&body, "],\"deleted\":[");
     if (shown->deleted_start != 0)
-        buf_printf(&body, "{\"start_seq\":%llu,\"end_seq\":%llu}",
-                   (unsigned long long)shown->deleted_start,
+        buf_printf(&body, "{\"start_seq\":%llu,\"end_seq\":%llu}", (unsigned long long)shown->deleted_start,
                    (unsigned long long)shown->deleted_end);
     buf_printf(&body, "],\"last_seq\":%llu,\"more\":false}", (unsigned long long)shown->last_seq);
-    snprintf(shown->reply, sizeof(shown->reply), "HTTP/1.1 200 OK\r\nContent-Length: %zu\r\n\r\n%s",
-             body.len, buf_string(&body));
+    snprintf(shown->reply, sizeof(shown->reply), "HTTP/1.1 200 OK\r\nContent-Length: %zu\r\n\r\n%s", body.len,
+             buf_string(&body));
     buf_done(&body);
     return shown->reply;
 }
 
 static const struct journal_event sent[] = {
-    {.kind = 'A', .client = 1, .number = 0, .seq = 1},
-    {.kind = 'A', .client = 1, .number = 1, .seq = 2},
-    {.kind = 'A', .client = 2, .number = 0, .seq = 3},
-    {.kind = 'R', .client = 2, .number = 1},
-    {.kind = 'U', .client = 2, .number = 2},
-    {.kind = 'D', .number = 2, .seq = 2},
+    {.kind = 'A', .client = 1, .number = 0, .seq = 1}, {.kind = 'A', .client = 1, .number = 1, .seq = 2},
+    {.kind = 'A', .client = 2, .number = 0, .seq = 3}, {.kind = 'R', .client = 2, .number = 1},
+    {.kind = 'U', .client = 2, .number = 2},           {.kind = 'D', .number = 2, .seq = 2},
 };
 
 /* Correct data: 1 and 3 exist, 2 is deleted, 4 had an unknown outcome. */
 static struct shown truth(void)
 {
-    return (struct shown){.messages = {{1, 0, 1}, {3, 0, 2}, {4, 2, 2}},
-                          .count = 3,
-                          .deleted_start = 2,
-                          .deleted_end = 2,
-                          .last_seq = 4};
+    return (struct shown){
+        .messages = {{1, 0, 1}, {3, 0, 2}, {4, 2, 2}}, .count = 3, .deleted_start = 2, .deleted_end = 2, .last_seq = 4};
 }
 
-static struct verify_result verify(struct shown *shown, const struct journal_event *more,
-                                   bool strict)
+static struct verify_result verify(struct shown *shown, const struct journal_event *more, bool strict)
 {
     struct journal *journal = NULL;
     struct buf lines = BUF_INIT;
@@ -80,7 +70,7 @@ static struct verify_result verify(struct shown *shown, const struct journal_eve
     struct unit_server *server = unit_server_start(show, shown);
     ck_assert_ptr_nonnull(freopen("/dev/null", "w", stderr)); /* hides the printed errors */
     struct bench_options options = {.is_quiet = true};
-    ck_assert_int_eq(client_list_add(&options.targets, unit_server_url(server), NULL), OK);
+    ck_assert_int_eq(flag_list_add(&options.targets, unit_server_url(server), NULL), OK);
     ck_assert_int_eq(journal_create(NULL, &head, &journal, NULL), OK);
     for (size_t i = 0; i < sizeof(sent) / sizeof(sent[0]); i++)
         journal_print(&lines, &sent[i]);
@@ -91,7 +81,7 @@ static struct verify_result verify(struct shown *shown, const struct journal_eve
     enum err err = verify_run(&options, NULL, journal, strict, false, &result, &why);
     ck_assert_msg(err == OK, "%s", why.text);
     journal_free(journal);
-    client_list_done(&options.targets);
+    flag_list_done(&options.targets);
     buf_done(&lines);
     unit_server_stop(server);
     return result;
@@ -214,8 +204,7 @@ END_TEST
 
 Suite *suite_verify(void)
 {
-    return UNIT_SUITE("verify", 20, test_correct_data, test_lost, test_deleted_is_shown,
-                      test_stored_twice, test_refused_is_stored, test_changed_payload,
-                      test_swapped_messages, test_silent_hole, test_disorder_and_one_seq_for_two,
-                      test_unrecorded_only_when_strict);
+    return UNIT_SUITE("verify", 20, test_correct_data, test_lost, test_deleted_is_shown, test_stored_twice,
+                      test_refused_is_stored, test_changed_payload, test_swapped_messages, test_silent_hole,
+                      test_disorder_and_one_seq_for_two, test_unrecorded_only_when_strict);
 }

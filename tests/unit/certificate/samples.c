@@ -6,12 +6,18 @@
 
 #include "unit.h"
 
+/* printf '%s\n' 00112233445566778899aabbccddeeff from_uid=ann channel_prefix=room- | sha256sum */
+#define NAMES_HASH "ce4d44d0ded31e91d1fe079ef4912c9a82794a9d1c81d3edce181a978cde6f22"
+
 void sample_init(struct sample *sample)
 {
-    *sample = (struct sample){.folder = unit_temp_dir(),
-                              .ranges = {{1, 100}, {205, 205}},
-                              .removed = {9},
-                              .backups = {{1, "b-1", 1760000000000}, {2, "b-2", 0}}};
+    static const uint64_t nodes[SAMPLE_MEMBERS] = {1, 2, 3};
+    *sample =
+        (struct sample){.folder = unit_temp_dir(),
+                        .ranges = {{1, 100}, {205, 205}},
+                        .slots = {{{.slot = 12, .replicas = {3, {1, 2, 3}}, .first_index = 17, .end_index = 345}}},
+                        .removed = {9},
+                        .backups = {{"b-1", 1760000000000}, {"b-2", 0}}};
     sample->record = (struct msg_delete_record){.slot = 12,
                                                 .log_index = 345,
                                                 .deleted_at_ms = 1750000000123,
@@ -20,41 +26,55 @@ void sample_init(struct sample *sample)
                                                 .ranges_count = 2,
                                                 .deleted_count = 100,
                                                 .already_deleted = 1,
-                                                .operator_name = bytes_of_string("anna"),
-                                                .reason = bytes_of_string("GDPR request 17"),
-                                                .request_id = bytes_of_string("r-1")};
+                                                .origin.first_index = 17,
+                                                .origin.operator_name = bytes_of_string("anna"),
+                                                .origin.reason = bytes_of_string("GDPR request 17"),
+                                                .origin.request_id = bytes_of_string("r-1")};
     for (uint64_t i = 0; i < SAMPLE_MEMBERS; i++) {
         char path[4096];
         snprintf(path, sizeof(path), "%s/key-%d", sample->folder, (int)i);
         ck_assert_int_eq(certificate_key_open(path, &sample->keys[i], NULL), OK);
-        sample->parts[i].statement =
-            (struct certificate_statement){.cluster = "0123456789abcdef",
-                                           .node = i + 1,
-                                           .incarnation = 0xfedcba9876543210u + i,
-                                           .build = "0.1.0",
-                                           .purged_ms = 1750000060000 + i,
-                                           .record = &sample->record};
+        sample->parts[i].statement = (struct certificate_statement){.cluster = "0123456789abcdef",
+                                                                    .node = i + 1,
+                                                                    .incarnation = 0xfedcba9876543210u + i,
+                                                                    .build = "0.1.0",
+                                                                    .purged_ms = 1750000060000 + i,
+                                                                    .record = &sample->record,
+                                                                    .slots = sample->slots[0],
+                                                                    .slots_count = 1,
+                                                                    .removed = sample->removed,
+                                                                    .removed_count = 1};
+        sample->lists[i] =
+            (struct certificate_list){.node = i + 1,
+                                      .listed_ms = 1750000099999,
+                                      .question_hash = bytes_of(sample->question_hash, sizeof(sample->question_hash)),
+                                      .nodes = nodes,
+                                      .nodes_count = SAMPLE_MEMBERS,
+                                      .backups = &sample->backups[i % 2],
+                                      .backups_count = i < 2};
     }
     sample->certificate = (struct certificate){.parts = sample->parts,
                                                .parts_count = SAMPLE_MEMBERS,
-                                               .removed = sample->removed,
-                                               .removed_count = 1,
-                                               .backups = sample->backups,
-                                               .backups_count = 2,
-                                               .issuer = 1,
-                                               .issued_ms = 1750000099999};
+                                               .lists = sample->lists,
+                                               .lists_count = SAMPLE_MEMBERS,
+                                               .issuer = 1};
 }
 
 void sample_be_job(struct sample *sample)
 {
     static const struct certificate_slot slots[] = {
-        {0, 2, 3, 2500, 345}, {1, 2, 0, 0, 0}, {2, 2, 1, 14, 889}};
+        {0, {2, {1, 2}}, 3, 2500, 345, 17, 346, 1750000000100, 1750000003000},
+        {1, {2, {1, 3}}, 0, 0, 0, 5, 6, 1750000000098, 1750000003001},
+        {2, {2, {2, 3}}, 1, 14, 889, 700, 890, 1750000000099, 1750000003002}};
     static const int held[SAMPLE_MEMBERS][SAMPLE_SLOTS] = {{0, 1}, {0, 2}, {1, 2}};
     sample->job = (struct certificate_job){.id = bytes_of_string("user-0123456789abcdef"),
-                                           .operator_name = sample->record.operator_name,
-                                           .reason = sample->record.reason,
-                                           .channel_types = 1,
-                                           .channel_prefix = bytes_of_string("room-"),
+                                           .origin.operator_name = sample->record.origin.operator_name,
+                                           .origin.reason = sample->record.origin.reason,
+                                           .selection.withheld = SELECTION_FROM_UID,
+                                           .selection.names_hash = bytes_of_string(NAMES_HASH),
+                                           .selection.channel_types = 1,
+                                           .selection.forget_channels = true,
+                                           .selection.channel_prefix = bytes_of_string("room-"),
                                            .slots_count = ARRAY_LEN(slots)};
     for (uint32_t i = 0; i < SAMPLE_MEMBERS; i++) {
         struct certificate_statement *statement = &sample->parts[i].statement;
@@ -64,8 +84,6 @@ void sample_be_job(struct sample *sample)
         statement->job = &sample->job;
         statement->slots = sample->slots[i];
         statement->slots_count = SAMPLE_SLOTS;
-        statement->began_ms = 1750000000100 - i;
-        statement->ended_ms = 1750000003000 + i;
     }
 }
 
@@ -76,6 +94,18 @@ void sample_done(struct sample *sample)
     free(sample->folder);
 }
 
+void sample_hash_question(struct sample *sample)
+{
+    struct buf question = BUF_INIT;
+    struct arena arena;
+    arena_init(&arena);
+    certificate_append_question(&sample->certificate, &question);
+    memcpy(sample->question_hash, certificate_hash_question(buf_bytes(&question), &arena).data,
+           CERTIFICATE_HASH_DIGITS);
+    arena_done(&arena);
+    buf_done(&question);
+}
+
 void sample_sign(struct sample *sample)
 {
     for (int i = 0; i < SAMPLE_MEMBERS; i++) {
@@ -83,6 +113,9 @@ void sample_sign(struct sample *sample)
         certificate_key_public(sample->keys[i], part->public_key);
         certificate_sign(sample->keys[i], &part->statement, part->signature);
     }
+    sample_hash_question(sample);
+    for (int i = 0; i < SAMPLE_MEMBERS; i++)
+        certificate_sign_list(sample->keys[i], &sample->lists[i]);
 }
 
 void sample_write(struct sample *sample, struct buf *out)

@@ -18,6 +18,8 @@ struct sample {
     struct certificate_part parts[SAMPLE_MEMBERS];
     uint64_t removed[1];
     struct certificate_backup backups[2];
+    struct certificate_list lists[SAMPLE_MEMBERS];
+    char question_hash[CERTIFICATE_HASH_DIGITS];
     struct certificate certificate;
 };
 
@@ -25,7 +27,9 @@ void sample_init(struct sample *sample);
 /* Makes it the certificate of a job that deleted a user's messages. Each slot has two replicas. */
 void sample_be_job(struct sample *sample);
 void sample_done(struct sample *sample);
-/* Signs the statements of all members. */
+/* Sets question_hash from the parts of the certificate. */
+void sample_hash_question(struct sample *sample);
+/* Signs the statements and the lists of all members. */
 void sample_sign(struct sample *sample);
 /* Signs all, and replaces the content of out with the document. */
 void sample_write(struct sample *sample, struct buf *out);

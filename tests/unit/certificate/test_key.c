@@ -35,12 +35,11 @@ END_TEST
 
 START_TEST(other_files_are_not_keys)
 {
-    static const char *const texts[] = {
-        "", "something else\n",
-        /* an X25519 key, which cannot sign */
-        "-----BEGIN PRIVATE KEY-----\n"
-        "MC4CAQAwBQYDK2VuBCIEIMDkGyy2tGjz0ZJPoaGqIQJTqrzd6YQIJFTp5Yp8aGlQ\n"
-        "-----END PRIVATE KEY-----\n"};
+    static const char *const texts[] = {"", "something else\n",
+                                        /* an X25519 key, which cannot sign */
+                                        "-----BEGIN PRIVATE KEY-----\n"
+                                        "MC4CAQAwBQYDK2VuBCIEIMDkGyy2tGjz0ZJPoaGqIQJTqrzd6YQIJFTp5Yp8aGlQ\n"
+                                        "-----END PRIVATE KEY-----\n"};
     char path[4096];
     in_temp_dir(path, "key.pem");
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
@@ -73,6 +72,5 @@ END_TEST
 
 Suite *suite_key(void)
 {
-    return UNIT_SUITE("key", 10, a_key_is_made_once, other_files_are_not_keys,
-                      public_keys_have_one_text);
+    return UNIT_SUITE("key", 10, a_key_is_made_once, other_files_are_not_keys, public_keys_have_one_text);
 }

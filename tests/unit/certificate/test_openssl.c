@@ -28,8 +28,7 @@ static int run(const char *folder, const struct buf *document, const char *subje
     snprintf(path, sizeof(path), "%s/certificate.json", folder);
     ck_assert_int_eq(file_write_atomic(path, buf_bytes(document), 0600, NULL), OK);
     ck_assert_int_eq(setenv("COMMANDS", commands, 1), 0);
-    buf_printf(&command, "sh -c \"$COMMANDS\" sh '%s' %s >'%s/output' 2>&1", folder, subject,
-               folder);
+    buf_printf(&command, "sh -c \"$COMMANDS\" sh '%s' %s >'%s/output' 2>&1", folder, subject, folder);
     int ret = system(buf_string(&command));
     buf_done(&command);
     return ret;
@@ -44,12 +43,11 @@ START_TEST(openssl_accepts_all_signatures)
             buf_put_u8(&text, (uint8_t)(0xc0 | c >> 6));
         buf_put_u8(&text, (uint8_t)(c < 0x80 ? c : (0x80 | (c & 0x3f))));
     }
-    buf_append_string(&text,
-                      "\u2028\u2029\u65e5\u672c\uffff\U0001f600\U0010ffff \\u0041 </script>");
+    buf_append_string(&text, "\u2028\u2029\u65e5\u672c\uffff\U0001f600\U0010ffff \\u0041 </script>");
     struct sample sample;
     struct buf document = BUF_INIT;
     sample_init(&sample);
-    sample.record.reason = sample.record.channel.id = buf_bytes(&text);
+    sample.record.origin.reason = sample.record.channel.id = buf_bytes(&text);
     sample.record.deleted_count = 9007199254740991; /* larger numbers are rounded by jq */
     sample_write(&sample, &document);
     ck_assert_int_eq(run(sample.folder, &document, "delete"), 0);
@@ -79,6 +77,5 @@ END_TEST
 
 Suite *suite_openssl(void)
 {
-    return UNIT_SUITE("openssl", 30, openssl_accepts_all_signatures,
-                      openssl_refuses_a_changed_text);
+    return UNIT_SUITE("openssl", 30, openssl_accepts_all_signatures, openssl_refuses_a_changed_text);
 }

@@ -24,6 +24,7 @@ START_TEST(a_written_certificate_can_be_read)
     struct certificate found;
     struct why why = {.text = ""};
     sample_init(&sample);
+    sample.parts[2].statement.is_bound = true;
     sample_write(&sample, &document);
     arena_init(&arena);
     enum err err = certificate_verify(buf_bytes(&document), &arena, &found, &why);
@@ -34,12 +35,14 @@ START_TEST(a_written_certificate_can_be_read)
     ck_assert_uint_eq(statement->node, 3);
     ck_assert_uint_eq(statement->incarnation, 0xfedcba9876543212u);
     ck_assert_uint_eq(statement->purged_ms, 1750000060002);
+    ck_assert(statement->is_bound && !found.parts[1].statement.is_bound);
     ck_assert_uint_eq(statement->record->ranges_count, 2);
     ck_assert_uint_eq(statement->record->ranges[1].start, 205);
-    ck_assert(bytes_is_equal(statement->record->reason, sample.record.reason));
-    ck_assert_uint_eq(found.removed[0], 9);
-    ck_assert_str_eq(found.backups[1].id, "b-2");
-    ck_assert_uint_eq(found.backups[1].expires_ms, 0);
+    ck_assert(bytes_is_equal(statement->record->origin.reason, sample.record.origin.reason));
+    ck_assert_uint_eq(statement->removed[0], 9);
+    ck_assert_uint_eq(certificate_count_signers(&found), 3);
+    ck_assert_str_eq(found.lists[1].backups[0].id, "b-2");
+    ck_assert_uint_eq(found.lists[1].backups[0].expires_ms, 0);
     arena_done(&arena);
     buf_done(&document);
     sample_done(&sample);
@@ -62,8 +65,9 @@ START_TEST(a_written_certificate_of_a_job_can_be_read)
     const struct certificate_statement *statement = &found.parts[1].statement;
     ck_assert_ptr_null(statement->record);
     ck_assert(bytes_is_equal(statement->job->id, sample.job.id));
-    ck_assert_uint_eq(statement->job->before_ms, 0);
-    ck_assert_uint_eq(statement->job->channel_types, 1);
+    ck_assert_uint_eq(statement->job->selection.before_ms, 0);
+    ck_assert_uint_eq(statement->job->selection.channel_types, 1);
+    ck_assert(statement->job->selection.forget_channels);
     ck_assert_uint_eq(statement->slots_count, 2);
     ck_assert_uint_eq(statement->slots[1].last_index, 889);
     struct certificate_total total = certificate_sum(&found);
@@ -121,9 +125,7 @@ static size_t line_start(const struct buf *document, size_t line)
 {
     size_t at = 0;
     for (; line > 0; line--)
-        at = (size_t)((const uint8_t *)memchr(document->data + at, '\n', document->len - at) -
-                      document->data) +
-             1;
+        at = (size_t)((const uint8_t *)memchr(document->data + at, '\n', document->len - at) - document->data) + 1;
     return at;
 }
 
@@ -147,8 +149,7 @@ static void change_lines(struct rng *rng, struct buf *document, const struct buf
     size_t other_start = line_start(other, from), other_end = line_start(other, to);
     if (rng_below(rng, 4) == 0)
         other_end = other_start;
-    replace(document, start, end - start,
-            bytes_of(other->data + other_start, other_end - other_start));
+    replace(document, start, end - start, bytes_of(other->data + other_start, other_end - other_start));
 }
 
 /* Changes `first`, and mixes it with `second`. */
@@ -170,8 +171,7 @@ static void try_changes(const struct buf *first, const struct buf *second)
             bytes_is_equal(buf_bytes(&changed), buf_bytes(second)))
             continue;
         tried++;
-        ck_assert_msg(verify(&changed, NULL) == ERR_BAD_FORMAT, "accepted:\n%s",
-                      buf_string(&changed));
+        ck_assert_msg(verify(&changed, NULL) == ERR_BAD_FORMAT, "accepted:\n%s", buf_string(&changed));
     }
     buf_done(&changed);
 }
@@ -182,8 +182,8 @@ START_TEST(no_changed_certificate_is_accepted)
     struct buf first = BUF_INIT, second = BUF_INIT;
     sample_init(&sample);
     sample_write(&sample, &first);
-    sample.record.log_index++;
-    sample.record.reason = bytes_of_string("another reason");
+    sample.slots[0][0].end_index = ++sample.record.log_index;
+    sample.record.origin.reason = bytes_of_string("another reason");
     sample.parts[1].statement.purged_ms++;
     sample_write(&sample, &second);
     ck_assert_uint_eq(count_lines(&first), count_lines(&second));
@@ -248,6 +248,126 @@ START_TEST(an_issuer_cannot_change_what_members_signed)
 }
 END_TEST
 
+static void expect_refusal(struct sample *sample, const char *error)
+{
+    struct buf document = BUF_INIT;
+    struct why why = {.text = ""};
+    certificate_write(&sample->certificate, sample->keys[2], &document);
+    ck_assert_int_eq(verify(&document, &why), ERR_BAD_FORMAT);
+    ck_assert_str_eq(why.text, error);
+    buf_done(&document);
+}
+
+/* The insider has the last key, and the true statements of nodes 1 and 2. Node 3 has not purged the delete. */
+START_TEST(an_insider_cannot_hide_a_node)
+{
+    struct sample sample;
+    sample_init(&sample);
+    sample_sign(&sample);
+    sample.certificate.parts_count = 2;
+    expect_refusal(&sample, "statements about slot 12 are missing: 2 of its 3 replicas have one");
+
+    sample.certificate.parts_count = 3;
+    sample.parts[2].statement.node = 4;
+    sample_sign(&sample);
+    expect_refusal(&sample, "node 4 has no replica of slot 12");
+
+    sample.parts[2].statement.slots = &(struct certificate_slot){.slot = 12, .replicas = {3, {1, 2, 4}}};
+    sample_sign(&sample);
+    expect_refusal(&sample, "node 4 and another one state different things about slot 12");
+
+    for (int i = 0; i < SAMPLE_MEMBERS; i++)
+        sample.parts[i].statement.removed_count = 0;
+    expect_refusal(&sample, "the signature of node 1 is not valid");
+    sample_done(&sample);
+}
+END_TEST
+
+/* The insider has the last key, and a true certificate. */
+START_TEST(an_insider_cannot_hide_a_backup)
+{
+    struct sample sample;
+    sample_init(&sample);
+    sample_sign(&sample);
+    struct certificate_list true_list = sample.lists[0], *own = &sample.lists[2];
+    sample.lists[0].backups_count = 0;
+    expect_refusal(&sample, "node 1 has not signed this list of its backups");
+    certificate_sign_list(sample.keys[2], &sample.lists[0]);
+    expect_refusal(&sample, "the list of the backups of node 1 is missing");
+
+    /* Node 1 has truly answered another question. */
+    sample.lists[0].question_hash = bytes_of_string("00");
+    certificate_sign_list(sample.keys[0], &sample.lists[0]);
+    expect_refusal(&sample, "node 1 has listed its backups for another certificate");
+    sample.lists[0] = true_list;
+
+    own->nodes = &own->node;
+    own->nodes_count = sample.certificate.lists_count = 1;
+    certificate_sign_list(sample.keys[2], own);
+    sample.certificate.lists = own;
+    expect_refusal(&sample, "the list of the backups of node 1 is missing");
+
+    /* Node 4 has backups, but no replica. */
+    static const uint64_t nodes[] = {1, 2, 3, 4};
+    for (uint32_t i = 0; i < SAMPLE_MEMBERS; i++) {
+        sample.lists[i].nodes = nodes;
+        sample.lists[i].nodes_count = &sample.lists[i] == own ? 3 : 4;
+    }
+    sample.certificate.lists = sample.lists;
+    sample.certificate.lists_count = SAMPLE_MEMBERS;
+    sample_sign(&sample);
+    expect_refusal(&sample, "the lists of backups are not of the nodes that node 1 names");
+    sample_done(&sample);
+}
+END_TEST
+
+/* They decide which backups are listed, and the times in `total`. */
+START_TEST(an_insider_cannot_change_when_a_job_ran)
+{
+    struct sample sample;
+    sample_init(&sample);
+    struct certificate_slot *own = &sample.slots[2][1];
+    uint64_t *numbers[] = {&own->first_index, &own->end_index, &own->began_ms, &own->ended_ms};
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
+        sample_be_job(&sample);
+        ++*numbers[i];
+        sample_sign(&sample);
+        expect_refusal(&sample, "node 3 and another one state different things about slot 2");
+    }
+    sample_done(&sample);
+}
+END_TEST
+
+START_TEST(a_question_has_the_span_of_each_slot)
+{
+    struct sample sample;
+    struct buf question = BUF_INIT;
+    struct certificate_span spans[4];
+    sample_init(&sample);
+    sample_be_job(&sample);
+    certificate_append_question(&sample.certificate, &question);
+    ck_assert(certificate_read_question(buf_bytes(&question), 4, spans));
+    ck_assert(spans[2].first_index == 700 && spans[2].end_index == 890 && spans[3].end_index == 0);
+    ck_assert(!certificate_read_question(buf_bytes(&question), 2, spans));
+    ck_assert(!certificate_read_question(bytes_of(question.data, question.len - 1), 4, spans));
+    buf_done(&question);
+    sample_done(&sample);
+}
+END_TEST
+
+START_TEST(a_key_that_nodes_share_counts_once)
+{
+    struct sample sample;
+    sample_init(&sample);
+    sample_be_job(&sample);
+    sample_sign(&sample);
+    ck_assert_uint_eq(certificate_count_signers(&sample.certificate), 2);
+    certificate_key_public(sample.keys[1], sample.parts[2].public_key);
+    ck_assert_uint_eq(certificate_count_signers(&sample.certificate), 1);
+    sample_done(&sample);
+}
+END_TEST
+
 /* All signatures are valid, but a statement is missing or contradicts another one. */
 START_TEST(the_certificate_of_a_job_has_every_replica_of_every_slot)
 {
@@ -258,18 +378,17 @@ START_TEST(the_certificate_of_a_job_has_every_replica_of_every_slot)
         const char *error;
         uint32_t parts, slots; /* that the certificate has; slots of node 3 */
         uint32_t slots_of_cluster;
-        int64_t messages, slot, replicas; /* added to the second slot of node 3 */
-    } rows[] = {
-        {"", 3, 2, 3, 0, 0, 0},
-        {"statements about slot 1 are missing: 1 of its 2 replicas have one", 2, 2, 3, 0, 0, 0},
-        {"statements about slot 2 are missing: 1 of its 2 replicas have one", 3, 1, 3, 0, 0, 0},
-        {"statements about slot 3 are missing: 0 of its 1 replicas have one", 3, 2, 4, 0, 0, 0},
-        {"the slots of node 2 are not in ascending order", 3, 2, 2, 0, 0, 0},
-        {"a cluster cannot have 0 slots", 3, 2, 0, 0, 0, 0},
-        {"a cluster cannot have 4097 slots", 3, 2, 4097, 0, 0, 0},
-        {"node 3 and another one state different things about slot 2", 3, 2, 3, 1, 0, 0},
-        {"node 3 and another one state different things about slot 2", 3, 2, 3, 0, 0, 1},
-        {"the slots of node 3 are not in ascending order", 3, 2, 3, 0, -1, 0}};
+        int64_t messages, slot, replicas; /* changes of the second slot of node 3 */
+    } rows[] = {{"", 3, 2, 3, 0, 0, 0},
+                {"statements about slot 1 are missing: 1 of its 2 replicas have one", 2, 2, 3, 0, 0, 0},
+                {"statements about slot 2 are missing: 1 of its 2 replicas have one", 3, 1, 3, 0, 0, 0},
+                {"statements about slot 3 are missing: 0 of its 1 replicas have one", 3, 2, 4, 0, 0, 0},
+                {"the slots of node 2 are not in ascending order", 3, 2, 2, 0, 0, 0},
+                {"a cluster cannot have 0 slots", 3, 2, 0, 0, 0, 0},
+                {"a cluster cannot have 4097 slots", 3, 2, 4097, 0, 0, 0},
+                {"node 3 and another one state different things about slot 2", 3, 2, 3, 1, 0, 0},
+                {"node 3 and another one state different things about slot 2", 3, 2, 3, 0, 0, 1},
+                {"the slots of node 3 are not in ascending order", 3, 2, 3, 0, -1, 0}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct buf document = BUF_INIT;
         struct why why = {.text = ""};
@@ -280,7 +399,7 @@ START_TEST(the_certificate_of_a_job_has_every_replica_of_every_slot)
         struct certificate_slot *slot = &sample.slots[2][1];
         slot->messages += (uint64_t)rows[i].messages;
         slot->slot += (uint32_t)rows[i].slot;
-        slot->replicas += (uint32_t)rows[i].replicas;
+        slot->replicas.nodes[0] -= (uint32_t)rows[i].replicas;
         sample_write(&sample, &document);
         ck_assert_int_eq(verify(&document, &why), rows[i].error[0] == 0 ? OK : ERR_BAD_FORMAT);
         ck_assert_str_eq(why.text, rows[i].error);
@@ -341,22 +460,43 @@ START_TEST(the_largest_job_fits)
     struct why why = {.text = ""};
     struct certificate_slot *slots = calloc(SLOTS_MAX, sizeof(*slots));
     struct certificate_part parts[7];
+    struct certificate_list lists[7];
+    uint64_t nodes[7];
     sample_init(&sample);
     sample_be_job(&sample);
     sample.job.slots_count = SLOTS_MAX;
+    struct certificate_replicas replicas = {.count = 0};
+    for (uint32_t i = 0; i < ARRAY_LEN(parts); i++)
+        certificate_add_replica(&replicas, 65000 + i);
     for (uint32_t i = 0; i < SLOTS_MAX; i++)
-        slots[i] = (struct certificate_slot){i, ARRAY_LEN(parts), 1000000,
-                                             9007199254740991 / SLOTS_MAX, 9007199254740991};
+        slots[i] = (struct certificate_slot){i,
+                                             replicas,
+                                             1000000,
+                                             9007199254740991 / SLOTS_MAX,
+                                             9007199254740991,
+                                             9007199254740991,
+                                             9007199254740991,
+                                             1750000000100,
+                                             1750000003000};
     for (uint32_t i = 0; i < ARRAY_LEN(parts); i++) {
         parts[i] = sample.parts[0];
-        parts[i].statement.node = i + 1;
+        parts[i].statement.node = nodes[i] = 65000 + i;
         parts[i].statement.slots = slots;
         parts[i].statement.slots_count = SLOTS_MAX;
         certificate_key_public(sample.keys[0], parts[i].public_key);
         certificate_sign(sample.keys[0], &parts[i].statement, parts[i].signature);
     }
     sample.certificate.parts = parts;
-    sample.certificate.parts_count = ARRAY_LEN(parts);
+    sample.certificate.parts_count = sample.certificate.lists_count = ARRAY_LEN(parts);
+    sample.certificate.lists = lists;
+    sample_hash_question(&sample);
+    for (uint32_t i = 0; i < ARRAY_LEN(lists); i++) {
+        lists[i] = sample.lists[0];
+        lists[i].node = nodes[i];
+        lists[i].nodes = nodes;
+        lists[i].nodes_count = ARRAY_LEN(nodes);
+        certificate_sign_list(sample.keys[0], &lists[i]);
+    }
     certificate_write(&sample.certificate, sample.keys[0], &document);
     ck_assert_msg(verify(&document, &why) == OK, "%s", why.text);
     free(slots);
@@ -365,12 +505,62 @@ START_TEST(the_largest_job_fits)
 }
 END_TEST
 
+/* Returns the consumers of a certificate that the insider issues, as "name:state " for each. */
+static const char *issued_consumers(struct sample *sample, struct arena *arena)
+{
+    struct buf document = BUF_INIT, text = BUF_INIT;
+    struct certificate read;
+    sample_sign(sample);
+    certificate_write(&sample->certificate, sample->keys[2], &document);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), arena, &read, NULL), OK);
+    ck_assert_ptr_nonnull(strstr(buf_string(&document), "the consumer's own statement"));
+    struct certificate_consumers sum = certificate_sum_consumers(&read, arena);
+    for (uint32_t i = 0; i < sum.count; i++)
+        buf_printf(&text, "%.*s:%s ", (int)sum.items[i].name.len, (const char *)sum.items[i].name.data,
+                   certificate_is_confirmed(&sum, i) ? "confirmed" : "pending");
+    const char *ret = arena_string(arena, buf_bytes(&text));
+    buf_done(&document);
+    buf_done(&text);
+    return ret;
+}
+
+/* The insider has the last key. */
+START_TEST(an_insider_cannot_confirm_for_a_consumer)
+{
+    struct sample sample;
+    struct arena arena;
+    struct certificate_consumers truth = {.sources = 1}, lie = {.sources = 1}, none = {.sources = 1};
+    arena_init(&arena);
+    sample_init(&sample);
+    certificate_add_consumer(&truth, bytes_of_string("search"), false, &arena);
+    certificate_add_consumer(&truth, bytes_of_string("archive"), true, &arena);
+    certificate_add_consumer(&lie, bytes_of_string("search"), true, &arena);
+    certificate_add_consumer(&lie, bytes_of_string("archive"), true, &arena);
+    certificate_add_consumer(&lie, bytes_of_string("made-up"), true, &arena);
+    for (int i = 0; i < SAMPLE_MEMBERS; i++)
+        sample.parts[i].statement.consumers = truth;
+    ck_assert_str_eq(issued_consumers(&sample, &arena), "archive:confirmed search:pending ");
+    sample.parts[2].statement.consumers = none;
+    ck_assert_str_eq(issued_consumers(&sample, &arena), "archive:pending search:pending ");
+    sample.parts[2].statement.consumers = lie;
+    ck_assert_str_eq(issued_consumers(&sample, &arena), "archive:confirmed made-up:pending search:pending ");
+
+    sample.parts[0].statement.consumers = lie;
+    expect_refusal(&sample, "the signature of node 1 is not valid");
+    sample.parts[0].statement.consumers = none;
+    expect_refusal(&sample, "the signature of node 1 is not valid");
+    sample_done(&sample);
+    arena_done(&arena);
+}
+END_TEST
+
 Suite *suite_verify(void)
 {
-    return UNIT_SUITE(
-        "verify", 60, a_written_certificate_can_be_read, a_written_certificate_of_a_job_can_be_read,
-        no_changed_certificate_is_accepted, no_changed_certificate_of_a_job_is_accepted,
-        an_issuer_cannot_change_what_members_signed,
-        the_certificate_of_a_job_has_every_replica_of_every_slot, errors_say_what_is_wrong,
-        the_largest_delete_fits, the_largest_job_fits);
+    return UNIT_SUITE("verify", 60, a_written_certificate_can_be_read, a_written_certificate_of_a_job_can_be_read,
+                      no_changed_certificate_is_accepted, no_changed_certificate_of_a_job_is_accepted,
+                      an_issuer_cannot_change_what_members_signed, an_insider_cannot_hide_a_node,
+                      an_insider_cannot_hide_a_backup, an_insider_cannot_confirm_for_a_consumer,
+                      an_insider_cannot_change_when_a_job_ran, a_question_has_the_span_of_each_slot,
+                      a_key_that_nodes_share_counts_once, the_certificate_of_a_job_has_every_replica_of_every_slot,
+                      errors_say_what_is_wrong, the_largest_delete_fits, the_largest_job_fits);
 }

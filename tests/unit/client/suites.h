@@ -5,7 +5,6 @@
 #include "unit.h"
 
 Suite *suite_client(void);
-Suite *suite_flags(void);
 Suite *suite_json(void);
 Suite *suite_table(void);
 Suite *suite_url(void);

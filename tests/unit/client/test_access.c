@@ -10,19 +10,18 @@
 static const char *chosen(const char *server, const char *token)
 {
     static char text[300];
-    struct client_list servers = {.count = 0};
+    struct flag_list servers = {.count = 0};
     struct client_access access = {.token = token};
     struct why why = {0};
     if (server != NULL)
-        ck_assert_int_eq(client_list_add(&servers, server, NULL), OK);
+        ck_assert_int_eq(flag_list_add(&servers, server, NULL), OK);
     if (client_access_init(&access, &servers, &why) != OK)
         snprintf(text, sizeof(text), "%s", why.text);
     else
         snprintf(text, sizeof(text), "%s %s %s", access.servers.items[access.servers.count - 1],
-                 access.token != NULL ? access.token : "-",
-                 access.ca_file != NULL ? access.ca_file : "-");
+                 access.token != NULL ? access.token : "-", access.ca_file != NULL ? access.ca_file : "-");
     client_access_done(&access);
-    client_list_done(&servers);
+    flag_list_done(&servers);
     return text;
 }
 

@@ -8,8 +8,7 @@
 #include <string.h>
 
 #define OK_REPLY "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
-#define BUSY_REPLY                                                                                 \
-    "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 3\r\nContent-Length: 4\r\n\r\nbusy"
+#define BUSY_REPLY "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 3\r\nContent-Length: 4\r\n\r\nbusy"
 #define UNREACHABLE "http://127.0.0.1:1"
 
 static char last_request[4096];
@@ -46,10 +45,8 @@ static const char *answer_once(const char *request, void *arg)
 static struct client *client_of(const char *first, const char *second)
 {
     const char *servers[] = {first, second};
-    const struct client_options options = {.servers = servers,
-                                           .servers_count = second != NULL ? 2 : 1,
-                                           .timeout_ms = 3000,
-                                           .token = "secret"};
+    const struct client_options options = {
+        .servers = servers, .servers_count = second != NULL ? 2 : 1, .timeout_ms = 3000, .token = "secret"};
     return client_new(&options);
 }
 
@@ -60,7 +57,7 @@ static struct client_request post(bool may_repeat)
     return (struct client_request){.method = CLIENT_POST,
                                    .path = "/v1/channels/2/a%2Fb/messages?x=1",
                                    .content_type = "application/json",
-                                   .body = bytes_of_string("{\"payload\":\"aGk=\"}"),
+                                   .body = bytes_of_string("{\"payload\":\"hi\"}"),
                                    .may_repeat = may_repeat};
 }
 
@@ -75,11 +72,11 @@ START_TEST(test_request_and_reply)
     ck_assert_int_eq(reply.status, 200);
     ck_assert_str_eq(buf_string(&reply.body), "ok");
     ck_assert_ptr_nonnull(strstr(last_request, "POST /v1/channels/2/a%2Fb/messages?x=1 HTTP/1.1"));
-    ck_assert_ptr_nonnull(strstr(last_request, "Content-Length: 18\r\n"));
+    ck_assert_ptr_nonnull(strstr(last_request, "Content-Length: 16\r\n"));
     ck_assert_ptr_nonnull(strstr(last_request, "Content-Type: application/json\r\n"));
     ck_assert_ptr_nonnull(strstr(last_request, "Authorization: Bearer secret\r\n"));
     ck_assert_ptr_null(strstr(last_request, "Expect"));
-    ck_assert_ptr_nonnull(strstr(last_request, "{\"payload\":\"aGk=\"}"));
+    ck_assert_ptr_nonnull(strstr(last_request, "{\"payload\":\"hi\"}"));
     ck_assert_int_eq(client_call(client, &get, &reply, NULL), OK);
     ck_assert_ptr_nonnull(strstr(last_request, "GET /x HTTP/1.1"));
     ck_assert_ptr_null(strstr(last_request, "Content-Length"));
@@ -176,8 +173,7 @@ START_TEST(test_faults_of_all_servers)
     struct unit_server *rude = unit_server_start(hang_up, NULL);
     struct client_reply reply;
     client_reply_init(&reply);
-    const char *const orders[][2] = {{unit_server_url(busy), UNREACHABLE},
-                                     {UNREACHABLE, unit_server_url(busy)}};
+    const char *const orders[][2] = {{unit_server_url(busy), UNREACHABLE}, {UNREACHABLE, unit_server_url(busy)}};
     for (size_t i = 0; i < 2; i++) {
         const struct client_request request = post(false);
         struct client *client = client_of(orders[i][0], orders[i][1]);
@@ -246,8 +242,7 @@ END_TEST
 
 Suite *suite_client(void)
 {
-    return UNIT_SUITE("client", 20, test_request_and_reply, test_dots_stay_in_the_path,
-                      test_long_path, test_unreachable_server, test_next_server,
-                      test_faults_of_all_servers, test_unknown_outcome,
+    return UNIT_SUITE("client", 20, test_request_and_reply, test_dots_stay_in_the_path, test_long_path,
+                      test_unreachable_server, test_next_server, test_faults_of_all_servers, test_unknown_outcome,
                       test_append_is_not_repeated_on_a_dead_connection);
 }

@@ -17,12 +17,10 @@ START_TEST(test_reading)
     ck_assert_str_eq(client_json_text(root, "a", "?"), "?");
     ck_assert(client_json_bool(root, "d", false));
     ck_assert(client_json_bool(root, "a", true));
-    ck_assert_double_eq(client_json_real(root, "e", 7), 0.25);
-    ck_assert_double_eq(client_json_real(root, "b", 7), 7);
     const struct jvalue *list = client_json_find(root, "c");
     size_t count = 0;
     JSON_EACH (item, list)
-        count += client_json_u64_of(item, 7);
+        count += client_json_u64(item, "n", 7);
     ck_assert_uint_eq(count, 21);
     ck_assert_uint_eq(client_json_count(list), 3);
     ck_assert_ptr_null(client_json_find(NULL, "a"));

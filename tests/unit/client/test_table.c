@@ -91,6 +91,6 @@ END_TEST
 
 Suite *suite_table(void)
 {
-    return UNIT_SUITE("table", 10, test_columns_align, test_wide_characters,
-                      test_control_characters_are_replaced, test_numbers, test_progress);
+    return UNIT_SUITE("table", 10, test_columns_align, test_wide_characters, test_control_characters_are_replaced,
+                      test_numbers, test_progress);
 }

@@ -25,13 +25,11 @@ END_TEST
 
 START_TEST(test_bad_servers)
 {
-    static const char *const texts[] = {"",      ":7",   "a:",      "a:0",  "a:65536", "a:x",
-                                        "a b",   "a/b",  "http://", "[::1", "[::1]x",  "ftp://a",
-                                        "a:7:8", "[]:1", "a@b",     "a:7?x"};
+    static const char *const texts[] = {"",        ":7",   "a:",     "a:0",     "a:65536", "a:x",  "a b", "a/b",
+                                        "http://", "[::1", "[::1]x", "ftp://a", "a:7:8",   "[]:1", "a@b", "a:7?x"};
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct client_server server;
-        ck_assert_msg(client_url_parse_server(texts[i], &server, NULL) == ERR_BAD_PARAMETER, "'%s'",
-                      texts[i]);
+        ck_assert_msg(client_url_parse_server(texts[i], &server, NULL) == ERR_BAD_PARAMETER, "'%s'", texts[i]);
     }
 }
 END_TEST

@@ -39,8 +39,7 @@ static inline struct load load_with(const char *file, char *const *environment, 
         argv[argc++] = path;
         free(dir);
     }
-    ret.err = config_load(argc, argv, environment != NULL ? environment : none, &ret.config,
-                          &ret.action, &ret.why);
+    ret.err = config_load(argc, argv, environment != NULL ? environment : none, &ret.config, &ret.action, &ret.why);
     return ret;
 }
 

@@ -9,11 +9,11 @@ START_TEST(test_defaults)
     struct load load = load_with(NULL, NULL, NULL);
     ck_assert_int_eq(load.err, OK);
     ck_assert_int_eq(load.action, CONFIG_RUN);
-    ck_assert_uint_eq(load.config.node_id, 1);
-    ck_assert_str_eq(load.config.http_listen, "127.0.0.1:5001");
-    ck_assert_uint_eq(load.config.http_max_body_bytes, 8 * 1024 * 1024);
-    ck_assert_uint_eq(load.config.http_request_timeout_ms, 10000);
-    ck_assert_uint_eq(load.config.cluster_slot_count, 64);
+    ck_assert_uint_eq(load.config.id, 1);
+    ck_assert_str_eq(load.config.listen, "127.0.0.1:5001");
+    ck_assert_uint_eq(load.config.max_body_bytes, 8 * 1024 * 1024);
+    ck_assert_uint_eq(load.config.request_timeout_ms, 10000);
+    ck_assert_uint_eq(load.config.slot_count, 64);
     ck_assert(!load.config.auth_allow_insecure);
     ck_assert_uint_eq(load.config.members_count, 0);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++)
@@ -25,18 +25,17 @@ END_TEST
 START_TEST(test_precedence_of_sources)
 {
     const char *file = "node: {id: 2, data_dir: a}\nhttp:\n  listen: 127.0.0.1:1\n  threads: 3\n";
-    struct load load =
-        load_with(file, WORDS("LETHE_HTTP_LISTEN=127.0.0.1:2", "LETHE_NODE_DATA_DIR=b"),
-                  WORDS("--http-listen", "127.0.0.1:3", "--set", "log.level=debug"));
+    struct load load = load_with(file, WORDS("LETHE_HTTP_LISTEN=127.0.0.1:2", "LETHE_NODE_DATA_DIR=b"),
+                                 WORDS("--http-listen", "127.0.0.1:3", "--set", "log.level=debug"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
-    ck_assert_str_eq(load.config.http_listen, "127.0.0.1:3");
-    ck_assert_str_eq(load.config.node_data_dir, "b");
-    ck_assert_uint_eq(load.config.node_id, 2);
-    ck_assert_uint_eq(load.config.http_threads, 3);
+    ck_assert_str_eq(load.config.listen, "127.0.0.1:3");
+    ck_assert_str_eq(load.config.data_dir, "b");
+    ck_assert_uint_eq(load.config.id, 2);
+    ck_assert_uint_eq(load.config.threads, 3);
     ck_assert_str_eq(load.config.log_level, "debug");
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_http_listen], CONFIG_FLAG);
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_node_data_dir], CONFIG_ENV);
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_node_id], CONFIG_FILE);
+    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_listen], CONFIG_FLAG);
+    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_data_dir], CONFIG_ENV);
+    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_id], CONFIG_FILE);
     ck_assert_int_eq(load.config.sources[CONFIG_OPTION_log_format], CONFIG_DEFAULT);
     config_done(&load.config);
 }
@@ -46,13 +45,15 @@ START_TEST(test_flag_forms)
 {
     struct load load =
         load_with(NULL, NULL,
-                  WORDS("--data-dir=x", "--node-id", "7", "--auth-allow-insecure",
-                        "--http-listen=0.0.0.0:80", "--storage-block-cache-bytes=1GiB"));
+                  WORDS("--data-dir=x", "--node-id", "7", "--auth-allow-insecure", "--http-listen=0.0.0.0:80",
+                        "--storage-memory-bytes=1GiB", "--dedup-window-hours=2", "--storage-backup-expire-days=3"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
-    ck_assert_str_eq(load.config.node_data_dir, "x");
-    ck_assert_uint_eq(load.config.node_id, 7);
+    ck_assert_str_eq(load.config.data_dir, "x");
+    ck_assert_uint_eq(load.config.id, 7);
     ck_assert(load.config.auth_allow_insecure);
-    ck_assert_uint_eq(load.config.storage_block_cache_bytes, 1ull << 30);
+    ck_assert_uint_eq(load.config.memory_bytes, 1ull << 30);
+    ck_assert_uint_eq(load.config.dedup_window_ms, 2 * 3600000);
+    ck_assert_uint_eq(load.config.backup_expire_ms, 3 * 86400000);
     config_done(&load.config);
 }
 END_TEST
@@ -81,15 +82,14 @@ END_TEST
 
 START_TEST(test_bad_flags)
 {
-    expect_refusal(load_with(NULL, NULL, WORDS("--http-lisen", "x")),
-                   "did you mean '--http-listen'");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-lisen", "x")), "did you mean '--http-listen'");
     expect_refusal(load_with(NULL, NULL, WORDS("--node-id")), "needs a value");
     expect_refusal(load_with(NULL, NULL, WORDS("start")), "unexpected argument");
-    expect_refusal(load_with(NULL, NULL, WORDS("--help=yes")), "takes no value");
+    expect_refusal(load_with(NULL, NULL, WORDS("--help=yes")), "must be true or false");
+    expect_refusal(load_with(NULL, NULL, WORDS("--listen", "x")), "did you mean '--http-listen'");
     expect_refusal(load_with(NULL, NULL, WORDS("--set", "node.id")), "needs KEY=VALUE");
     expect_refusal(load_with(NULL, NULL, WORDS("--set", "node.ids=3")), "did you mean 'node.id'");
-    expect_refusal(load_with(NULL, NULL, WORDS("--set", "zzzzzzzz=3")),
-                   "unknown option 'zzzzzzzz'");
+    expect_refusal(load_with(NULL, NULL, WORDS("--set", "zzzzzzzz=3")), "unknown option 'zzzzzzzz'");
 }
 END_TEST
 
@@ -99,15 +99,14 @@ START_TEST(test_values_out_of_range)
                    "flag --node-id: 'node.id' must be from 1 to 65535, not 0");
     expect_refusal(load_with(NULL, NULL, WORDS("--node-id=65536")), "from 1 to 65535");
     expect_refusal(load_with(NULL, NULL, WORDS("--node-id=-1")), "must be a whole number");
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=99999999999999999999")),
-                   "must be a whole number");
+    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=99999999999999999999")), "must be a whole number");
     expect_refusal(load_with(NULL, NULL, WORDS("--node-id=")), "must be a whole number");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=1")), "from 1KiB to 8MiB");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=8MB")), "a size like 8MiB");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=10")), "a time like 250ms");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=2h")), "from 10ms to 1h");
-    expect_refusal(load_with(NULL, NULL, WORDS("--log-level=loud")),
-                   "one of error|warn|info|debug");
+    expect_refusal(load_with(NULL, NULL, WORDS("--dedup-window-hours=0")), "from 1 to 8760, not 0");
+    expect_refusal(load_with(NULL, NULL, WORDS("--log-level=loud")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--auth-allow-insecure=yes")), "true or false");
     expect_refusal(load_with(NULL, NULL, WORDS("--data-dir=")), "must have 1 to 4096 bytes, not 0");
@@ -117,10 +116,9 @@ END_TEST
 
 START_TEST(test_environment)
 {
-    struct load load =
-        load_with(NULL, WORDS("LETHE_CLUSTER_NODE_ID=9", "HOME=/", "LETHE_SERVER=x"), NULL);
+    struct load load = load_with(NULL, WORDS("LETHE_CLUSTER_NODE_ID=9", "HOME=/", "LETHE_SERVER=x"), NULL);
     ck_assert_int_eq(load.err, OK);
-    ck_assert_uint_eq(load.config.node_id, 9);
+    ck_assert_uint_eq(load.config.id, 9);
     ck_assert_uint_eq(load.config.warnings.count, 0);
     config_done(&load.config);
 
@@ -159,10 +157,10 @@ END_TEST
 
 START_TEST(test_printed_file_gives_the_same_values)
 {
-    struct load one = load_with(
-        NULL, NULL,
-        WORDS("--cluster-members=1@localhost:1, 2@b:2", "--cluster-id=c\"1\\", "--log-format=json",
-              "--http-request-timeout=1500ms", "--storage-memtable-bytes=5000000"));
+    struct load one =
+        load_with(NULL, NULL,
+                  WORDS("--cluster-members=1@localhost:1, 2@b:2", "--cluster-id=c\"1\\", "--log-format=json",
+                        "--http-request-timeout=1500ms", "--storage-memory-bytes=50000000"));
     ck_assert_msg(one.err == OK, "%s", one.why.text);
     struct buf text = BUF_INIT;
     config_print(&one.config, &text);
@@ -236,8 +234,8 @@ END_TEST
 
 Suite *suite_config(void)
 {
-    return UNIT_SUITE("config", 10, test_defaults, test_precedence_of_sources, test_flag_forms,
-                      test_actions, test_bad_flags, test_values_out_of_range, test_environment,
-                      test_value_from_file_of_environment, test_printed_file_gives_the_same_values,
-                      test_conf_file_is_up_to_date, test_help_names_every_flag);
+    return UNIT_SUITE("config", 10, test_defaults, test_precedence_of_sources, test_flag_forms, test_actions,
+                      test_bad_flags, test_values_out_of_range, test_environment, test_value_from_file_of_environment,
+                      test_printed_file_gives_the_same_values, test_conf_file_is_up_to_date,
+                      test_help_names_every_flag);
 }

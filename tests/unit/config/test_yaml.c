@@ -29,8 +29,7 @@ END_TEST
 
 START_TEST(test_lists)
 {
-    struct load load = load_with(
-        "cluster:\n  id: c\n  members:\n    - 1@localhost:1\n    - '2@b:2'\n", NULL, NULL);
+    struct load load = load_with("cluster:\n  id: c\n  members:\n    - 1@localhost:1\n    - '2@b:2'\n", NULL, NULL);
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_uint_eq(load.config.cluster_members.count, 2);
     ck_assert_str_eq(load.config.cluster_members.items[1], "2@b:2");
@@ -76,6 +75,5 @@ END_TEST
 
 Suite *suite_yaml(void)
 {
-    return UNIT_SUITE("yaml", 10, test_valid_forms, test_lists, test_errors_with_position,
-                      test_missing_file);
+    return UNIT_SUITE("yaml", 10, test_valid_forms, test_lists, test_errors_with_position, test_missing_file);
 }

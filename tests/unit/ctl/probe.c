@@ -42,8 +42,7 @@ static struct probe_row *find_row(struct probe *probe, const char *request)
 
 static const char *answer(const char *request, void *arg)
 {
-    static const struct probe_row none = {.body = "{\"code\":\"not_supported\",\"title\":\"no\"}",
-                                          .status = 501};
+    static const struct probe_row none = {.body = "{\"code\":\"not_supported\",\"title\":\"no\"}", .status = 501};
     struct serving *serving = arg;
     struct probe *probe = serving->probe;
     char body[12000];
@@ -58,8 +57,8 @@ static const char *answer(const char *request, void *arg)
     expand(found->body, serving->address, body, sizeof(body));
     snprintf(probe->text, sizeof(probe->text),
              "HTTP/1.1 %d X\r\n%sContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
-             found->status != 0 ? found->status : 200, found->headers != NULL ? found->headers : "",
-             strlen(body), body);
+             found->status != 0 ? found->status : 200, found->headers != NULL ? found->headers : "", strlen(body),
+             body);
     return probe->text;
 }
 

@@ -7,34 +7,29 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define PLACEMENT(done, settled)                                                                   \
-    "{\"revision\":2,\"replica_count\":3,\"done\":" done                                           \
-    ",\"slots\":{\"total\":4,\"settled\":" settled                                                 \
-    "},\"nodes\":[{\"id\":4,\"state\":\"active\",\"zone\":\"z\",\"slots_before\":0,"               \
+#define PLACEMENT(done, settled)                                                                                       \
+    "{\"revision\":2,\"replica_count\":3,\"done\":" done ",\"slots\":{\"total\":4,\"settled\":" settled                \
+    "},\"nodes\":[{\"id\":4,\"state\":\"active\",\"zone\":\"z\",\"slots_before\":0,"                                   \
     "\"slots_after\":3}],\"moves\":[{\"slot\":1,\"from\":[1,2,3],\"to\":[1,2,4]}]}"
-#define REFUSED                                                                                    \
-    {                                                                                              \
-        "", "{\"code\":\"conflict\",\"detail\":\"a change is under way\"}", 409                    \
-    }
+#define REFUSED {"", "{\"code\":\"conflict\",\"detail\":\"a change is under way\"}", 409}
 
 START_TEST(test_node_changes)
 {
     static const struct {
         const char *words[8], *line, *body;
-    } rows[] = {
-        {{"node", "add", "4@h:11110", "--zone", "z"},
-         "POST /v1/admin/nodes HTTP",
-         "{\"id\":4,\"address\":\"h:11110\",\"zone\":\"z\",\"dry_run\":false}"},
-        {{"node", "add", "4@[::1]:1", "--learner"},
-         "POST /v1/admin/nodes HTTP",
-         "{\"id\":4,\"address\":\"[::1]:1\",\"learner\":true,\"dry_run\":false}"},
-        {{"node", "replace", "3", "4@h:11110"},
-         "POST /v1/admin/nodes HTTP",
-         "{\"id\":4,\"address\":\"h:11110\",\"replaces\":3,\"dry_run\":false}"},
-        {{"node", "drain", "3"}, "POST /v1/admin/nodes/3:drain HTTP", "{\"dry_run\":false}"},
-        {{"node", "undrain", "3"}, "POST /v1/admin/nodes/3:undrain HTTP", "{\"dry_run\":false}"},
-        {{"node", "promote", "3"}, "POST /v1/admin/nodes/3:promote HTTP", "{\"dry_run\":false}"},
-        {{"node", "remove", "3"}, "DELETE /v1/admin/nodes/3 HTTP", ""}};
+    } rows[] = {{{"node", "add", "4@h:11110", "--zone", "z"},
+                 "POST /v1/admin/nodes HTTP",
+                 "{\"id\":4,\"address\":\"h:11110\",\"zone\":\"z\",\"dry_run\":false}"},
+                {{"node", "add", "4@[::1]:1", "--learner"},
+                 "POST /v1/admin/nodes HTTP",
+                 "{\"id\":4,\"address\":\"[::1]:1\",\"learner\":true,\"dry_run\":false}"},
+                {{"node", "replace", "3", "4@h:11110"},
+                 "POST /v1/admin/nodes HTTP",
+                 "{\"id\":4,\"address\":\"h:11110\",\"replaces\":3,\"dry_run\":false}"},
+                {{"node", "drain", "3"}, "POST /v1/admin/nodes/3:drain HTTP", "{\"dry_run\":false}"},
+                {{"node", "undrain", "3"}, "POST /v1/admin/nodes/3:undrain HTTP", "{\"dry_run\":false}"},
+                {{"node", "promote", "3"}, "POST /v1/admin/nodes/3:promote HTTP", "{\"dry_run\":false}"},
+                {{"node", "remove", "3"}, "DELETE /v1/admin/nodes/3 HTTP", ""}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         const char *words[10] = {NULL};
         size_t count = 0;
@@ -48,14 +43,13 @@ START_TEST(test_node_changes)
         ck_assert_msg(probe_run(&asked, words) == CTL_NOT_CONFIRMED, "%zu", i);
         ck_assert(probe_told(&asked, "   4  active  z                0      3"));
         ck_assert(probe_sent(&asked, "\"dry_run\":true}") || probe_sent(&asked, "?dry_run=true "));
-        ck_assert(!probe_sent(&asked, "\"dry_run\":false}") &&
-                  !probe_sent(&asked, "DELETE /v1/admin/nodes/3 HTTP"));
+        ck_assert(!probe_sent(&asked, "\"dry_run\":false}") && !probe_sent(&asked, "DELETE /v1/admin/nodes/3 HTTP"));
         words[count] = "--yes";
         struct probe done = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202},
                                       {"DELETE /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
         ck_assert_msg(probe_run(&done, words) == CTL_OK, "%zu: %s", i, done.err);
-        ck_assert_msg(probe_sent(&done, rows[i].line) && probe_sent(&done, rows[i].body),
-                      "%zu sent %s", i, done.requests);
+        ck_assert_msg(probe_sent(&done, rows[i].line) && probe_sent(&done, rows[i].body), "%zu sent %s", i,
+                      done.requests);
         ck_assert_str_eq(done.out, "done: 1 slots moved\n");
         words[count + 1] = "--no-wait";
         struct probe once = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202},
@@ -75,8 +69,7 @@ START_TEST(test_node_usage)
                                           "4@h:x", "4@h:65536", "0@h:1", "70000@h:1"};
     struct probe probe = {.rows = {REFUSED}};
     for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++)
-        ck_assert_msg(PROBE(&probe, "node", "add", members[i], "--yes") == CTL_USAGE, "%s",
-                      members[i]);
+        ck_assert_msg(PROBE(&probe, "node", "add", members[i], "--yes") == CTL_USAGE, "%s", members[i]);
     ck_assert_int_eq(PROBE(&probe, "node", "replace", "4", "4@h:1", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "node", "drain", "x", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "node"), CTL_USAGE);
@@ -87,25 +80,24 @@ END_TEST
 /* The job of a change is followed to its end, or until --wait. */
 START_TEST(test_node_job)
 {
-#define JOB(state, progress)                                                                       \
-    "{\"id\":\"members-5\",\"kind\":\"drain_node\",\"state\":\"" state "\",\"progress\":" progress \
+#define JOB(state, progress)                                                                                           \
+    "{\"id\":\"members-5\",\"kind\":\"drain_node\",\"state\":\"" state "\",\"progress\":" progress                     \
     ",\"eta_ms\":61000,\"started_at\":1000,\"ended_at\":13500}"
-    struct probe probe = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0,
-                                    "Location: /v1/jobs/members-5\r\n"},
-                                   {"GET /v1/jobs/members-5", JOB("running", "0.25"), 200, 1},
-                                   {"GET /v1/jobs/members-5", JOB("done", "1")}}};
+    struct probe probe = {
+        .rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0, "Location: /v1/jobs/members-5\r\n"},
+                 {"GET /v1/jobs/members-5", JOB("running", "0.25"), 200, 1},
+                 {"GET /v1/jobs/members-5", JOB("done", "1")}}};
     ck_assert_int_eq(PROBE(&probe, "node", "drain", "3", "--yes"), CTL_OK);
-    ck_assert_msg(probe_told(&probe, "drain_node members-5: running 25 %, 1 m 1 s left"), "%s",
-                  probe.err);
+    ck_assert_msg(probe_told(&probe, "drain_node members-5: running 25 %, 1 m 1 s left"), "%s", probe.err);
     ck_assert_str_eq(probe.out, "done: 1 slots moved in 12 s\n");
-    struct probe cancelled = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0,
-                                        "Location: /v1/jobs/members-5\r\n"},
-                                       {"GET /v1/jobs/members-5", JOB("cancelled", "0")}}};
+    struct probe cancelled = {
+        .rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0, "Location: /v1/jobs/members-5\r\n"},
+                 {"GET /v1/jobs/members-5", JOB("cancelled", "0")}}};
     ck_assert_int_eq(PROBE(&cancelled, "node", "drain", "3", "--yes"), CTL_REFUSED);
     ck_assert(probe_told(&cancelled, "job members-5 cancelled"));
-    struct probe late = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0,
-                                   "Location: /v1/jobs/members-5\r\n"},
-                                  {"GET /v1/jobs/members-5", JOB("running", "0.25")}}};
+    struct probe late = {
+        .rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3"), 202, 0, "Location: /v1/jobs/members-5\r\n"},
+                 {"GET /v1/jobs/members-5", JOB("running", "0.25")}}};
     ck_assert_int_eq(PROBE(&late, "node", "drain", "3", "--yes", "--wait=100ms"), CTL_NOT_YET);
 #undef JOB
 }
@@ -129,10 +121,9 @@ END_TEST
 
 START_TEST(test_leader_balance)
 {
-    struct probe probe = {
-        .rows = {{"POST /v1/admin/leaders/balance",
-                  "{\"dry_run\":false,\"moves\":[{\"slot\":1,\"from\":2,\"to\":3,\"done\":true},"
-                  "{\"slot\":2,\"from\":2,\"to\":3,\"done\":false,\"detail\":\"timeout\"}]}"}}};
+    struct probe probe = {.rows = {{"POST /v1/admin/leaders/balance",
+                                    "{\"dry_run\":false,\"moves\":[{\"slot\":1,\"from\":2,\"to\":3,\"done\":true},"
+                                    "{\"slot\":2,\"from\":2,\"to\":3,\"done\":false,\"detail\":\"timeout\"}]}"}}};
     ck_assert_int_eq(PROBE(&probe, "leader", "balance"), CTL_REFUSED);
     ck_assert(probe_said(&probe, "   1     2   3  done\n   2     2   3  timeout\n"));
     ck_assert(probe_sent(&probe, "{\"dry_run\":false}"));
@@ -141,13 +132,25 @@ START_TEST(test_leader_balance)
 }
 END_TEST
 
+START_TEST(test_backup_replace)
+{
+    struct probe probe = {
+        .rows = {{"GET /v1/cluster", "{\"nodes\":[{\"id\":1},{\"id\":4}]}"},
+                 {"POST /v1/admin/backups HTTP", "{\"id\":\"1-2\"}", 202, 0, "Location: /v1/jobs/1-2\r\n"},
+                 {"GET /v1/jobs/1-2", "{\"id\":\"1-2\",\"state\":\"failed\"}"}}};
+    ck_assert_int_ne(PROBE(&probe, "backup", "replace"), CTL_OK);
+    ck_assert(!probe_sent(&probe, "POST"));
+    ck_assert_int_eq(PROBE(&probe, "backup", "replace", "--yes"), CTL_REFUSED);
+    ck_assert(probe_sent(&probe, "{\"node\":1,\"replace\":true}"));
+    ck_assert(probe_sent(&probe, "{\"node\":4,\"replace\":true}")); /* although node 1 failed */
+}
+END_TEST
+
 START_TEST(test_backup)
 {
     struct probe probe = {
-        .rows = {{"POST /v1/admin/backups HTTP", "{\"id\":\"1-2\"}", 202, 0,
-                  "Location: /v1/jobs/1-2\r\n"},
-                 {"POST /v1/admin/backups/b%2F1:verify", "{\"id\":\"1-2\"}", 202, 0,
-                  "Location: /v1/jobs/1-2\r\n"},
+        .rows = {{"POST /v1/admin/backups HTTP", "{\"id\":\"1-2\"}", 202, 0, "Location: /v1/jobs/1-2\r\n"},
+                 {"POST /v1/admin/backups/b%2F1:verify", "{\"id\":\"1-2\"}", 202, 0, "Location: /v1/jobs/1-2\r\n"},
                  {"GET /v1/jobs/1-2", "{\"id\":\"1-2\",\"state\":\"done\",\"backup\":\"b/1\"}"},
                  {"GET /v1/admin/backups", "{\"backups\":[{\"id\":\"b/1\",\"node\":2,"
                                            "\"bytes\":1024,\"verified\":true}]}"}}};
@@ -160,15 +163,54 @@ START_TEST(test_backup)
 }
 END_TEST
 
-#define CLUSTER                                                                                    \
-    {                                                                                              \
-        "GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"}],\"slots\":{"        \
-                           "\"total\":1,\"with_leader\":1}}"                                       \
-    }
-#define VERSION                                                                                    \
-    {                                                                                              \
-        "GET /version", "{\"node\":1}"                                                             \
-    }
+#define JOURNAL "GET /v1/deletes?marks=1&limit=10000"
+#define RECORDS "{\"slot\":0,\"reason\":\"\\\"through_index\\\":\"}\n{\"of\": \"another kind\"}\n"
+#define MARK(cluster) "{\"cluster\":\"" cluster "\",\"slot\":0,\"after_index\":0,\"through_index\":9}\n"
+
+/* The directory has only this file, with this content. */
+static void expect_only_file(const char *dir, const char *path, const char *content)
+{
+    struct file_names names;
+    struct buf got = BUF_INIT;
+    ck_assert_int_eq(file_list(dir, &names, NULL), OK);
+    ck_assert_uint_eq(names.count, 1);
+    ck_assert_int_eq(file_read(path, 4096, &got, NULL), OK);
+    ck_assert_str_eq(buf_string(&got), content);
+    file_names_done(&names);
+    buf_done(&got);
+}
+
+START_TEST(test_journal)
+{
+    char *dir = unit_temp_dir(), path[512];
+    snprintf(path, sizeof(path), "%s/journal", dir);
+    struct probe probe = {
+        .rows = {{JOURNAL " ", RECORDS, 200, 0, "Lethe-Next-Cursor: c1\r\n"}, {JOURNAL "&cursor=c1 ", MARK("aa")}}};
+    ck_assert_int_eq(PROBE(&probe, "journal"), CTL_OK);
+    ck_assert_str_eq(probe.out, RECORDS MARK("aa"));
+    ck_assert_int_eq(PROBE(&probe, "journal", "-f", path), CTL_OK);
+    ck_assert_str_eq(probe.out, "2 records of 1 slots\n");
+    expect_only_file(dir, path, RECORDS MARK("aa"));
+
+    struct probe newer = {.rows = {{JOURNAL, MARK("aa")}}}, restored = {.rows = {{JOURNAL, MARK("bb")}}};
+    ck_assert_int_eq(PROBE(&newer, "journal", "-f", path), CTL_OK);
+    ck_assert_int_eq(PROBE(&restored, "journal", "-f", path), CTL_REFUSED);
+    ck_assert(probe_told(&restored, "another cluster (aa)"));
+    struct probe cut = {
+        .rows = {{JOURNAL " ", MARK("aa") RECORDS, 200, 0, "Lethe-Next-Cursor: c1\r\n"}, {JOURNAL, NULL}}};
+    ck_assert_int_eq(PROBE(&cut, "journal", "-f", path), CTL_UNREACHABLE);
+    struct probe other = {.rows = {{JOURNAL, "<html>"}}};
+    ck_assert_int_eq(PROBE(&other, "journal"), CTL_REFUSED);
+    expect_only_file(dir, path, MARK("aa"));
+    ck_assert_int_eq(PROBE(&newer, "journal", "-f", "/nonexistent/journal"), CTL_LOCAL);
+    free(dir);
+}
+END_TEST
+
+#define CLUSTER                                                                                                        \
+    {"GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"}],\"slots\":{"                               \
+                        "\"total\":1,\"with_leader\":1}}"}
+#define VERSION {"GET /version", "{\"node\":1}"}
 
 START_TEST(test_alarms)
 {
@@ -196,17 +238,14 @@ START_TEST(test_bundle)
     struct buf got = BUF_INIT;
     snprintf(path, sizeof(path), "%s/bundle.tar", dir);
     snprintf(log, sizeof(log), "%s/lethed.log", dir);
-    ck_assert_int_eq(file_write_atomic(log, bytes_of_string("a Bearer s3cret z\n"), 0600, NULL),
-                     OK);
-    struct probe probe = {.rows = {CLUSTER,
-                                   VERSION,
-                                   {"GET /v1/admin/config",
-                                    "{\"values\":[{\"key\":\"x.password\",\"value\":\"hunter3\"},"
-                                    "{\"key\":\"node.id\",\"value\":\"1\"}]}"},
-                                   {"GET /metrics", "lethe_x 5\n"}}};
-    ck_assert_int_eq(
-        PROBE(&probe, "debug", "bundle", "-f", path, "--log", log, "--token", "my-own-t0ken"),
-        CTL_OK);
+    ck_assert_int_eq(file_write_atomic(log, bytes_of_string("a Bearer s3cret z\n"), 0600, NULL), OK);
+    struct probe probe = {
+        .rows = {CLUSTER,
+                 VERSION,
+                 {"GET /v1/admin/config", "{\"values\":[{\"key\":\"x.password\",\"value\":\"hunter3\"},"
+                                          "{\"key\":\"node.id\",\"value\":\"1\"}]}"},
+                 {"GET /metrics", "lethe_x 5\n"}}};
+    ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path, "--log", log, "--token", "my-own-t0ken"), CTL_OK);
     ck_assert_int_eq(file_read(path, 1 << 20, &got, NULL), OK);
     const char *all = buf_string(&got);
     ck_assert_ptr_nonnull(memmem(all, got.len, "a Bearer [removed] z\n", 21));
@@ -218,8 +257,7 @@ START_TEST(test_bundle)
     ck_assert_ptr_null(memmem(all, got.len, "my-own-t0ken", 12));
     ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "debug", "bundle"), CTL_USAGE); /* writes no file on its own */
-    ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path, "-y", "--log", "/nonexistent/x"),
-                     CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path, "-y", "--log", "/nonexistent/x"), CTL_LOCAL);
     buf_done(&got);
     free(dir);
 }
@@ -227,7 +265,6 @@ END_TEST
 
 Suite *suite_admin(void)
 {
-    return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job,
-                      test_upgrade_finalize, test_leader_balance, test_backup, test_alarms,
-                      test_bundle);
+    return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job, test_upgrade_finalize,
+                      test_leader_balance, test_backup, test_backup_replace, test_journal, test_alarms, test_bundle);
 }

@@ -6,12 +6,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "certificate/certificate.h"
 #include "sys/file.h"
 
 #define VALID "tests/fuzz/corpus/certificate/valid"
 #define VALID_JOB "tests/fuzz/corpus/certificate/valid_job"
-#define KEY "MCowBQYDK2VwAyEAkXang6FmYa2lgz1W9K842aHK1arsdq9MN0SjEG7FFuU="
-#define OTHER_KEY "MCowBQYDK2VwAyEAkXang6FmYa2lgz1W9K842aHK1arsdq9MN0SjEG7FFuE="
+#define SALT "00112233445566778899aabbccddeeff" /* of that job */
+#define CLUSTER "0123456789abcdef"
+#define KEY "MCowBQYDK2VwAyEAIQXB8vodMD/qasB+OhJLdujqUzUdaLvc7n173irZhkY="
 
 START_TEST(get_does_not_format_the_certificate)
 {
@@ -26,42 +28,62 @@ END_TEST
 
 START_TEST(keys_are_those_that_nodes_report)
 {
-    struct probe probe = {
-        .rows = {{"GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"},"
-                                     "{\"id\":2,\"http_address\":\"127.0.0.1:1\"}]}"},
-                 {"GET /version", "{\"node\":1,\"certificate_key\":\"" KEY "\"}"},
-                 {"GET /readyz", "ok"}}};
+    struct probe probe = {.rows = {{"GET /v1/cluster", "{\"identity\":\"" CLUSTER "\",\"replica_count\":3,"
+                                                       "\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"},"
+                                                       "{\"id\":2,\"http_address\":\"127.0.0.1:1\"}]}"},
+                                   {"GET /version", "{\"node\":1,\"certificate_key\":\"" KEY "\"}"},
+                                   {"GET /readyz", "ok"}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "keys"), CTL_UNREACHABLE);
-    ck_assert_str_eq(probe.out, "NODE  KEY\n1     " KEY "\n");
+    ck_assert_str_eq(probe.out, "CLUSTER           REPLICAS  NODE  KEY\n" CLUSTER "  2         1     " KEY "\n");
     ck_assert(probe_told(&probe, "the key of node 2 is missing: no answer at 127.0.0.1:1"));
 }
 END_TEST
 
-/* Runs `certificate verify` with a file of keys. */
-static int verify(struct probe *probe, const char *keys)
+/* Runs `certificate verify` with a file of keys. In lines, C is the cluster, and X, Y, Z are the keys of its nodes. */
+static int verify(struct probe *probe, const char *lines)
 {
+    struct buf document = BUF_INIT, keys = BUF_INIT;
+    struct certificate found;
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_int_eq(file_read(VALID, CERTIFICATE_MAX_BYTES, &document, NULL), OK);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &found, NULL), OK);
+    ck_assert_uint_eq(found.parts_count, 3);
+    for (const char *at = lines; *at != '\0'; at++) {
+        char text[CERTIFICATE_KEY_TEXT_SIZE] = {*at};
+        if (*at >= 'X' && *at <= 'Z')
+            certificate_key_format(found.parts[*at - 'X'].public_key, text);
+        buf_append_string(&keys, *at == 'C' ? CLUSTER : text);
+    }
     char *folder = unit_temp_dir(), path[4096];
     snprintf(path, sizeof(path), "%s/keys", folder);
     free(folder);
-    ck_assert_int_eq(file_write_atomic(path, bytes_of_string(keys), 0600, NULL), OK);
+    ck_assert_int_eq(file_write_atomic(path, buf_bytes(&keys), 0600, NULL), OK);
+    arena_done(&arena);
+    buf_done(&document);
+    buf_done(&keys);
     return PROBE(probe, "certificate", "verify", VALID, "--keys", path);
 }
 
 START_TEST(verify_compares_the_keys)
 {
     struct probe probe = {.rows = {{NULL}}};
-    ck_assert_int_eq(verify(&probe, "NODE  KEY\n1     " KEY "\n2     " OTHER_KEY "\n2 " KEY),
-                     CTL_OK);
-    ck_assert(
-        probe_said(&probe, "12-345, 100 messages of channel 2/room-1\nseqs:      1-100 205\n"));
-    static const char *const wrong[] = {"",
-                                        "1 " KEY "\n",
-                                        "1 " KEY "\n2 " OTHER_KEY "\n",
-                                        "1 " KEY "\n2" KEY "\n",
-                                        "1 " KEY "\n2 " KEY "x\n",
-                                        "1 " KEY "\n3 " KEY "\n"};
-    for (size_t i = 0; i < ARRAY_LEN(wrong); i++) {
-        ck_assert_int_eq(verify(&probe, wrong[i]), CTL_REFUSED);
+    ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X\nC 3 2 Z\nC 3 2 Y\nother 5 1 X\nC 3 3 Z"), CTL_OK);
+    ck_assert(probe_said(&probe, "12-345, 100 messages of channel 2/room-1, and 1 that were deleted before\n"
+                                 "seqs:      1-100 205\n"));
+    static const struct {
+        const char *lines, *error;
+    } rows[] = {{"", "it has no key of the certificate's cluster"},
+                {"other 3 1 X\nother 3 2 Y\nother 3 3 Z\n", "it has no key of the certificate's cluster"},
+                {"C 3 1 X\nC 3 2 Y\nother 3 3 Z\n", "it does not have all keys"},
+                {"C 3 1 X\nC 3 2 Y\nC 3 3 Y\n", "it does not have all keys"},
+                {"C 3 1 X\nC 3 2 Y\nC 3 3Z\n", "it does not have all keys"},
+                {"C 3 1 X\nC 3 2 Y\nC 3 3 Zx\n", "it does not have all keys"},
+                {"C 3 1 X\nC 3 2 Y\nC 3 4 Z\n", "it does not have all keys"},
+                {"C 3 1 X\nC 4 2 Y\nC 3 3 Z\n", "the cluster has 4 replicas, but only 3 signed"}};
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_REFUSED);
+        ck_assert(probe_told(&probe, rows[i].error));
         ck_assert(probe_told(&probe, "do not trust this certificate"));
     }
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID), CTL_UNPROVEN);
@@ -75,16 +97,32 @@ START_TEST(verify_says_what_a_job_has_deleted)
     struct probe probe = {.rows = {{NULL}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB), CTL_UNPROVEN);
     ck_assert(probe_said(&probe, "job:       user-0123456789abcdef\n"
-                                 "deleted:   2514 messages that one user had sent before "
+                                 "deleted:   2514 messages that the selected users had sent before "
                                  "2025-06-15T15:06:40.098Z\n"
                                  "channels:  type 0, ids that begin with room-\n"
+                                 "forgotten: those of these channels that had no messages left, with their names\n"
                                  "ended:     2025-06-15T15:06:43.002Z\n"));
+}
+END_TEST
+
+START_TEST(verify_checks_the_names_of_a_job)
+{
+    struct probe probe = {.rows = {{NULL}}};
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "ann"),
+                     CTL_UNPROVEN);
+    ck_assert(probe_said(&probe, "The job was for the names that you gave."));
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "anne"),
+                     CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", "00", "--from-uid", "ann"),
+                     CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID, "--salt", SALT, "--from-uid", "ann"), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--from-uid", "ann"), CTL_USAGE);
 }
 END_TEST
 
 Suite *suite_certificate(void)
 {
-    return UNIT_SUITE("certificate", 30, get_does_not_format_the_certificate,
-                      keys_are_those_that_nodes_report, verify_compares_the_keys,
-                      verify_says_what_a_job_has_deleted);
+    return UNIT_SUITE("certificate", 30, get_does_not_format_the_certificate, keys_are_those_that_nodes_report,
+                      verify_compares_the_keys, verify_says_what_a_job_has_deleted, verify_checks_the_names_of_a_job);
 }

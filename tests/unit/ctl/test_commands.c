@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests and exit codes of commands, with a scripted server. */
-#include "ctl/command.h"
+#include "ctl/common/command.h"
 #include "probe.h"
 #include "suites.h"
 #include "sys/file.h"
@@ -26,8 +26,8 @@ static const char *answer(const char *request, void *arg)
     if (script->reply == NULL)
         return NULL;
     snprintf(script->text, sizeof(script->text),
-             "HTTP/1.1 %d X\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
-             script->status, strlen(script->reply), script->reply);
+             "HTTP/1.1 %d X\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s", script->status,
+             strlen(script->reply), script->reply);
     return script->text;
 }
 
@@ -80,9 +80,8 @@ START_TEST(test_usage)
                                           {"channels", "--token", "a\nb", NULL},
                                           {"help", "nothing", NULL}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        ck_assert_msg(run("127.0.0.1:1", WORDS((char *)rows[i][0], (char *)rows[i][1],
-                                               (char *)rows[i][2], (char *)rows[i][3])) ==
-                          CTL_USAGE,
+        ck_assert_msg(run("127.0.0.1:1", WORDS((char *)rows[i][0], (char *)rows[i][1], (char *)rows[i][2],
+                                               (char *)rows[i][3])) == CTL_USAGE,
                       "%zu", i);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("help", "delete")), CTL_OK);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("help")), CTL_OK);
@@ -93,8 +92,8 @@ END_TEST
 START_TEST(test_leading_flags)
 {
     struct script script = {.reply = "{\"message_seq\":1,\"message_id\":\"5\"}", .status = 201};
-    ck_assert_int_eq(run_against(&script, WORDS("-q", "--timeout", "3s", "--output=json", "send",
-                                                "2/a", "--from-uid", "u1", "-o", "table", "hi")),
+    ck_assert_int_eq(run_against(&script, WORDS("-q", "--timeout", "3s", "--output=json", "send", "2/a", "--from-uid",
+                                                "u1", "-o", "table", "hi")),
                      CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/channels/2/a/messages HTTP/1.1"));
     ck_assert_ptr_nonnull(strstr(script.requests, "\"payload\":\"hi\""));
@@ -112,8 +111,7 @@ START_TEST(test_exit_codes)
     struct script script = {.reply = "{\"message_seq\":1,\"message_id\":\"5\"}", .status = 201};
     ck_assert_int_eq(run_against(&script, WORDS("send", "2/a", "hi")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/channels/2/a/messages HTTP/1.1"));
-    ck_assert_ptr_nonnull(
-        strstr(script.requests, "{\"payload\":\"hi\",\"payload_encoding\":\"utf8\"}"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "{\"payload\":\"hi\",\"payload_encoding\":\"utf8\"}"));
     script = (struct script){.reply = "{\"code\":\"bad_channel\"}", .status = 400};
     ck_assert_int_eq(run_against(&script, WORDS("send", "2/a", "hi")), CTL_REFUSED);
     script = (struct script){.reply = "{\"code\":\"outcome_unknown\"}", .status = 504};
@@ -130,8 +128,7 @@ START_TEST(test_health)
     ck_assert_int_eq(run_against(&script, WORDS("health")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "GET /livez HTTP/1.1"));
     script = (struct script){.reply = "{\"code\":\"starting\"}", .status = 503};
-    ck_assert_int_eq(run_against(&script, WORDS("health", "--ready", "--timeout", "2s")),
-                     CTL_REFUSED);
+    ck_assert_int_eq(run_against(&script, WORDS("health", "--ready", "--timeout", "2s")), CTL_REFUSED);
     ck_assert_ptr_nonnull(strstr(script.requests, "GET /readyz HTTP/1.1"));
     ck_assert_ptr_null(strstr(script.requests, "/livez"));
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("health")), CTL_UNREACHABLE);
@@ -162,15 +159,12 @@ START_TEST(test_delete_asks_before_it_sends)
     ck_assert_ptr_null(strstr(script.requests, "\"dry_run\":false"));
     ck_assert_ptr_null(strstr(strstr(script.requests, "POST ") + 1, "POST "));
     script = (struct script){.reply = reply, .status = 200};
-    ck_assert_int_eq(
-        run_against(&script, WORDS("delete", "2/a", "2-4", "9", "--yes", "--reason", "why \"x\"")),
-        CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests, "{\"ranges\":[[2,4],[9,9]],\"dry_run\":true}"));
-    ck_assert_ptr_nonnull(
-        strstr(script.requests, "{\"ranges\":[[2,4]],\"reason\":\"why \\\"x\\\"\"}"));
-    script = (struct script){.reply = reply, .status = 200};
-    ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "--keep", "5", "--dry-run")),
+    ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "2-4", "9", "--yes", "--reason", "why \"x\"")),
                      CTL_OK);
+    ck_assert_ptr_nonnull(strstr(script.requests, "{\"ranges\":[[2,4],[9,9]],\"dry_run\":true}"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "{\"ranges\":[[2,4]],\"reason\":\"why \\\"x\\\"\"}"));
+    script = (struct script){.reply = reply, .status = 200};
+    ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "--keep", "5", "--dry-run")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "{\"keep\":5,\"dry_run\":true}"));
 }
 END_TEST
@@ -178,14 +172,11 @@ END_TEST
 START_TEST(test_long_deletes_have_several_ids)
 {
     struct probe probe = {
-        .rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[[1,3]],\"deleted_count\":3}",
-                  .times = 1},
-                 {"POST /v1/channels/2/a/deletes",
-                  "{\"deleted_count\":3,\"start_seq\":1,\"end_seq\":3,"
-                  "\"delete_id\":\"1-9\",\"delete_ids\":[\"1-7\",\"1-8\",\"1-9\"]}"}}};
+        .rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[[1,3]],\"deleted_count\":3}", .times = 1},
+                 {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":3,\"start_seq\":1,\"end_seq\":3,"
+                                                   "\"delete_id\":\"1-9\",\"delete_ids\":[\"1-7\",\"1-8\",\"1-9\"]}"}}};
     ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "--all", "--yes"), CTL_OK);
-    ck_assert(
-        probe_said(&probe, "deleted 3 messages of 2/a, seq 1 to 3, 3 deletes from 1-7 to 1-9\n"));
+    ck_assert(probe_said(&probe, "deleted 3 messages of 2/a, seq 1 to 3, 3 deletes from 1-7 to 1-9\n"));
 }
 END_TEST
 
@@ -193,16 +184,13 @@ END_TEST
 START_TEST(test_delete_never_takes_newer_messages)
 {
     static struct probe probe;
-    static const char *const forms[][2] = {{"--all", "{\"keep\":0,"},
-                                           {"--keep=5", "{\"keep\":5,"},
-                                           {"--before=-1h", "{\"before\":\"-1h\","}};
+    static const char *const forms[][2] = {
+        {"--all", "{\"keep\":0,"}, {"--keep=5", "{\"keep\":5,"}, {"--before=-1h", "{\"before\":\"-1h\","}};
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         probe = (struct probe){
-            .rows = {
-                {"POST /v1/channels/2/a/deletes", "{\"ranges\":[[1,3]],\"deleted_count\":3}",
-                 .times = 1},
-                {"POST /v1/channels/2/a/deletes", "{\"code\":\"outcome_unknown\"}", 504, 1},
-                {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":0,\"already_deleted\":3}"}}};
+            .rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[[1,3]],\"deleted_count\":3}", .times = 1},
+                     {"POST /v1/channels/2/a/deletes", "{\"code\":\"outcome_unknown\"}", 504, 1},
+                     {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":0,\"already_deleted\":3}"}}};
         ck_assert_int_eq(PROBE(&probe, "delete", "2/a", forms[i][0], "--yes"), CTL_OK);
         ck_assert(probe_sent(&probe, forms[i][1]));
         const char *first = strstr(probe.requests, "{\"ranges\":[[1,3]]}");
@@ -217,8 +205,8 @@ START_TEST(test_import)
     char *dir = unit_temp_dir();
     char path[600];
     snprintf(path, sizeof(path), "%s/in", dir);
-    const char *lines = "{\"channel_type\":2,\"channel_id\":\"a\",\"payload\":\"eA==\"}\n\n"
-                        "{\"channel_type\":2,\"channel_id\":\"a\",\"payload\":\"eQ==\"}\n";
+    const char *lines = "{\"channel_type\":2,\"channel_id\":\"a\",\"payload\":\"x\"}\n\n"
+                        "{\"channel_type\":2,\"channel_id\":\"a\",\"payload\":\"y\"}\n";
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string(lines), 0600, NULL), OK);
     struct script script = {.reply = "{\"status\":201,\"message_seq\":1}\n"
                                      "{\"status\":200,\"message_seq\":2,\"duplicate\":true}\n"
@@ -237,9 +225,8 @@ START_TEST(test_import)
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string(lines), 0600, NULL), OK);
     script.requests[0] = '\0';
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests,
-                                 "\n{\"channel_id\":\"a\",\"payload\":{\"client_msg_no\":\"\","
-                                 "\"n\":1e400}}\n{\"channel_id\":\"a\",\"payload\":1.10}\n"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"channel_id\":\"a\",\"payload\":{\"client_msg_no\":\"\","
+                                                  "\"n\":1e400}}\n{\"channel_id\":\"a\",\"payload\":1.10}\n"));
     script.requests[0] = '\0';
     ck_assert_int_eq(run_against(&script, WORDS("import", path, "--number", "job")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-2\""));
@@ -269,16 +256,14 @@ START_TEST(test_export)
     char path[600];
     struct buf got = BUF_INIT;
     snprintf(path, sizeof(path), "%s/out", dir);
-    struct script script = {.reply = "{\"messages\":[{\"message_seq\":4,\"payload\":\"eA==\"}],"
+    struct script script = {.reply = "{\"messages\":[{\"message_seq\":4,\"payload\":\"x\"}],"
                                      "\"more\":false}",
                             .status = 200};
-    ck_assert_int_eq(run_against(&script, WORDS("export", "2/a/b", "--file", path, "--quiet")),
-                     CTL_OK);
-    ck_assert_ptr_nonnull(
-        strstr(script.requests, "GET /v1/channels/2/a%2Fb/messages?from_seq=1&limit=1000 "));
+    ck_assert_int_eq(run_against(&script, WORDS("export", "2/a/b", "--file", path, "--quiet")), CTL_OK);
+    ck_assert_ptr_nonnull(strstr(script.requests, "GET /v1/channels/2/a%2Fb/messages?from_seq=1&limit=1000 "));
     ck_assert_int_eq(file_read(path, 1000, &got, NULL), OK);
     ck_assert_str_eq(buf_string(&got), "{\"channel_type\":2,\"channel_id\":\"a/b\","
-                                       "\"message_seq\":4,\"payload\":\"eA==\"}\n");
+                                       "\"message_seq\":4,\"payload\":\"x\"}\n");
     buf_done(&got);
     free(dir);
 }
@@ -287,7 +272,6 @@ END_TEST
 Suite *suite_commands(void)
 {
     return UNIT_SUITE("commands", 60, test_usage, test_leading_flags, test_exit_codes, test_health,
-                      test_health_of_several, test_delete_asks_before_it_sends,
-                      test_long_deletes_have_several_ids, test_delete_never_takes_newer_messages,
-                      test_import, test_export);
+                      test_health_of_several, test_delete_asks_before_it_sends, test_long_deletes_have_several_ids,
+                      test_delete_never_takes_newer_messages, test_import, test_export);
 }

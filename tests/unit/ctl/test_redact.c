@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Secrets are removed and everything else is unchanged; and the tar format. */
+/* Secrets are removed and everything else is unchanged. */
 #include "base/alloc.h"
-#include "ctl/redact.h"
-#include "ctl/tar.h"
+#include "ctl/status/redact.h"
 #include "suites.h"
 
 #include <stdlib.h>
@@ -22,8 +21,7 @@ static const char *redacted(const char *text, const char *known)
 START_TEST(test_secrets_are_removed)
 {
     static const char *const rows[][2] = {
-        {"GET /x Authorization: Bearer abc.def-1\r\nA: b",
-         "GET /x Authorization: Bearer [removed]\r\nA: b"},
+        {"GET /x Authorization: Bearer abc.def-1\r\nA: b", "GET /x Authorization: Bearer [removed]\r\nA: b"},
         {"token=abc, next", "token=[removed], next"},
         {"auth_token: \"a b\\\"c\" end", "auth_token: \"[removed]\" end"},
         {"{\"password\":\"p w\",\"x\":1}", "{\"password\":\"[removed]\",\"x\":1}"},
@@ -31,8 +29,7 @@ START_TEST(test_secrets_are_removed)
         {"{\"key\":\"auth.token\",\"value\":\"\\\"abc\\\"\",\"source\":\"env\"}",
          "{\"key\":\"auth.token\",\"value\":\"[removed]\",\"source\":\"env\"}"},
         {"MY_SECRET=x\nNEXT=y", "MY_SECRET=[removed]\nNEXT=y"},
-        {"a\n-----BEGIN EC PRIVATE KEY-----\nMHc\n-----END EC PRIVATE KEY-----\nb",
-         "a\n[removed]\nb"},
+        {"a\n-----BEGIN EC PRIVATE KEY-----\nMHc\n-----END EC PRIVATE KEY-----\nb", "a\n[removed]\nb"},
         {"-----BEGIN PRIVATE KEY-----\nMHc", "[removed]"},
         {"curl -H 'Basic dXNlcg=='", "curl -H 'Basic [removed]'"},
         {"it says hunter2!", "it says [removed]!"}};
@@ -61,28 +58,7 @@ START_TEST(test_other_text_is_unchanged)
 }
 END_TEST
 
-START_TEST(test_tar)
-{
-    struct buf archive = BUF_INIT;
-    ctl_tar_add(&archive, "d/a", bytes_of_string("hello"), 1000000000);
-    ctl_tar_add(&archive, "d/empty", BYTES_NONE, 1000000000);
-    ctl_tar_end(&archive);
-    ck_assert_uint_eq(archive.len, 512 + 512 + 512 + 1024);
-    ck_assert_str_eq((const char *)archive.data, "d/a");
-    ck_assert_str_eq((const char *)archive.data + 124, "00000000005");
-    ck_assert_str_eq((const char *)archive.data + 136, "07346545000");
-    ck_assert_int_eq(memcmp(archive.data + 257, "ustar\00000", 8), 0);
-    unsigned sum = 0;
-    for (size_t i = 0; i < 512; i++)
-        sum += i >= 148 && i < 156 ? ' ' : archive.data[i];
-    ck_assert_uint_eq(strtoul((const char *)archive.data + 148, NULL, 8), sum);
-    ck_assert_int_eq(memcmp(archive.data + 512, "hello\0", 6), 0);
-    buf_done(&archive);
-}
-END_TEST
-
 Suite *suite_redact(void)
 {
-    return UNIT_SUITE("redact", 20, test_secrets_are_removed, test_other_text_is_unchanged,
-                      test_tar);
+    return UNIT_SUITE("redact", 20, test_secrets_are_removed, test_other_text_is_unchanged);
 }

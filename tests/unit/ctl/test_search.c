@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "ctl/search.h"
+#include "ctl/deletes/search.h"
 #include "suites.h"
 #include "sys/file.h"
 #include "sys/random.h"
@@ -40,14 +40,8 @@ static size_t search(const char *folder, char ret_place[4096])
 
 START_TEST(eight_bytes_are_found_anywhere)
 {
-    static const size_t offsets[] = {0,
-                                     1,
-                                     PART_BYTES - 9,
-                                     PART_BYTES - 8,
-                                     PART_BYTES - 7,
-                                     PART_BYTES - 1,
-                                     PART_BYTES,
-                                     2 * PART_BYTES - 11};
+    static const size_t offsets[] = {
+        0, 1, PART_BYTES - 9, PART_BYTES - 8, PART_BYTES - 7, PART_BYTES - 1, PART_BYTES, 2 * PART_BYTES - 11};
     char *folder = unit_temp_dir(), place[4096], expected[4096];
     random_fill(payloads, sizeof(payloads));
     write_file(folder, "zeros", 0, BYTES_NONE);

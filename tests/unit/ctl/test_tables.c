@@ -2,6 +2,7 @@
 /* Help, manual page and completion contain every command and flag, and the tables are consistent. */
 #include "ctl/help.h"
 #include "probe.h"
+#include "text/words.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,12 +16,26 @@ static void start(void)
     ctl_flags_fill(&table, &flags);
 }
 
-static const struct client_flag *find_flag(const char *name, size_t len)
+static bool all_take(const char *name)
 {
-    for (size_t i = 0; i < table.count; i++) {
+    return words_has(CTL_COMMON_FLAGS, bytes_of_string(name));
+}
+
+static bool takes_own(const char *name, const struct ctl_command *command)
+{
+    return words_has(command->flags, bytes_of_string(name));
+}
+
+static bool takes(const char *name, const struct ctl_command *command)
+{
+    return all_take(name) || takes_own(name, command);
+}
+
+static const struct flag *find_flag(const char *name, size_t len)
+{
+    for (size_t i = 0; i < table.count; i++)
         if (strlen(table.rows[i].name) == len && memcmp(table.rows[i].name, name, len) == 0)
             return &table.rows[i];
-    }
     return NULL;
 }
 
@@ -32,28 +47,26 @@ START_TEST(test_flags_and_commands_fit)
     start();
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const struct ctl_command *command = &ctl_commands[i];
-        ck_assert_msg(command->flags[0] == ' ' && command->flags[strlen(command->flags) - 1] == ' ',
-                      "%s", command->name);
+        ck_assert_msg(command->flags[0] == ' ' && command->flags[strlen(command->flags) - 1] == ' ', "%s",
+                      command->name);
         for (const char *at = command->flags + 1; *at != '\0';) {
             size_t len = strcspn(at, " ");
-            const struct client_flag *flag = find_flag(at, len);
+            const struct flag *flag = find_flag(at, len);
             ck_assert_msg(flag != NULL, "%s: %.*s", command->name, (int)len, at);
             is_used[flag - table.rows] = true;
             at += len + 1;
         }
         char letters[96] = "";
         for (size_t j = 0; j < table.count; j++) {
-            const struct client_flag *flag = &table.rows[j];
-            if (flag->letter == 0 || !ctl_flag_is_taken(flag->name, (void *)(uintptr_t)command))
+            const struct flag *flag = &table.rows[j];
+            if (flag->letter == 0 || !takes(flag->name, command))
                 continue;
-            ck_assert_msg(strchr(letters, flag->letter) == NULL, "%s: two flags -%c", command->name,
-                          flag->letter);
+            ck_assert_msg(strchr(letters, flag->letter) == NULL, "%s: two flags -%c", command->name, flag->letter);
             letters[strlen(letters)] = flag->letter;
         }
     }
     for (size_t i = 0; i < table.count; i++)
-        ck_assert_msg(is_used[i] || ctl_flag_is_common(table.rows[i].name, NULL),
-                      "no command uses %s", table.rows[i].name);
+        ck_assert_msg(is_used[i] || all_take(table.rows[i].name), "no command uses %s", table.rows[i].name);
 }
 END_TEST
 
@@ -80,8 +93,7 @@ START_TEST(test_help_has_all)
         for (size_t j = 0; j < table.count; j++) {
             char flag[64];
             snprintf(flag, sizeof(flag), "--%s", table.rows[j].name);
-            bool is_taken =
-                ctl_flag_is_taken(table.rows[j].name, (void *)(uintptr_t)&ctl_commands[i]);
+            bool is_taken = takes(table.rows[j].name, &ctl_commands[i]);
             ck_assert_msg(!is_taken || probe_said(&probe, flag), "%s: %s", name, flag);
         }
     }
@@ -93,8 +105,7 @@ static const char *section_of(const char *page, const char *name, char *ret, siz
 {
     char head[80], escaped[64] = "";
     for (const char *at = name; *at != '\0'; at++)
-        snprintf(escaped + strlen(escaped), sizeof(escaped) - strlen(escaped), "%s%c",
-                 *at == '-' ? "\\" : "", *at);
+        snprintf(escaped + strlen(escaped), sizeof(escaped) - strlen(escaped), "%s%c", *at == '-' ? "\\" : "", *at);
     snprintf(head, sizeof(head), ".SS \"lethectl %s", escaped);
     for (const char *at = page; (at = strstr(at, head)) != NULL; at++) {
         if (at[strlen(head)] != ' ' && at[strlen(head)] != '"')
@@ -119,13 +130,11 @@ START_TEST(test_manual_has_all)
         for (size_t j = 0; j < table.count; j++) {
             char flag[80] = "\\fB\\-\\-";
             for (const char *at = table.rows[j].name; *at != '\0'; at++)
-                snprintf(flag + strlen(flag), sizeof(flag) - strlen(flag), "%s%c",
-                         *at == '-' ? "\\" : "", *at);
+                snprintf(flag + strlen(flag), sizeof(flag) - strlen(flag), "%s%c", *at == '-' ? "\\" : "", *at);
             snprintf(flag + strlen(flag), sizeof(flag) - strlen(flag), "\\fR");
-            bool is_own = ctl_flag_is_own(table.rows[j].name, (void *)(uintptr_t)&ctl_commands[i]);
-            bool is_common = ctl_flag_is_common(table.rows[j].name, NULL);
-            ck_assert_msg(!is_own || strstr(text, flag) != NULL, "%s: %s", ctl_commands[i].name,
-                          flag);
+            bool is_own = takes_own(table.rows[j].name, &ctl_commands[i]);
+            bool is_common = all_take(table.rows[j].name);
+            ck_assert_msg(!is_own || strstr(text, flag) != NULL, "%s: %s", ctl_commands[i].name, flag);
             ck_assert_msg(!is_common || probe_said(&probe, flag), "%s", flag);
         }
     }
@@ -159,16 +168,14 @@ START_TEST(test_completions_have_all)
                          CTL_OK);
         for (size_t j = 0; j < table.count; j++) {
             snprintf(line, sizeof(line), "--%s\t", table.rows[j].name);
-            bool is_taken =
-                ctl_flag_is_taken(table.rows[j].name, (void *)(uintptr_t)&ctl_commands[i]);
+            bool is_taken = takes(table.rows[j].name, &ctl_commands[i]);
             ck_assert_msg(probe_said(&probe, line) == is_taken, "%s: %s", name, line);
         }
     }
     ck_assert_int_eq(PROBE(&probe, "__complete", "lo"), CTL_OK);
     ck_assert_str_eq(probe.out, "log\n");
     ck_assert_int_eq(PROBE(&probe, "__complete", "node", "re"), CTL_OK);
-    ck_assert(probe_said(&probe, "replace\t") && probe_said(&probe, "remove\t") &&
-              !probe_said(&probe, "add\t"));
+    ck_assert(probe_said(&probe, "replace\t") && probe_said(&probe, "remove\t") && !probe_said(&probe, "add\t"));
     ck_assert_int_eq(PROBE(&probe, "__complete", "deletes", "-o", ""), CTL_OK);
     ck_assert_str_eq(probe.out, "table\njson\nndjson\ncsv\n");
 }
@@ -176,6 +183,6 @@ END_TEST
 
 Suite *suite_tables(void)
 {
-    return UNIT_SUITE("tables", 60, test_flags_and_commands_fit, test_help_has_all,
-                      test_manual_has_all, test_completions_have_all);
+    return UNIT_SUITE("tables", 60, test_flags_and_commands_fit, test_help_has_all, test_manual_has_all,
+                      test_completions_have_all);
 }

@@ -9,20 +9,14 @@
 
 #define COUNTS "\"messages\":12,\"channels\":3,\"bytes\":4567"
 #define JOB "user-0123456789abcdef"
-#define BEGUN                                                                                      \
-    {                                                                                              \
-        "DELETE /v1/users/a%2Fb/messages", "{\"id\":\"" JOB "\"}", 202, 0,                         \
-            "Location: /v1/jobs/" JOB "\r\n"                                                       \
-    }
+#define BEGUN {"DELETE /v1/users/a%2Fb/messages", "{\"id\":\"" JOB "\"}", 202, 0, "Location: /v1/jobs/" JOB "\r\n"}
 
 START_TEST(test_show_and_unblock)
 {
-    struct probe probe = {
-        .rows = {{"GET /v1/users/a%2Fb ", "{\"from_uid\":\"a/b\"," COUNTS ",\"blocked\":true}"},
-                 {"DELETE /v1/users/a%2Fb/block ", "{\"from_uid\":\"a/b\",\"blocked\":false}"}}};
+    struct probe probe = {.rows = {{"GET /v1/users/a%2Fb ", "{\"from_uid\":\"a/b\"," COUNTS ",\"blocked\":true}"},
+                                   {"DELETE /v1/users/a%2Fb/block ", "{\"from_uid\":\"a/b\",\"blocked\":false}"}}};
     ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b"), CTL_OK);
-    ck_assert_str_eq(probe.out,
-                     "12 messages of a/b in 3 channels, 4.5 KiB; new messages are refused\n");
+    ck_assert_str_eq(probe.out, "12 messages of a/b in 3 channels, 4.5 KiB; new messages are refused\n");
     ck_assert_int_eq(PROBE(&probe, "user", "show", "a/b", "-o", "ndjson"), CTL_OK);
     ck_assert_str_eq(probe.out, "{\"from_uid\":\"a/b\"," COUNTS ",\"blocked\":true}\n");
     ck_assert_int_eq(PROBE(&probe, "user", "unblock", "a/b"), CTL_OK);
@@ -38,15 +32,14 @@ START_TEST(test_delete_asks_first)
                                    BEGUN}};
 #define FILTERS "--before=-1h", "--channel-type=2", "--channel-prefix=team-"
     ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--block"), CTL_NOT_CONFIRMED);
-    ck_assert(
-        probe_told(&probe, "would delete 12 messages of a/b in 3 channels, 4.5 KiB, and refuse"));
+    ck_assert(probe_told(&probe, "would delete 12 messages of a/b in 3 channels, 4.5 KiB, and refuse"));
     ck_assert(probe_told(&probe, "nodes that are down"));
     ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--dry-run", "--yes"), CTL_OK);
     ck_assert_str_eq(probe.out, "would delete 12 messages of a/b in 3 channels, 4.5 KiB\n");
     const char *first = strstr(probe.requests, "DELETE ");
     ck_assert(first != NULL && strstr(first, "team- HTTP") == NULL);
-    ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--yes", "--no-wait",
-                           "--erase", "--block", "--reason", "a b", "--operator", "me"),
+    ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--yes", "--no-wait", "--erase", "--block",
+                           "--reason", "a b", "--operator", "me"),
                      CTL_OK);
     ck_assert(probe_sent(&probe, "channel_prefix=team-&reason=a%20b&operator=me&erase=1&block=1 "));
     ck_assert_str_eq(probe.out, JOB "\n");
@@ -56,21 +49,20 @@ END_TEST
 
 START_TEST(test_delete_waits_for_nodes)
 {
-#define RUNNING                                                                                    \
-    "{\"id\":\"" JOB "\",\"kind\":\"delete_user\",\"state\":\"running\",\"progress\":0.5,"         \
-    "\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","          \
-    "\"reason\":null},{\"node\":2,\"result\":\"pending\",\"reason\":null},"                        \
-    "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]},"                              \
+#define RUNNING                                                                                                        \
+    "{\"id\":\"" JOB "\",\"kind\":\"delete_user\",\"state\":\"running\",\"progress\":0.5,"                             \
+    "\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","                              \
+    "\"reason\":null},{\"node\":2,\"result\":\"pending\",\"reason\":null},"                                            \
+    "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]},"                                                  \
     "{\"slot\":2,\"nodes\":[{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]}]}"
-    struct probe probe = {.rows = {BEGUN,
-                                   {"GET /v1/jobs/" JOB " ", RUNNING, 200, 1},
-                                   {"GET /v1/jobs/" JOB " ",
-                                    "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
+    struct probe probe = {
+        .rows = {BEGUN,
+                 {"GET /v1/jobs/" JOB " ", RUNNING, 200, 1},
+                 {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
     ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
-    ck_assert_msg(
-        probe_told(&probe, "delete_user " JOB ": running 50 %; waits for node 3 (node_down)\n"),
-        "%s", probe.err);
+    ck_assert_msg(probe_told(&probe, "delete_user " JOB ": running 50 %; waits for node 3 (node_down)\n"), "%s",
+                  probe.err);
     ck_assert(probe_said(&probe, "deleted 12 messages of a/b on all nodes\n"));
     ck_assert(probe_said(&probe, "lethectl certificate get " JOB "\n"));
     struct probe late = {.rows = {BEGUN, {"GET /v1/jobs/" JOB " ", RUNNING}}};
@@ -83,8 +75,7 @@ END_TEST
 /* The exit code never says that nothing was changed when a job may have begun. */
 START_TEST(test_delete_with_unknown_outcome)
 {
-    struct probe partial = {
-        .rows = {{"DELETE /v1/users/a%2Fb/messages", "{\"code\":\"outcome_unknown\"}", 504}}};
+    struct probe partial = {.rows = {{"DELETE /v1/users/a%2Fb/messages", "{\"code\":\"outcome_unknown\"}", 504}}};
     ck_assert_int_eq(PROBE(&partial, "user", "delete", "a/b", "--yes"), CTL_UNKNOWN);
     ck_assert(probe_told(&partial, "repeat the command"));
     struct probe gone = {.rows = {BEGUN, {"GET /v1/jobs/", "{\"code\":\"x\"}", 500}}};
@@ -96,8 +87,8 @@ START_TEST(test_delete_with_unknown_outcome)
 }
 END_TEST
 
-#define LINE(text, cursor)                                                                         \
-    "{\"message_seq\":1,\"payload\":\"" text "\",\"channel_id\":\"c\",\"cursor\":\"" cursor "\"}"  \
+#define LINE(text, cursor)                                                                                             \
+    "{\"message_seq\":1,\"payload\":\"" text "\",\"channel_id\":\"c\",\"cursor\":\"" cursor "\"}"                      \
     "\n"
 #define WRITTEN(text) "{\"message_seq\":1,\"payload\":\"" text "\",\"channel_id\":\"c\"}\n"
 #define EXPORT "GET /v1/users/ann/messages:export"
@@ -115,8 +106,7 @@ START_TEST(test_export_continues)
                                    {EXPORT "?cursor=c1 ", "{\"code\":\"no_leader\"}", 503, 1},
                                    {EXPORT "?cursor=c1 ", LINE("two", "c2")},
                                    {EXPORT "?cursor=c2 ", LINE("three", "c3") TOTALS("3")}}};
-    ck_assert_msg(PROBE(&probe, "user", "export", "ann", "--file", path) == CTL_OK, "%s",
-                  probe.err);
+    ck_assert_msg(PROBE(&probe, "user", "export", "ann", "--file", path) == CTL_OK, "%s", probe.err);
     ck_assert_str_eq(probe.out, "");
     ck_assert_int_eq(file_read(path, 1000, &got, NULL), OK);
     ck_assert_str_eq(buf_string(&got), WRITTEN("one") WRITTEN("two") WRITTEN("three"));
@@ -136,8 +126,8 @@ START_TEST(test_export_reports_what_is_missing)
                 {"nonsense\n", 0, CTL_REFUSED},
                 {"{\"message_seq\":1}\n", 0, CTL_REFUSED}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct probe probe = {.rows = {{EXPORT " ", LINE("one", "c1")},
-                                       {EXPORT "?cursor=c1 ", rows[i].later, rows[i].status}}};
+        struct probe probe = {
+            .rows = {{EXPORT " ", LINE("one", "c1")}, {EXPORT "?cursor=c1 ", rows[i].later, rows[i].status}}};
         int code = PROBE(&probe, "user", "export", "ann", "--timeout", "1s");
         ck_assert_msg(code == rows[i].code, "%zu: %d %s", i, code, probe.err);
         ck_assert_str_eq(probe.out, WRITTEN("one"));
@@ -158,8 +148,7 @@ END_TEST
 
 Suite *suite_user(void)
 {
-    return UNIT_SUITE("user", 60, test_show_and_unblock, test_delete_asks_first,
-                      test_delete_waits_for_nodes, test_delete_with_unknown_outcome,
-                      test_export_continues, test_export_reports_what_is_missing,
+    return UNIT_SUITE("user", 60, test_show_and_unblock, test_delete_asks_first, test_delete_waits_for_nodes,
+                      test_delete_with_unknown_outcome, test_export_continues, test_export_reports_what_is_missing,
                       test_export_to_a_full_disk);
 }

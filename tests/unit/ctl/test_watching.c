@@ -6,42 +6,29 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NODES(state)                                                                               \
-    "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slots\":1,"         \
+#define NODES(state)                                                                                                   \
+    "\"nodes\":[{\"id\":1,\"state\":\"" state "\",\"http_address\":\"%URL%\",\"slots\":1,"                             \
     "\"leaders\":1,\"last_contact_ms\":7}]"
-#define CLUSTER(led, degraded)                                                                     \
-    {                                                                                              \
-        "GET /v1/cluster",                                                                         \
-            "{\"cluster_id\":\"c\",\"version\":\"9\"," NODES(                                      \
-                "up") ",\"slots\":{"                                                               \
-                      "\"total\":1,\"with_leader\":" led ",\"degraded\":" degraded "}}"            \
-    }
-#define VERSION                                                                                    \
-    {                                                                                              \
-        "GET /version", "{\"node\":1,\"version\":\"9.8\"}"                                         \
-    }
-#define READY                                                                                      \
-    {                                                                                              \
-        "GET /readyz", "ok"                                                                        \
-    }
-#define SLOTS                                                                                      \
-    {                                                                                              \
-        "GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","              \
-                          "\"log_count\":1234,\"log_bytes\":2048,\"delete_log_count\":5,"          \
-                          "\"channels\":3,\"replicas\":[{\"node\":1,\"state\":\"replicate\"}]}]}"  \
-    }
+#define CLUSTER(led, degraded)                                                                                         \
+    {"GET /v1/cluster", "{\"cluster_id\":\"c\",\"version\":\"9\"," NODES("up") ",\"slots\":{"                          \
+                                                                               "\"total\":1,\"with_leader\":" led      \
+                                                                               ",\"degraded\":" degraded "}}"}
+#define VERSION {"GET /version", "{\"node\":1,\"version\":\"9.8\"}"}
+#define READY {"GET /readyz", "ok"}
+#define SLOTS                                                                                                          \
+    {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
+                       "\"log_count\":1234,\"log_bytes\":2048,\"delete_log_count\":5,"                                 \
+                       "\"channels\":3,\"replicas\":[{\"node\":1,\"match_index\":7,"                                   \
+                       "\"state\":\"replicate\"}]}]}"}
 
 /* The leader of the slot knows more than the node that was asked. */
-#define DEGRADED                                                                                   \
-    {                                                                                              \
-        "GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","              \
-                          "\"degraded\":true,\"replicas\":[{\"node\":1,\"state\":\"down\"}]}]}"    \
-    }
+#define DEGRADED                                                                                                       \
+    {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
+                       "\"degraded\":true,\"replicas\":[{\"node\":1,\"state\":\"down\"}]}]}"}
 
 START_TEST(test_status)
 {
-    struct probe well = {
-        .rows = {CLUSTER("1", "0"), VERSION, READY, SLOTS, {"GET /v1/alarms", "{\"alarms\":[]}"}}};
+    struct probe well = {.rows = {CLUSTER("1", "0"), VERSION, READY, SLOTS, {"GET /v1/alarms", "{\"alarms\":[]}"}}};
     ck_assert_int_eq(PROBE(&well, "status"), CTL_OK);
     ck_assert(probe_said(&well, "c, version 9, ") &&
               probe_said(&well, ": healthy\nnodes     1: 1 ready\n"
@@ -60,12 +47,11 @@ START_TEST(test_status)
     ck_assert_int_eq(PROBE(&leaderless, "status", "-o", "json"), CTL_REFUSED);
     ck_assert(probe_said(&leaderless, "\"healthy\": false,"));
     /* Only the leader of a slot knows how far its replicas are behind. */
-    struct probe unknown = {
-        .rows = {CLUSTER("0", "1"),
-                 VERSION,
-                 READY,
-                 {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
-                                    "\"replicas\":[{\"node\":1,\"lag\":0}]}]}"}}};
+    struct probe unknown = {.rows = {CLUSTER("0", "1"),
+                                     VERSION,
+                                     READY,
+                                     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
+                                                        "\"replicas\":[{\"node\":1,\"lag\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unknown, "   1  yes    up         1        1    -  9.8"));
     ck_assert(probe_said(&unknown, "   0     -  -     leaderless    -  -"));
@@ -74,27 +60,30 @@ START_TEST(test_status)
                  VERSION,
                  READY,
                  SLOTS,
-                 {"GET /v1/alarms",
-                  "{\"alarms\":[{\"id\":\"1-nospace\",\"kind\":\"nospace\",\"node\":1,"
-                  "\"detail\":\"2 % free\"}]}"},
-                 {"GET /v1/jobs",
-                  "{\"jobs\":[{\"id\":\"1-2\",\"kind\":\"check\",\"state\":"
-                  "\"running\",\"node\":null,\"progress\":0.25},{\"id\":\"1-1\",\"state\":"
-                  "\"done\"}]}"}}};
+                 {"GET /v1/alarms", "{\"alarms\":[{\"id\":\"1-nospace\",\"kind\":\"nospace\",\"node\":1,"
+                                    "\"detail\":\"2 % free\"}]}"},
+                 {"GET /v1/jobs", "{\"jobs\":[{\"id\":\"1-2\",\"kind\":\"check\",\"state\":"
+                                  "\"running\",\"node\":null,\"progress\":0.25},{\"id\":\"1-1\",\"state\":"
+                                  "\"done\"}]}"}}};
     ck_assert_int_eq(PROBE(&alarmed, "status"), CTL_REFUSED);
     ck_assert(probe_said(&alarmed, "alarms    nospace 1-nospace, node 1: 2 % free\n"
                                    "jobs      check 1-2, 25 %\n"));
+    static const char overdue[] = "{\"alarms\":[],\"overdue\":[{\"id\":\"1-purge\",\"work\":\"purge\",\"node\":1,"
+                                  "\"slot\":3,\"overdue_ms\":5000,\"blocked_by\":\"snapshot\"}]}";
+    struct probe late = {.rows = {CLUSTER("1", "0"), VERSION, READY, SLOTS, {"GET /v1/alarms", overdue}}};
+    ck_assert_int_eq(PROBE(&late, "status"), CTL_OK);
+    ck_assert(probe_said(&late, "overdue   purge, node 1, slot 3: 5"));
+    ck_assert(probe_said(&late, " late, blocked by snapshot\n"));
     /* A problem is shown whole: what to do is at its end. */
     struct probe unready = {
-        .rows = {
-            CLUSTER("1", "0"),
-            VERSION,
-            {"GET /readyz",
-             "{\"code\":\"unready\",\"detail\":\"node 2 is a member of this cluster, but the data "
-             "directory of this node is from a time before that, and so it may lack messages "
-             "that were acknowledged: replace this node (lethectl node replace)\"}",
-             503},
-            SLOTS}};
+        .rows = {CLUSTER("1", "0"),
+                 VERSION,
+                 {"GET /readyz",
+                  "{\"code\":\"unready\",\"detail\":\"node 2 is a member of this cluster, but the data "
+                  "directory of this node is from a time before that, and so it may lack messages "
+                  "that were acknowledged: replace this node (lethectl node replace)\"}",
+                  503},
+                 SLOTS}};
     ck_assert_int_eq(PROBE(&unready, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unready, "node 1: 503 unready: node 2 is a member") &&
               probe_said(&unready, "replace this node (lethectl node replace)\n"));
@@ -115,11 +104,11 @@ END_TEST
 
 START_TEST(test_top)
 {
-#define METRICS(requests, faults, sum, count)                                                      \
-    "# HELP wk_http_connections_total x\n# TYPE wk_http_connections_total counter\n"               \
-    "wk_http_connections_total 5\nwk_http_connections 3\n"                                         \
-    "wk_http_requests_total{route=\"a\",code=\"2xx\"} " requests "\n"                              \
-    "wk_http_requests_total{route=\"b\",code=\"5xx\"} " faults "\nwk_fsync_seconds_sum " sum       \
+#define METRICS(requests, faults, sum, count)                                                                          \
+    "# HELP wk_http_connections_total x\n# TYPE wk_http_connections_total counter\n"                                   \
+    "wk_http_connections_total 5\nwk_http_connections 3\n"                                                             \
+    "wk_http_requests_total{route=\"a\",code=\"2xx\"} " requests "\n"                                                  \
+    "wk_http_requests_total{route=\"b\",code=\"5xx\"} " faults "\nwk_fsync_seconds_sum " sum                           \
     "\nwk_fsync_seconds_count " count "\n"
     struct probe probe = {.rows = {CLUSTER("1", "0"),
                                    VERSION,
@@ -162,28 +151,22 @@ END_TEST
 /* Gaps are shown where they are: deleted, damaged, and seqs that were never used. */
 START_TEST(test_get)
 {
-#define MESSAGE(seq)                                                                               \
-    "{\"message_seq\":" seq ",\"timestamp\":1,\"payload\":\"m" seq                                 \
-    "\",\"payload_encoding\":\"utf8\"}"
+#define MESSAGE(seq) "{\"message_seq\":" seq ",\"timestamp\":1,\"payload\":\"m" seq "\",\"payload_encoding\":\"utf8\"}"
     const char *first = "{\"messages\":[" MESSAGE("1") "," MESSAGE(
         "4") "],\"deleted\":[{\"start_seq\":2,\"end_seq\":3}],\"first_seq\":1,\"last_seq\":30,"
              "\"more\":false}";
-    const char *second = "{\"messages\":[" MESSAGE(
-        "20") "],\"deleted\":[],\"damaged\":[{"
-              "\"start_seq\":21,\"end_seq\":21}],\"first_seq\":1,\"last_seq\":30,"
-              "\"more\":false}";
-    struct probe probe = {
-        .rows = {{"GET /v1/channels/2/a/messages?limit=10000&from_seq=1&to_seq=5 ", first},
-                 {"GET /v1/channels/2/a/messages?limit=9998&from_seq=18&to_seq=40 ", second}}};
+    const char *second =
+        "{\"messages\":[" MESSAGE("20") "],\"deleted\":[],\"damaged\":[{"
+                                        "\"start_seq\":21,\"end_seq\":21}],\"first_seq\":1,\"last_seq\":30,"
+                                        "\"more\":false}";
+    struct probe probe = {.rows = {{"GET /v1/channels/2/a/messages?limit=10000&from_seq=1&to_seq=5 ", first},
+                                   {"GET /v1/channels/2/a/messages?limit=9998&from_seq=18&to_seq=40 ", second}}};
     ck_assert_int_eq(PROBE(&probe, "get", "2/a", "1-5", "18-40"), CTL_OK);
-    static const char *const rows[] = {"    1  1970-01-01T00:00:00.001Z        m1\n",
-                                       "  2-3  -                         -     (deleted)\n",
-                                       "    4  1970-01-01T00:00:00.001Z        m4\n",
-                                       "    5  -                         -     (skipped)\n",
-                                       "18-19  -                         -     (skipped)\n",
-                                       "   20  1970-01-01T00:00:00.001Z        m20\n",
-                                       "   21  -                         -     (damaged)\n",
-                                       "22-30  -                         -     (skipped)\n"};
+    static const char *const rows[] = {
+        "    1  1970-01-01T00:00:00.001Z        m1\n",        "  2-3  -                         -     (deleted)\n",
+        "    4  1970-01-01T00:00:00.001Z        m4\n",        "    5  -                         -     (skipped)\n",
+        "18-19  -                         -     (skipped)\n", "   20  1970-01-01T00:00:00.001Z        m20\n",
+        "   21  -                         -     (damaged)\n", "22-30  -                         -     (skipped)\n"};
     const char *at = probe.out;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         at = strstr(at, rows[i]);
@@ -191,9 +174,9 @@ START_TEST(test_get)
     }
     ck_assert_int_eq(PROBE(&probe, "get", "2/a", "1-5", "18-40", "-o", "ndjson"), CTL_OK);
     ck_assert_str_eq(probe.out, MESSAGE("1") "\n" MESSAGE("4") "\n" MESSAGE("20") "\n");
-    struct probe one = {.rows = {{"GET /v1/channels/2/a/messages/4 ", MESSAGE("4")},
-                                 {"GET /v1/channels/2/a/messages/2 ",
-                                  "{\"code\":\"seq_deleted\",\"detail\":\"d\"}", 404}}};
+    struct probe one = {
+        .rows = {{"GET /v1/channels/2/a/messages/4 ", MESSAGE("4")},
+                 {"GET /v1/channels/2/a/messages/2 ", "{\"code\":\"seq_deleted\",\"detail\":\"d\"}", 404}}};
     ck_assert_int_eq(PROBE(&one, "get", "2/a", "4", "-o", "ndjson"), CTL_OK);
     ck_assert_str_eq(one.out, MESSAGE("4") "\n");
     ck_assert_int_eq(PROBE(&one, "get", "2/a", "2"), CTL_REFUSED);
@@ -205,9 +188,9 @@ START_TEST(test_get_continues)
 {
     const char *newest = "{\"messages\":[" MESSAGE("8") "," MESSAGE(
         "9") "],\"first_seq\":1,\"last_seq\":9,\"more\":true,\"next_cursor\":\"c1\"}";
-    const char *older = "{\"messages\":[" MESSAGE(
-        "5") "],\"deleted\":[{\"start_seq\":6,\"end_seq\":7}],\"first_seq\":1,\"last_seq\":9,"
-             "\"more\":true,\"next_cursor\":\"c2\"}";
+    const char *older =
+        "{\"messages\":[" MESSAGE("5") "],\"deleted\":[{\"start_seq\":6,\"end_seq\":7}],\"first_seq\":1,\"last_seq\":9,"
+                                       "\"more\":true,\"next_cursor\":\"c2\"}";
     struct probe probe = {.rows = {{"GET /v1/channels/2/a/messages?limit=3 ", newest},
                                    {"GET /v1/channels/2/a/messages?limit=1&cursor=c1 ", older}}};
     ck_assert_int_eq(PROBE(&probe, "get", "2/a", "-n", "3", "-o", "ndjson"), CTL_OK);
@@ -221,13 +204,12 @@ END_TEST
 
 START_TEST(test_tail)
 {
-    const char *page =
-        "{\"messages\":[{\"message_seq\":2,\"timestamp\":1,\"from_uid\":\"v\",\"payload\":\"ho\","
-        "\"payload_encoding\":\"utf8\"},{\"message_seq\":8,\"timestamp\":1,\"from_uid\":"
-        "\"u\\u001b\","
-        "\"payload\":\"hi\\u0007\",\"payload_encoding\":\"utf8\"}],"
-        "\"deleted\":[{\"start_seq\":3,\"end_seq\":7}],\"last_seq\":8,"
-        "\"more\":true}";
+    const char *page = "{\"messages\":[{\"message_seq\":2,\"timestamp\":1,\"from_uid\":\"v\",\"payload\":\"ho\","
+                       "\"payload_encoding\":\"utf8\"},{\"message_seq\":8,\"timestamp\":1,\"from_uid\":"
+                       "\"u\\u001b\","
+                       "\"payload\":\"hi\\u0007\",\"payload_encoding\":\"utf8\"}],"
+                       "\"deleted\":[{\"start_seq\":3,\"end_seq\":7}],\"last_seq\":8,"
+                       "\"more\":true}";
     struct probe probe = {.rows = {{"GET /v1/channels/2/a/messages?limit=10 ", page}}};
     ck_assert_int_eq(PROBE(&probe, "tail", "2/a"), CTL_OK);
     ck_assert_str_eq(probe.out, "       2  1970-01-01T00:00:00.001Z  v             ho\n"
@@ -248,21 +230,17 @@ START_TEST(test_tail_streams)
     struct probe probe = {
         .rows = {{"GET /v1/channels/2/a/messages?limit=10", EMPTY},
                  {"GET /v1/channels/2/a/messages:tail?after_seq=4 ",
-                  EVENT("message", "5-70", "\"message_seq\":5,\"payload\":\"x\"")
-                      EVENT("message", "5-70", "\"message_seq\":5,\"payload\":\"x\"")
-                          EVENT("head", "5-71", "\"last_seq\":5")
-                              EVENT("delete", "5-72", "\"start_seq\":2,\"end_seq\":3")
-                                  EVENT("reset", "5-73",
-                                        "\"last_seq\":5") "{\"event\":\"message\",\"id\":\"6-80\","
-                                                          "\"data\":{\"message_seq\":6,\"pay"},
-                 {"GET /v1/channels/2/a/messages:tail ",
-                  "{\"code\":\"forbidden\",\"detail\":\"no more\"}", 403}}};
+                  EVENT("message", "5-70", "\"message_seq\":5,\"payload\":\"x\"") EVENT(
+                      "message", "5-70", "\"message_seq\":5,\"payload\":\"x\"") EVENT("head", "5-71", "\"last_seq\":5")
+                      EVENT("delete", "5-72", "\"start_seq\":2,\"end_seq\":3")
+                          EVENT("head", "5-73", "\"last_seq\":5") "{\"event\":\"message\",\"id\":\"6-80\","
+                                                                  "\"data\":{\"message_seq\":6,\"pay"},
+                 {"GET /v1/channels/2/a/messages:tail ", "{\"code\":\"forbidden\",\"detail\":\"no more\"}", 403}}};
     ck_assert_int_eq(PROBE(&probe, "tail", "2/a", "-f", "-o", "ndjson"), CTL_REFUSED);
     ck_assert_str_eq(probe.out, "{\"message_seq\":5,\"payload\":\"x\"}\n"
                                 "{\"start_seq\":2,\"end_seq\":3}\n");
     ck_assert(probe_sent(&probe, "Accept: application/x-ndjson"));
     ck_assert(probe_sent(&probe, "\r\nLast-Event-ID: 5-73\r\n"));
-    ck_assert(probe_told(&probe, "some deletes may be missing"));
     ck_assert(probe_told(&probe, "403 forbidden: no more"));
 }
 END_TEST
@@ -270,27 +248,24 @@ END_TEST
 START_TEST(test_exit_when_healthy)
 {
     struct probe probe = {
-        .rows = {
-            {"GET /readyz", "{\"code\":\"starting\"}", 503, 2}, READY, CLUSTER("1", "0"), SLOTS}};
+        .rows = {{"GET /readyz", "{\"code\":\"starting\"}", 503, 2}, READY, CLUSTER("1", "0"), SLOTS}};
     ck_assert_int_eq(PROBE(&probe, "health", "--exit-when-healthy", "--timeout", "10s"), CTL_OK);
     ck_assert_str_eq(probe.out, "healthy\n");
     ck_assert(probe_told(&probe, "503 starting"));
     struct probe degraded = {.rows = {READY, CLUSTER("1", "1")}};
-    ck_assert_int_eq(PROBE(&degraded, "health", "--exit-when-healthy", "--timeout", "400ms"),
-                     CTL_NOT_YET);
-    ck_assert(probe_told(&degraded,
-                         "timed out, not healthy: 1 of 1 slots have a leader, 1 are degraded\n"));
+    ck_assert_int_eq(PROBE(&degraded, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    ck_assert(probe_told(&degraded, "timed out, not healthy: 1 of 1 slots have a leader, 1 are degraded\n"));
     struct probe behind = {.rows = {READY, CLUSTER("1", "0"), DEGRADED}};
-    ck_assert_int_eq(PROBE(&behind, "health", "--exit-when-healthy", "--timeout", "400ms"),
-                     CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&behind, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
+    struct probe unknown = {.rows = {READY, CLUSTER("1", "0"), {"GET /v1/slots ", "{\"slots\":[{\"leader\":0}]}"}}};
+    ck_assert_int_eq(PROBE(&unknown, "health", "--exit-when-healthy", "--timeout", "400ms"), CTL_NOT_YET);
     struct probe silent = {.rows = {{"GET /readyz", NULL}}};
-    ck_assert_int_eq(PROBE(&silent, "health", "--exit-when-healthy", "--timeout", "300ms"),
-                     CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&silent, "health", "--exit-when-healthy", "--timeout", "300ms"), CTL_NOT_YET);
 }
 END_TEST
 
 Suite *suite_watching(void)
 {
-    return UNIT_SUITE("watching", 60, test_status, test_watch, test_top, test_top_again, test_get,
-                      test_get_continues, test_tail, test_tail_streams, test_exit_when_healthy);
+    return UNIT_SUITE("watching", 60, test_status, test_watch, test_top, test_top_again, test_get, test_get_continues,
+                      test_tail, test_tail_streams, test_exit_when_healthy);
 }

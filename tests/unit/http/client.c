@@ -24,8 +24,7 @@ void client_use_tls(void)
     certificates = unit_certificates("test", "1");
     snprintf(path, sizeof(path), "%s/ca.crt", certificates);
     ck_assert_int_eq(gnutls_certificate_allocate_credentials(&authorities), 0);
-    ck_assert_int_eq(gnutls_certificate_set_x509_trust_file(authorities, path, GNUTLS_X509_FMT_PEM),
-                     1);
+    ck_assert_int_eq(gnutls_certificate_set_x509_trust_file(authorities, path, GNUTLS_X509_FMT_PEM), 1);
 }
 
 const char *client_certificates(void)
@@ -58,8 +57,7 @@ static void begin_tls(struct client *client)
 
 static ssize_t send_some(struct client *client, const void *data, size_t len)
 {
-    return client->tls == NULL ? send(client->fd, data, len, MSG_NOSIGNAL)
-                               : gnutls_record_send(client->tls, data, len);
+    return client->tls == NULL ? send(client->fd, data, len, MSG_NOSIGNAL) : gnutls_record_send(client->tls, data, len);
 }
 
 ssize_t client_receive(struct client *client, void *data, size_t size, int timeout_ms)
@@ -79,8 +77,7 @@ static void connect_from(struct client *client, const char *address, const char 
 {
     struct sockaddr_in from = {.sin_family = AF_INET};
     const char *colon = strrchr(address, ':');
-    struct sockaddr_in to = {.sin_family = AF_INET,
-                             .sin_port = htons((uint16_t)strtoul(colon + 1, NULL, 10))};
+    struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons((uint16_t)strtoul(colon + 1, NULL, 10))};
     to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     memset(client, 0, sizeof(*client));
     client->fd = socket(AF_INET, SOCK_STREAM, 0);
@@ -155,8 +152,7 @@ static bool read_reply(struct client *client, int timeout_ms, bool is_head)
     client->reply[0] = '\0';
     client->body = client->reply;
     for (;;) {
-        ssize_t got = client_receive(client, client->reply + len, sizeof(client->reply) - 1 - len,
-                                     timeout_ms);
+        ssize_t got = client_receive(client, client->reply + len, sizeof(client->reply) - 1 - len, timeout_ms);
         if (got <= 0)
             return false;
         len += (size_t)got;
@@ -173,15 +169,13 @@ bool client_read(struct client *client, int timeout_ms)
     return read_reply(client, timeout_ms, false);
 }
 
-int client_ask(struct client *client, const char *method, const char *target, const char *headers,
-               const char *body)
+int client_ask(struct client *client, const char *method, const char *target, const char *headers, const char *body)
 {
     char head[8192];
-    int len = snprintf(head, sizeof(head), "%s %s HTTP/1.1\r\nHost: x\r\n%s", method, target,
-                       headers == NULL ? "" : headers);
+    int len =
+        snprintf(head, sizeof(head), "%s %s HTTP/1.1\r\nHost: x\r\n%s", method, target, headers == NULL ? "" : headers);
     if (body != NULL)
-        len += snprintf(head + len, sizeof(head) - (size_t)len, "Content-Length: %zu\r\n",
-                        strlen(body));
+        len += snprintf(head + len, sizeof(head) - (size_t)len, "Content-Length: %zu\r\n", strlen(body));
     len += snprintf(head + len, sizeof(head) - (size_t)len, "\r\n");
     ck_assert_int_lt(len, (int)sizeof(head));
     client_send(client, head, (size_t)len);

@@ -23,10 +23,9 @@ void client_use_tls(void);
 void client_set_options(struct http_options *options);
 const char *client_certificates(void); /* folder of the certificates; NULL: plain */
 
-void client_open(struct client *client, const char *address); /* "127.0.0.1:port" */
-void client_open_from(struct client *client, const char *address,
-                      const char *source);                       /* "127.0.0.2" */
-void client_connect(struct client *client, const char *address); /* without a TLS handshake */
+void client_open(struct client *client, const char *address);                          /* "127.0.0.1:port" */
+void client_open_from(struct client *client, const char *address, const char *source); /* "127.0.0.2" */
+void client_connect(struct client *client, const char *address);                       /* without a TLS handshake */
 void client_close(struct client *client);
 void client_send(struct client *client, const void *data, size_t len);
 /* Returns the number of bytes received within timeout_ms, or 0 or less if there were none or the
@@ -36,8 +35,7 @@ ssize_t client_receive(struct client *client, void *data, size_t size, int timeo
 bool client_read(struct client *client, int timeout_ms);
 /* Sends a request and returns the status of its reply. body may be NULL. headers: "Name:
  * value\r\n..." */
-int client_ask(struct client *client, const char *method, const char *target, const char *headers,
-               const char *body);
+int client_ask(struct client *client, const char *method, const char *target, const char *headers, const char *body);
 bool client_has(const struct client *client,
                 const char *text); /* Returns whether text is in the reply, head or body. */
 

@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "certificate/certificate.h"
+#include "fake_changes.h"
 #include "node/jobs/jobs.h"
 #include "sys/clock.h"
 #include "sys/thread.h"
@@ -54,11 +55,13 @@ struct node {
     uint64_t started; /* calls */
     enum err fails[NODE_CALL_KINDS], slot_fails[FAKE_SLOTS], refuses;
     node_id fail_leader;
+    const struct msg_consumer *consumer; /* NULL: none */
+    uint32_t consumer_slot;
     uint32_t delay_ms;
     raft_index follower_applied;
     uint32_t slots_full, slots_replaying;
     atomic_uint_fast64_t applied_shown;
-    void (*on_news)(void *arg, bool has_applied);
+    node_listener *on_news;
     void *on_news_arg;
     node_id slot_leader; /* counter of every slot */
     node_id elsewhere;   /* node that reads for this one; 0: none */
@@ -109,48 +112,43 @@ static uint64_t count_deleted(const struct fake_channel *channel)
 
 static uint64_t first_seq(const struct fake_channel *channel)
 {
-    for (uint64_t seq = 1; seq <= channel->count; seq++) {
+    for (uint64_t seq = 1; seq <= channel->count; seq++)
         if (!ranges_has(&channel->deleted, seq))
             return seq;
-    }
     return 0;
 }
 
 /* ---- commands --------------------------------------------------------------------------------- */
-static struct stored *find_client_msg_no(struct fake_channel *channel,
-                                         const struct command_message *message)
+static struct stored *find_client_msg_no(struct fake_channel *channel, const struct message_body *message)
 {
     for (uint64_t i = 0; i < channel->count; i++) {
         const struct msg_message *stored = &channel->messages[i].message;
-        if (bytes_is_equal(stored->client_msg_no, message->client_msg_no) &&
-            bytes_is_equal(stored->from_uid, message->from_uid))
+        if (bytes_is_equal(stored->body.client_msg_no, message->client_msg_no) &&
+            bytes_is_equal(stored->body.from_uid, message->from_uid))
             return &channel->messages[i];
     }
     return NULL;
 }
 
-static void append_one(struct node *node, struct fake_channel *channel,
-                       const struct command_message *from, uint32_t slot, uint32_t position,
-                       struct msg_append_result *ret)
+static void append_one(struct node *node, struct fake_channel *channel, const struct message_body *from, uint32_t slot,
+                       uint32_t position, struct msg_append_result *ret)
 {
     struct stored *same = from->client_msg_no.len == 0 ? NULL : find_client_msg_no(channel, from);
     if (same == NULL) {
         if (channel->count == channel->capacity) {
             channel->capacity = channel->capacity * 2 + 16;
-            channel->messages =
-                alloc_resize(channel->messages, channel->capacity, sizeof(*channel->messages));
+            channel->messages = alloc_resize(channel->messages, channel->capacity, sizeof(*channel->messages));
         }
         same = &channel->messages[channel->count++];
-        *same = (struct stored){
-            .message = {.seq = channel->count,
-                        .message_id = message_id_of(slot, node->log_index, position),
-                        .timestamp_ms = clock_wall_ms(),
-                        .from_uid = arena_copy(&channel->arena, from->from_uid),
-                        .client_msg_no = arena_copy(&channel->arena, from->client_msg_no),
-                        .payload = arena_copy(&channel->arena, from->payload),
-                        .payload_encoding = from->payload_encoding},
-            .log_index = node->log_index};
-    } else if (!bytes_is_equal(same->message.payload, from->payload)) {
+        *same = (struct stored){.message = {.seq = channel->count,
+                                            .message_id = message_id_of(slot, node->log_index, position),
+                                            .timestamp_ms = clock_wall_ms(),
+                                            .body.from_uid = arena_copy(&channel->arena, from->from_uid),
+                                            .body.client_msg_no = arena_copy(&channel->arena, from->client_msg_no),
+                                            .body.payload = arena_copy(&channel->arena, from->payload),
+                                            .body.payload_encoding = from->payload_encoding},
+                                .log_index = node->log_index};
+    } else if (!bytes_is_equal(same->message.body.payload, from->payload)) {
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
         return;
     } else {
@@ -164,13 +162,11 @@ static void append_one(struct node *node, struct fake_channel *channel,
     ret->last_seq = channel->count;
 }
 
-static void append_part(struct node *node, const struct command_part *part, uint32_t slot,
-                        struct msg_result *result)
+static void append_part(struct node *node, const struct command_part *part, uint32_t slot, struct msg_result *result)
 {
     struct fake_channel *channel = get_or_make(node, part->channel);
-    bool holds =
-        (!part->has_expected_last_seq || part->expected_last_seq == channel->count) &&
-        (!part->has_expected_delete_version || part->expected_delete_version == channel->deletes);
+    bool holds = (!part->has_expected_last_seq || part->expected_last_seq == channel->count) &&
+                 (!part->has_expected_delete_version || part->expected_delete_version == channel->deletes);
     for (uint32_t i = 0; i < part->messages_count; i++) {
         struct msg_append_result *ret = &result->appends[result->appends_count];
         memset(ret, 0, sizeof(*ret));
@@ -183,14 +179,12 @@ static void append_part(struct node *node, const struct command_part *part, uint
     }
 }
 
-static void fill_deleted(struct fake_channel *channel, const struct range *ranges, uint32_t count,
-                         struct arena *arena, struct msg_delete_result *ret)
+static void fill_deleted(struct fake_channel *channel, const struct range *ranges, uint32_t count, struct arena *arena,
+                         struct msg_delete_result *ret)
 {
     memset(ret, 0, sizeof(*ret));
     ret->logged = count > 0;
-    ret->ranges = (const struct range *)(const void *)arena_copy(
-                      arena, bytes_of(ranges, count * sizeof(*ranges)))
-                      .data;
+    ret->ranges = (const struct range *)(const void *)arena_copy(arena, bytes_of(ranges, count * sizeof(*ranges))).data;
     ret->ranges_count = count;
     ret->last_seq = channel == NULL ? 0 : channel->count;
     ret->deleted_at_ms = clock_wall_ms();
@@ -201,18 +195,16 @@ static void fill_deleted(struct fake_channel *channel, const struct range *range
     ret->start_seq = ranges[0].start;
     ret->end_seq = ranges[count - 1].end;
     for (uint32_t i = 0; i < count; i++) {
-        for (uint64_t seq = ranges[i].start; seq <= ranges[i].end; seq++) {
+        for (uint64_t seq = ranges[i].start; seq <= ranges[i].end; seq++)
             if (ranges_has(&channel->deleted, seq))
                 ret->already_deleted++;
             else
                 ret->deleted_count++;
-        }
     }
     ret->first_seq = first_seq(channel);
 }
 
-static void delete_(struct node *node, struct command_delete *command, uint32_t slot,
-                    struct msg_result *result)
+static void delete_(struct node *node, struct command_delete *command, uint32_t slot, struct msg_result *result)
 {
     if (node->delete_parts > 0) {
         command->ranges_count = 1;
@@ -237,34 +229,31 @@ static void delete_(struct node *node, struct command_delete *command, uint32_t 
     to->log_index = node->log_index;
     to->deleted_at_ms = result->deleted.deleted_at_ms;
     to->channel = channel->name;
-    to->ranges =
-        (const struct range *)(const void *)arena_copy(
-            &node->arena, bytes_of(command->ranges, command->ranges_count * sizeof(struct range)))
-            .data;
+    to->ranges = (const struct range *)(const void *)arena_copy(
+                     &node->arena, bytes_of(command->ranges, command->ranges_count * sizeof(struct range)))
+                     .data;
     to->ranges_count = command->ranges_count;
     to->deleted_count = result->deleted.deleted_count;
     to->already_deleted = result->deleted.already_deleted;
-    to->operator_name = arena_copy(&node->arena, command->operator_name);
-    to->reason = arena_copy(&node->arena, command->reason);
-    to->request_id = arena_copy(&node->arena, command->request_id);
+    to->origin.operator_name = arena_copy(&node->arena, command->origin.operator_name);
+    to->origin.reason = arena_copy(&node->arena, command->origin.reason);
+    to->origin.request_id = arena_copy(&node->arena, command->origin.request_id);
     record->next = node->records;
     node->records = record;
 }
 
 /* The job deletes nothing: it stays as it is until it is cancelled. */
-static void user_deletion(struct node *node, const struct command_user_deletion *command,
-                          uint32_t slot)
+static void user_deletion(struct node *node, const struct command_user_deletion *command, uint32_t slot)
 {
     for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next) {
         struct msg_user_deletion *part = &at->part;
-        if (command->step == USER_DELETION_CANCEL && part->slot == slot &&
-            bytes_is_equal(part->job, command->job)) {
+        if (command->step == USER_DELETION_CANCEL && part->slot == slot && bytes_is_equal(part->job, command->job)) {
             part->state = 2;
             part->ended_ms = clock_wall_ms();
-            part->from_uid = BYTES_NONE;
+            selection_withhold(&part->selection);
             part->blocks = false;
         } else if (command->step == USER_DELETION_UNBLOCK && part->slot == slot &&
-                   bytes_is_equal(part->from_uid, command->from_uid)) {
+                   bytes_is_equal(part->selection.from_uid, command->selection.from_uid)) {
             part->blocks = false;
         }
     }
@@ -275,14 +264,14 @@ static void user_deletion(struct node *node, const struct command_user_deletion 
         .slot = slot,
         .log_index = node->log_index,
         .job = arena_copy(&node->arena, command->job),
-        .from_uid = arena_copy(&node->arena, command->from_uid),
+        .selection.from_uid = arena_copy(&node->arena, command->selection.from_uid),
         .blocks = command->blocks,
         .erases = command->erases,
-        .operator_name = arena_copy(&node->arena, command->operator_name),
-        .reason = arena_copy(&node->arena, command->reason),
-        .before_ms = command->before_ms,
-        .channel_types = command->channel_types,
-        .channel_prefix = arena_copy(&node->arena, command->channel_prefix),
+        .origin.operator_name = arena_copy(&node->arena, command->origin.operator_name),
+        .origin.reason = arena_copy(&node->arena, command->origin.reason),
+        .selection.before_ms = command->selection.before_ms,
+        .selection.channel_types = command->selection.channel_types,
+        .selection.channel_prefix = arena_copy(&node->arena, command->selection.channel_prefix),
         .began_ms = clock_wall_ms()};
     job->next = node->user_jobs;
     node->user_jobs = job;
@@ -328,14 +317,17 @@ static struct node_admin *new_admin(struct node *node, const struct node_call *c
         item->node = i + 1;
         item->applied = i == 0 ? node->log_index : node->follower_applied;
         item->first_before = 1;
-        item->first_after = call->through_index == 0 ? item->applied : call->through_index;
+        item->first_after = call->kind != NODE_CALL_COMPACT || call->compact.through_index == 0
+                                ? item->applied
+                                : call->compact.through_index;
         if (i == 1 && call->kind == NODE_CALL_COMPACT)
             snprintf(item->skipped_reason, sizeof(item->skipped_reason), "transfer");
     }
     admin->floor_before = 1;
-    admin->floor_after = call->force_floor ? node->log_index : 1;
-    admin->removed = call->force_floor;
-    admin->held_by_count = !call->force_floor && node->follower_applied != 0;
+    bool force_floor = call->kind == NODE_CALL_COLLECT && call->collect.force_floor;
+    admin->floor_after = force_floor ? node->log_index : 1;
+    admin->removed = force_floor;
+    admin->held_by_count = !force_floor && node->follower_applied != 0;
     admin->held_by[0] = 2;
     admin->has_slot = call->kind == NODE_CALL_SLOT;
     admin->slot = (struct node_slot){.slot = call->slot,
@@ -348,8 +340,7 @@ static struct node_admin *new_admin(struct node *node, const struct node_call *c
 /* Another node, which has one job and starts one when requested. */
 static struct blob *answer_of_owner(const struct node_call *call)
 {
-    struct node_job_item item = {
-        .result = "ok", .family = "messages", .before_bytes = 10, .after_bytes = 5};
+    struct node_job_item item = {.result = "ok", .family = "messages", .before_bytes = 10, .after_bytes = 5};
     struct node_job job = {.id = "3-1-1",
                            .kind = NODE_JOB_COMPACTION,
                            .state = NODE_JOB_RUNNING,
@@ -363,7 +354,7 @@ static struct blob *answer_of_owner(const struct node_call *call)
     struct buf out = BUF_INIT;
     if (question.data[0] == NODE_JOB_ASK_CANCEL)
         job.state = NODE_JOB_CANCELLED;
-    struct node_backup backup = {.id = "theirs", .node = call->to, .path = "/backups/theirs"};
+    struct node_backup backup = {.id = "theirs", .node = call->job.node, .path = "/backups/theirs"};
     struct node_backups backups = {.items = &backup, .count = 1};
     if (question.data[0] == NODE_JOB_ASK_BACKUPS)
         backups_encode(&out, &backups);
@@ -417,8 +408,7 @@ static void answer(struct node *node, struct node_call *call)
     if (delay_ms > 0)
         usleep(delay_ms * 1000);
     mutex_lock(&node->lock);
-    call->err =
-        node->fails[call->kind] != OK ? node->fails[call->kind] : node->slot_fails[call->slot];
+    call->err = node->fails[call->kind] != OK ? node->fails[call->kind] : node->slot_fails[call->slot];
     call->leader = 1;
     if (call->err != OK) {
         call->leader = node->fail_leader;
@@ -426,17 +416,16 @@ static void answer(struct node *node, struct node_call *call)
     } else if (call->kind == NODE_CALL_COMMAND) {
         apply(node, call);
     } else if (call->kind == NODE_CALL_READ && node->elsewhere != 0 &&
-               (call->consistency == NODE_LOCAL || call->queries_count == 0)) {
+               (call->read.consistency == NODE_LOCAL || call->read.queries_count == 0)) {
         call->err = why_set(&call->why, ERR_UNREADY, "this replica is being brought up to date");
-    } else if (call->min_index > node->log_index) {
-        call->err =
-            why_set(&call->why, ERR_TOO_STALE, "'min_index' %llu is ahead of %llu",
-                    (unsigned long long)call->min_index, (unsigned long long)node->log_index);
+    } else if (call->kind == NODE_CALL_READ && call->read.min_index > node->log_index) {
+        call->err = why_set(&call->why, ERR_TOO_STALE, "'min_index' %llu is ahead of %llu",
+                            (unsigned long long)call->read.min_index, (unsigned long long)node->log_index);
     } else if (call->kind == NODE_CALL_MEMBER || call->kind == NODE_CALL_PLACEMENT) {
         call->answer = make_placement();
     } else if (call->kind == NODE_CALL_JOB) {
         call->answer = answer_of_owner(call);
-    } else if (call->kind != NODE_CALL_READ && call->kind != NODE_CALL_TRANSFER) {
+    } else if (call->kind != NODE_CALL_READ && call->kind != NODE_CALL_TRANSFER && call->kind != NODE_CALL_FULL_SYNC) {
         call->admin = new_admin(node, call);
     }
     call->applied_index = node->log_index;
@@ -451,8 +440,11 @@ static void answer(struct node *node, struct node_call *call)
     mutex_unlock(&node->lock);
     call->on_done(call, call->arg);
     mutex_lock(&node->lock);
+    struct node_news news[FAKE_SLOTS];
+    for (uint32_t i = 0; i < FAKE_SLOTS; i++)
+        news[i] = (struct node_news){.slot = i, .through = atomic_load(&node->applied_shown)};
     if (node->on_news != NULL)
-        node->on_news(node->on_news_arg, true);
+        node->on_news(node->on_news_arg, news, FAKE_SLOTS);
     mutex_unlock(&node->lock);
 }
 
@@ -468,7 +460,7 @@ static void run_loop(void *arg)
         }
         list_remove(item);
         mutex_unlock(&node->lock);
-        answer(node, CONTAINER_OF(item, struct node_call, link));
+        answer(node, CONTAINER_OF(item, struct node_call, priv.link));
         mutex_lock(&node->lock);
     }
     mutex_unlock(&node->lock);
@@ -479,8 +471,8 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
     mutex_lock(&node->lock);
     enum err err = node->refuses;
     if (err == OK) {
-        list_init(&call->link);
-        list_append(&node->calls, &call->link);
+        list_init(&call->priv.link);
+        list_append(&node->calls, &call->priv.link);
         cond_signal(&node->wake);
         node->started++;
     }
@@ -506,9 +498,9 @@ bool node_refuses_command(struct node *node)
 static struct msg_message copy_message(const struct msg_message *from, struct arena *arena)
 {
     struct msg_message ret = *from;
-    ret.from_uid = arena_copy(arena, from->from_uid);
-    ret.client_msg_no = arena_copy(arena, from->client_msg_no);
-    ret.payload = arena_copy(arena, from->payload);
+    ret.body.from_uid = arena_copy(arena, from->body.from_uid);
+    ret.body.client_msg_no = arena_copy(arena, from->body.client_msg_no);
+    ret.body.payload = arena_copy(arena, from->body.payload);
     return ret;
 }
 
@@ -518,12 +510,11 @@ static bool in_time(const struct msg_page_query *query, const struct msg_message
            (query->until_ms == 0 || message->timestamp_ms < query->until_ms);
 }
 
-static void fill_page(struct fake_channel *channel, const struct msg_page_query *query,
-                      struct arena *arena, struct msg_page *ret)
+static void fill_page(struct fake_channel *channel, const struct msg_page_query *query, struct arena *arena,
+                      struct msg_page *ret)
 {
     uint64_t from = query->from_seq == 0 ? 1 : query->from_seq;
-    uint64_t to =
-        query->to_seq == 0 || query->to_seq > channel->count ? channel->count : query->to_seq;
+    uint64_t to = query->to_seq == 0 || query->to_seq > channel->count ? channel->count : query->to_seq;
     struct msg_message *messages = arena_alloc(arena, (query->limit + 1) * sizeof(*messages));
     struct ranges holes;
     ranges_init(&holes);
@@ -532,10 +523,9 @@ static void fill_page(struct fake_channel *channel, const struct msg_page_query 
         from = to + 1;
         while (from > 1 && seen < query->limit)
             seen += !ranges_has(&channel->deleted, --from);
-        for (uint64_t below = from; below > 1 && ret->next_seq == 0;) {
+        for (uint64_t below = from; below > 1 && ret->next_seq == 0;)
             if (!ranges_has(&channel->deleted, --below))
                 ret->next_seq = below;
-        }
         ret->more = ret->next_seq != 0;
     }
     uint64_t seq = query->descending ? to : from;
@@ -548,15 +538,14 @@ static void fill_page(struct fake_channel *channel, const struct msg_page_query 
                 ret->next_seq = seq;
                 break;
             }
-            messages[ret->messages_count++] =
-                copy_message(&channel->messages[seq - 1].message, arena);
+            messages[ret->messages_count++] = copy_message(&channel->messages[seq - 1].message, arena);
         }
         seq = query->descending ? seq - 1 : seq + 1;
     }
     ret->messages = messages;
-    ret->deleted = (const struct range *)(const void *)arena_copy(
-                       arena, bytes_of(holes.items, holes.count * sizeof(*holes.items)))
-                       .data;
+    ret->deleted =
+        (const struct range *)(const void *)arena_copy(arena, bytes_of(holes.items, holes.count * sizeof(*holes.items)))
+            .data;
     ret->deleted_count = (uint32_t)holes.count;
     ranges_done(&holes);
 }
@@ -578,9 +567,8 @@ static enum err get_page(struct node *node, const struct msg_page_query *query, 
     return OK;
 }
 
-static enum err get_message(struct node *node, struct channel name, uint64_t seq,
-                            struct arena *arena, struct msg_message *ret,
-                            uint64_t *ret_delete_index, uint64_t *ret_applied_index,
+static enum err get_message(struct node *node, struct channel name, uint64_t seq, struct arena *arena,
+                            struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
                             struct why *why)
 {
     enum err err = OK;
@@ -594,10 +582,9 @@ static enum err get_message(struct node *node, struct channel name, uint64_t seq
         for (struct fake_record *record = node->records; record != NULL; record = record->next) {
             if (!channel_is_equal(record->record.channel, name))
                 continue;
-            for (uint32_t i = 0; i < record->record.ranges_count; i++) {
+            for (uint32_t i = 0; i < record->record.ranges_count; i++)
                 if (record->record.ranges[i].start <= seq && record->record.ranges[i].end >= seq)
                     *ret_delete_index = record->record.log_index;
-            }
         }
     } else {
         *ret = copy_message(&channel->messages[seq - 1].message, arena);
@@ -606,9 +593,8 @@ static enum err get_message(struct node *node, struct channel name, uint64_t seq
     return err;
 }
 
-static enum err get_seqs(struct node *node, struct channel name, const uint64_t *seqs,
-                         uint32_t seqs_count, struct arena *arena, struct msg_page *ret,
-                         struct why *why)
+static enum err get_seqs(struct node *node, struct channel name, const uint64_t *seqs, uint32_t seqs_count,
+                         struct arena *arena, struct msg_page *ret, struct why *why)
 {
     struct msg_message *messages = arena_alloc(arena, seqs_count * sizeof(*messages));
     struct msg_page_query query = {.channel = name, .limit = 1, .from_seq = 1, .to_seq = 1};
@@ -618,8 +604,8 @@ static enum err get_seqs(struct node *node, struct channel name, const uint64_t 
     ret->messages_count = ret->deleted_count = 0;
     for (uint32_t i = 0; i < seqs_count; i++) {
         uint64_t delete_index, applied_index;
-        if (get_message(node, name, seqs[i], arena, &messages[ret->messages_count], &delete_index,
-                        &applied_index, NULL) == OK)
+        if (get_message(node, name, seqs[i], arena, &messages[ret->messages_count], &delete_index, &applied_index,
+                        NULL) == OK)
             ret->messages_count++;
     }
     ret->messages = messages;
@@ -628,11 +614,10 @@ static enum err get_seqs(struct node *node, struct channel name, const uint64_t 
     return OK;
 }
 
-static enum err page_of_client_msg_no(struct node *node, struct channel name,
-                                      struct bytes client_msg_no, struct bytes from_uid,
-                                      struct arena *arena, struct msg_page *ret, struct why *why)
+static enum err page_of_client_msg_no(struct node *node, struct channel name, struct bytes client_msg_no,
+                                      struct bytes from_uid, struct arena *arena, struct msg_page *ret, struct why *why)
 {
-    struct command_message key = {.client_msg_no = client_msg_no, .from_uid = from_uid};
+    struct message_body key = {.client_msg_no = client_msg_no, .from_uid = from_uid};
     uint64_t seq = 0;
     mutex_lock(&node->lock);
     struct fake_channel *channel = find(node, name);
@@ -643,8 +628,7 @@ static enum err page_of_client_msg_no(struct node *node, struct channel name,
     return get_seqs(node, name, &seq, seq == 0 ? 0 : 1, arena, ret, why);
 }
 
-static void fill_channel(struct node *node, struct fake_channel *channel, struct arena *arena,
-                         struct msg_channel *ret)
+static void fill_channel(struct node *node, struct fake_channel *channel, struct arena *arena, struct msg_channel *ret)
 {
     memset(ret, 0, sizeof(*ret));
     ret->applied_index = node->log_index;
@@ -659,8 +643,8 @@ static void fill_channel(struct node *node, struct fake_channel *channel, struct
     ret->delete_version = channel->deletes;
 }
 
-static enum err get_channel(struct node *node, struct channel name, struct arena *arena,
-                            struct msg_channel *ret, struct why *why)
+static enum err get_channel(struct node *node, struct channel name, struct arena *arena, struct msg_channel *ret,
+                            struct why *why)
 {
     (void)why;
     mutex_lock(&node->lock);
@@ -686,18 +670,16 @@ static bool is_wanted(const struct msg_channels_query *query, const struct fake_
            (query->after.id.len == 0 || compare_channels(&a, &b) > 0);
 }
 
-static enum err list_channels(struct node *node, const struct msg_channels_query *query,
-                              struct arena *arena, struct msg_channels *ret, struct why *why)
+static enum err list_channels(struct node *node, const struct msg_channels_query *query, struct arena *arena,
+                              struct msg_channels *ret, struct why *why)
 {
     (void)why;
     memset(ret, 0, sizeof(*ret));
     mutex_lock(&node->lock);
-    struct msg_channel *found =
-        arena_alloc(arena, (map_count(node->channels) + 1) * sizeof(*found));
-    for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next) {
+    struct msg_channel *found = arena_alloc(arena, (map_count(node->channels) + 1) * sizeof(*found));
+    for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next)
         if (is_wanted(query, at))
             fill_channel(node, at, arena, &found[ret->count++]);
-    }
     mutex_unlock(&node->lock);
     qsort(found, ret->count, sizeof(*found), compare_channels);
     ret->more = ret->count > query->limit;
@@ -707,8 +689,8 @@ static enum err list_channels(struct node *node, const struct msg_channels_query
     return OK;
 }
 
-static enum err list_deletes(struct node *node, const struct msg_deletes_query *query,
-                             struct arena *arena, struct msg_deletes *ret, struct why *why)
+static enum err list_deletes(struct node *node, const struct msg_deletes_query *query, struct arena *arena,
+                             struct msg_deletes *ret, struct why *why)
 {
     (void)why;
     uint32_t count = 0, skip;
@@ -722,7 +704,7 @@ static enum err list_deletes(struct node *node, const struct msg_deletes_query *
         const struct msg_delete_record *from = &record->record;
         if (from->slot == query->slot && from->log_index > query->since_index &&
             (query->channel == NULL || channel_is_equal(*query->channel, from->channel)) &&
-            (query->reason.len == 0 || bytes_is_equal(query->reason, from->reason)))
+            (query->reason.len == 0 || bytes_is_equal(query->reason, from->origin.reason)))
             found[--skip] = *from;
     }
     ret->applied_index = node->log_index;
@@ -735,8 +717,8 @@ static enum err list_deletes(struct node *node, const struct msg_deletes_query *
     return OK;
 }
 
-static enum err get_delete(struct node *node, uint32_t slot, uint64_t log_index,
-                           struct arena *arena, struct msg_delete_record *ret, struct why *why)
+static enum err get_delete(struct node *node, uint32_t slot, uint64_t log_index, struct arena *arena,
+                           struct msg_delete_record *ret, struct why *why)
 {
     (void)arena;
     enum err err = why_set(why, ERR_NOT_FOUND, "there is no delete with this id");
@@ -751,16 +733,15 @@ static enum err get_delete(struct node *node, uint32_t slot, uint64_t log_index,
     return err;
 }
 
-static enum err resolve(struct fake_channel *channel, const struct msg_delete_request *request,
-                        struct ranges *ranges, struct why *why)
+static enum err resolve(struct fake_channel *channel, const struct msg_delete_request *request, struct ranges *ranges,
+                        struct why *why)
 {
     uint64_t last = channel == NULL ? 0 : channel->count, end = 0;
     if (request->form == MSG_DELETE_RANGES) {
         for (uint32_t i = 0; i < request->ranges_count; i++) {
             struct range range = request->ranges[i];
             if (range.end > last && !request->clamp)
-                return why_set(why, ERR_END_BEYOND_LAST, "the last message is %llu",
-                               (unsigned long long)last);
+                return why_set(why, ERR_END_BEYOND_LAST, "the last message is %llu", (unsigned long long)last);
             range.end = range.end > last ? last : range.end;
             if (range.start <= range.end)
                 ranges_add(ranges, range.start, range.end);
@@ -769,8 +750,7 @@ static enum err resolve(struct fake_channel *channel, const struct msg_delete_re
     }
     if (request->form == MSG_DELETE_THROUGH) {
         if (request->through_seq > last && !request->clamp)
-            return why_set(why, ERR_END_BEYOND_LAST, "the last message is %llu",
-                           (unsigned long long)last);
+            return why_set(why, ERR_END_BEYOND_LAST, "the last message is %llu", (unsigned long long)last);
         end = request->through_seq > last ? last : request->through_seq;
     } else if (request->form == MSG_DELETE_ALL) {
         end = last;
@@ -785,9 +765,8 @@ static enum err resolve(struct fake_channel *channel, const struct msg_delete_re
     return OK;
 }
 
-static enum err preview_delete(struct node *node, const struct msg_delete_request *request,
-                               struct arena *arena, struct msg_delete_result *ret,
-                               uint64_t *ret_applied_index, struct why *why)
+static enum err preview_delete(struct node *node, const struct msg_delete_request *request, struct arena *arena,
+                               struct msg_delete_result *ret, uint64_t *ret_applied_index, struct why *why)
 {
     struct ranges ranges;
     ranges_init(&ranges);
@@ -825,6 +804,12 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
         peer->slots = FAKE_SLOTS;
     }
     mutex_unlock(&node->lock);
+}
+
+uint64_t node_lag_threshold(const struct node *node)
+{
+    (void)node;
+    return 1000;
 }
 
 uint32_t node_slot_count(const struct node *node)
@@ -885,10 +870,10 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     ret->voters[1] = 2; /* except in slot 3 */
     ret->voters_count = node->follower_applied == 0 || slot == 3 ? 1 : 2;
     ret->replicas_count = node->follower_applied == 0 ? 1 : 2;
-    ret->replicas[0] = (struct node_replica){
-        .node = 1, .leader = true, .state = NODE_REPLICATE, .applied_index = node->log_index};
-    ret->replicas[1] = (struct node_replica){
-        .node = 2, .state = NODE_REPLICATE, .applied_index = node->follower_applied};
+    ret->replicas[0] =
+        (struct node_replica){.node = 1, .leader = true, .state = NODE_REPLICATE, .applied_index = node->log_index};
+    ret->replicas[1] =
+        (struct node_replica){.node = 2, .state = NODE_REPLICATE, .applied_index = node->follower_applied};
     mutex_unlock(&node->lock);
     return slot < FAKE_SLOTS;
 }
@@ -896,8 +881,8 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 /* Moves every second slot to node 2, if there is one. */
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret)
 {
-    *ret = (struct node_leader_plan){
-        .nodes_count = 1, .nodes = {{.node = 1, .before = FAKE_SLOTS, .after = FAKE_SLOTS}}};
+    *ret =
+        (struct node_leader_plan){.nodes_count = 1, .nodes = {{.node = 1, .before = FAKE_SLOTS, .after = FAKE_SLOTS}}};
     mutex_lock(&node->lock);
     if (node->follower_applied != 0) {
         ret->nodes[ret->nodes_count++] = (struct node_leader_count){.node = 2};
@@ -911,14 +896,8 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     mutex_unlock(&node->lock);
 }
 
-bool node_is_safe_to_stop(struct node *node)
-{
-    (void)node;
-    return false;
-}
-
-enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max,
-                            uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why)
+enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, uint64_t *ret_count,
+                            uint64_t *ret_oldest_ms, struct why *why)
 {
     (void)node;
     (void)slot;
@@ -1073,6 +1052,14 @@ void fake_node_set_full(struct node *node, uint32_t slots)
     mutex_unlock(&node->lock);
 }
 
+void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_consumer *part)
+{
+    mutex_lock(&node->lock);
+    node->consumer = part;
+    node->consumer_slot = slot;
+    mutex_unlock(&node->lock);
+}
+
 void fake_node_set_serving(struct node *node, bool serving)
 {
     mutex_lock(&node->lock);
@@ -1117,7 +1104,21 @@ uint64_t node_applied_index(struct node *node, uint32_t slot)
     return slot < FAKE_SLOTS ? atomic_load(&node->applied_shown) : 0;
 }
 
-void node_on_news(struct node *node, void (*on_news)(void *arg, bool has_applied), void *arg)
+bool node_lacks_leader(struct node *node, uint32_t slot)
+{
+    mutex_lock(&node->lock);
+    bool lacks = slot < FAKE_SLOTS && node->slot_leader == 0;
+    mutex_unlock(&node->lock);
+    return lacks;
+}
+
+bool node_visit_changed(struct node *node, struct node_news news, msg_on_changed *on_changed, void *arg)
+{
+    (void)node, (void)news, (void)on_changed, (void)arg;
+    return false;
+}
+
+void node_on_news(struct node *node, node_listener *on_news, void *arg)
 {
     mutex_lock(&node->lock);
     node->on_news = on_news;
@@ -1161,8 +1162,7 @@ static void go_on(struct node *node, const char *id)
     }
 }
 
-enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret,
-                      struct why *why)
+enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret, struct why *why)
 {
     if (jobs_get(node->jobs, id, 2000, arena, ret)) {
         go_on(node, ret->id);
@@ -1182,15 +1182,14 @@ enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
     return jobs_cancel(node->jobs, id, 2000, why);
 }
 
-static enum err find_message_id(struct node *node, struct channel name, uint64_t message_id,
-                                struct arena *arena, struct msg_message *ret, struct why *why)
+static enum err find_message_id(struct node *node, struct channel name, uint64_t message_id, struct arena *arena,
+                                struct msg_message *ret, struct why *why)
 {
     enum err err = ERR_NOT_FOUND;
     mutex_lock(&node->lock);
     struct fake_channel *channel = find(node, name);
     for (uint64_t i = 0; channel != NULL && i < channel->count; i++) {
-        if (channel->messages[i].message.message_id != message_id ||
-            ranges_has(&channel->deleted, i + 1))
+        if (channel->messages[i].message.message_id != message_id || ranges_has(&channel->deleted, i + 1))
             continue;
         *ret = copy_message(&channel->messages[i].message, arena);
         err = OK;
@@ -1200,8 +1199,9 @@ static enum err find_message_id(struct node *node, struct channel name, uint64_t
 }
 
 /* ---- two backups; no real one is created ----------------------------------------------------- */
-enum err node_start_backup(struct node *node, struct bytes name, char *ret_job, struct why *why)
+enum err node_start_backup(struct node *node, struct bytes name, bool replaces, char *ret_job, struct why *why)
 {
+    (void)replaces;
     if (bytes_is_equal(name, bytes_of_string("good")))
         return why_set(why, ERR_CONFLICT, "there is a backup 'good' already");
     enum err err = jobs_add(node->jobs, NODE_JOB_BACKUP, -1, 1, 1000, ret_job, why);
@@ -1215,8 +1215,7 @@ enum err node_start_verify(struct node *node, struct bytes id, char *ret_job, st
     return jobs_add(node->jobs, NODE_JOB_VERIFY, -1, 1, 1000, ret_job, why);
 }
 
-enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret,
-                           struct why *why)
+enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret, struct why *why)
 {
     (void)node;
     (void)why;
@@ -1234,11 +1233,16 @@ enum err node_list_backups(struct node *node, struct arena *arena, struct node_b
                                                {.id = "bad",
                                                 .state = NODE_BACKUP_DAMAGED,
                                                 .node = 1,
-                                                .detail = "the manifest fails its checksum",
-                                                .path = "/backups/bad"}};
-    *ret = (struct node_backups){.items = arena_alloc(arena, sizeof(items)),
-                                 .count = ARRAY_LEN(items)};
+                                                .detail = "cannot read \xc3\xa4\xc3",
+                                                .path = "/caf\xe9/bad"}};
+    *ret = (struct node_backups){.items = arena_alloc(arena, sizeof(items)), .count = ARRAY_LEN(items)};
     memcpy(ret->items, items, sizeof(items));
+    return OK;
+}
+
+enum err node_note_download(struct node *node, struct bytes id, struct why *why)
+{
+    (void)node, (void)id, (void)why;
     return OK;
 }
 
@@ -1247,27 +1251,24 @@ enum err node_remove_backup(struct node *node, struct bytes id, struct why *why)
     (void)node;
     if (bytes_is_equal(id, bytes_of_string("good")))
         return OK;
-    return bytes_is_equal(id, bytes_of_string("bad"))
-               ? why_set(why, ERR_CONFLICT, "a job is at work on backup 'bad'")
-               : why_set(why, ERR_NOT_FOUND, "node 1 has no such backup");
+    return bytes_is_equal(id, bytes_of_string("bad")) ? why_set(why, ERR_CONFLICT, "a job is at work on backup 'bad'")
+                                                      : why_set(why, ERR_NOT_FOUND, "node 1 has no such backup");
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
 static int compare_names(struct channel a, struct channel b)
 {
-    return compare_channels(&(struct msg_channel){.channel = a},
-                            &(struct msg_channel){.channel = b});
+    return compare_channels(&(struct msg_channel){.channel = a}, &(struct msg_channel){.channel = b});
 }
 
 /* The first channel of the slot at or after `from`. */
 static struct fake_channel *channel_from(struct node *node, uint32_t slot, struct channel from)
 {
     struct fake_channel *ret = NULL;
-    for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next) {
+    for (struct fake_channel *at = node->newest_channel; at != NULL; at = at->next)
         if (channel_slot(at->name, FAKE_SLOTS) == slot && compare_names(at->name, from) >= 0 &&
             (ret == NULL || compare_names(at->name, ret->name) < 0))
             ret = at;
-    }
     return ret;
 }
 
@@ -1288,16 +1289,16 @@ static enum err get_user(struct node *node, const struct msg_user_query *query, 
         struct msg_user_channel one = {.messages = messages};
         one.channel = (struct channel){channel->name.type, arena_copy(arena, channel->name.id)};
         bool is_selected =
-            (query->channel_types == 0 || query->channel_types == channel->name.type + 1u) &&
-            bytes_has_prefix(channel->name.id, query->channel_prefix);
+            (query->selection.channel_types == 0 || query->selection.channel_types == channel->name.type + 1u) &&
+            bytes_has_prefix(channel->name.id, query->selection.channel_prefix);
         for (; is_selected && seq <= channel->count && !ret->more; seq++) {
             const struct msg_message *message = &channel->messages[seq - 1].message;
-            if (!bytes_is_equal(message->from_uid, query->from_uid) ||
+            if (!bytes_is_equal(message->body.from_uid, query->selection.from_uid) ||
                 ranges_has(&channel->deleted, seq) ||
-                (query->before_ms != 0 && message->timestamp_ms >= query->before_ms))
+                (query->selection.before_ms != 0 && message->timestamp_ms >= query->selection.before_ms))
                 continue;
             messages[one.count++] = copy_message(message, arena);
-            one.bytes += message->payload.len;
+            one.bytes += message->body.payload.len;
             ret->more = ++count == ANSWER_MESSAGES;
         }
         if (one.count > 0)
@@ -1311,14 +1312,14 @@ static enum err get_user(struct node *node, const struct msg_user_query *query, 
     }
     for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next)
         ret->is_blocked |= at->part.slot == query->slot && at->part.blocks &&
-                           bytes_is_equal(at->part.from_uid, query->from_uid);
+                           bytes_is_equal(at->part.selection.from_uid, query->selection.from_uid);
     mutex_unlock(&node->lock);
     ret->channels = found;
     return OK;
 }
 
-static enum err list_user_deletions(struct node *node, const struct msg_query *query,
-                                    struct arena *arena, struct msg_user_deletions *ret)
+static enum err list_user_deletions(struct node *node, const struct msg_query *query, struct arena *arena,
+                                    struct msg_user_deletions *ret)
 {
     uint32_t count = 0;
     mutex_lock(&node->lock);
@@ -1326,31 +1327,27 @@ static enum err list_user_deletions(struct node *node, const struct msg_query *q
         count++;
     struct msg_user_deletion *items = arena_alloc(arena, (count + 1) * sizeof(*items));
     *ret = (struct msg_user_deletions){.items = items};
-    for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next) {
-        if (at->part.slot == query->slot &&
-            (query->names_count == 0 || bytes_is_equal(at->part.job, query->names[0])))
+    for (struct fake_job *at = node->user_jobs; at != NULL; at = at->next)
+        if (at->part.slot == query->slot && (query->names_count == 0 || bytes_is_equal(at->part.job, query->names[0])))
             items[ret->count++] = at->part;
-    }
     mutex_unlock(&node->lock);
     return OK;
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */
-static enum err ask(struct node *node, const struct msg_query *query, struct arena *arena,
-                    struct msg_answer *ret, struct why *why)
+static enum err ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                    struct why *why)
 {
     switch ((enum msg_query_kind)query->kind) {
     case MSG_QUERY_PAGE:
         return get_page(node, &query->page, arena, &ret->page, why);
     case MSG_QUERY_SEQS:
-        return get_seqs(node, query->channel, query->seqs, query->seqs_count, arena, &ret->page,
-                        why);
+        return get_seqs(node, query->channel, query->seqs, query->seqs_count, arena, &ret->page, why);
     case MSG_QUERY_CLIENT_MSG_NO:
-        return page_of_client_msg_no(node, query->channel, query->names[0], query->from_uid, arena,
-                                     &ret->page, why);
+        return page_of_client_msg_no(node, query->channel, query->names[0], query->from_uid, arena, &ret->page, why);
     case MSG_QUERY_MESSAGE:
-        return get_message(node, query->channel, query->number, arena, &ret->message,
-                           &ret->delete_index, &ret->applied_index, why);
+        return get_message(node, query->channel, query->number, arena, &ret->message, &ret->delete_index,
+                           &ret->applied_index, why);
     case MSG_QUERY_MESSAGE_ID:
         return find_message_id(node, query->channel, query->number, arena, &ret->message, why);
     case MSG_QUERY_CHANNEL:
@@ -1362,20 +1359,28 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_DELETE:
         return get_delete(node, query->slot, query->number, arena, &ret->record, why);
     case MSG_QUERY_PREVIEW:
-        return preview_delete(node, &query->preview, arena, &ret->preview, &ret->applied_index,
-                              why);
+        return preview_delete(node, &query->preview, arena, &ret->preview, &ret->applied_index, why);
     case MSG_QUERY_USER:
         return get_user(node, &query->user, arena, &ret->user);
     case MSG_QUERY_USER_DELETIONS:
         return list_user_deletions(node, query, arena, &ret->user_deletions);
+    case MSG_QUERY_CHANGES:
+        ret->changes.applied_index = atomic_load(&node->applied_shown);
+        return fake_changes(ask, node, &query->changes, arena, &ret->changes, why);
+    case MSG_QUERY_FEED:
+        return why_set(why, ERR_NOT_SUPPORTED, "the fake node has no feed");
+    case MSG_QUERY_CONSUMERS:
+        if (node->consumer != NULL && query->slot == node->consumer_slot)
+            ret->consumers = (struct msg_consumers){.items = node->consumer, .count = 1};
+        return OK;
     case MSG_QUERY_KINDS:
         break;
     }
     abort();
 }
 
-static enum err ask_store(struct node *node, const struct msg_query *query, struct arena *arena,
-                          struct msg_answer *ret, struct why *why)
+static enum err ask_store(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                          struct why *why)
 {
     memset(ret, 0, sizeof(*ret));
     ret->err = ask(node, query, arena, ret, why);
@@ -1409,10 +1414,9 @@ uint32_t fake_node_held(struct node *node)
     return held;
 }
 
-enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena,
-                  struct msg_answer *ret, struct why *why)
+static enum err ask_replica(struct node *node, const struct msg_query *query, struct arena *arena,
+                            struct msg_answer *ret, struct why *why)
 {
-    wait_if_held(node);
     mutex_lock(&node->lock);
     bool is_fit = node->elsewhere == 0;
     mutex_unlock(&node->lock);
@@ -1422,13 +1426,32 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     return why_set(why, ERR_UNREADY, "this replica is being brought up to date");
 }
 
-enum err node_answer(struct node *node, const struct node_call *call, uint32_t at,
-                     struct arena *arena, struct msg_answer *ret, struct why *why)
+enum err node_try_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                      struct why *why)
 {
-    if (call->err != OK || at >= call->queries_count)
+    mutex_lock(&node->lock);
+    bool holds = node->holds;
+    mutex_unlock(&node->lock);
+    if (!holds)
+        return ask_replica(node, query, arena, ret, why);
+    *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
+    return why_set(why, ERR_WOULD_WAIT, "not in memory");
+}
+
+enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                  struct why *why)
+{
+    wait_if_held(node);
+    return ask_replica(node, query, arena, ret, why);
+}
+
+enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
+                     struct msg_answer *ret, struct why *why)
+{
+    if (call->err != OK || at >= call->read.queries_count)
         abort();
-    return call->answer == NULL ? node_ask(node, &call->queries[at], arena, ret, why)
-                                : ask_store(node, &call->queries[at], arena, ret, why);
+    return call->answer == NULL ? node_ask(node, &call->read.queries[at], arena, ret, why)
+                                : ask_store(node, &call->read.queries[at], arena, ret, why);
 }
 
 void fake_node_read_elsewhere(struct node *node, node_id id)

@@ -17,14 +17,13 @@ void fake_node_fail(struct node *node, enum node_call_kind kind, enum err err, n
 void fake_node_fail_slot(struct node *node, uint32_t slot, enum err err);
 /* Makes node_call_start itself fail. */
 void fake_node_refuse(struct node *node, enum err err);
-uint64_t
-fake_node_refused_early(struct node *node); /* number of sends refused before their body was read */
+uint64_t fake_node_refused_early(struct node *node); /* number of sends refused before their body was read */
 /* Delays all answers. */
 void fake_node_delay(struct node *node, uint32_t delay_ms);
 /* Makes each delete command delete only its first range, as the real node does with many. After `parts` of them, the
  * next command is refused. */
 void fake_node_cut_deletes(struct node *node, uint32_t parts);
-/* Makes reads of this node's store wait until this ends. */
+/* Makes reads of this node's store wait until this ends, as if the disk hung and nothing were in memory. */
 void fake_node_hold(struct node *node, bool holds);
 uint32_t fake_node_held(struct node *node); /* how many are waiting */
 /* Adds a second replica that has applied up to this index; 0: none. */
@@ -33,6 +32,8 @@ void fake_node_set_follower(struct node *node, raft_index applied_index);
 void fake_node_set_slot_leader(struct node *node, node_id leader);
 /* Makes this node's store unreadable, so that node `id` reads for it. 0 ends this. */
 void fake_node_read_elsewhere(struct node *node, node_id id);
+/* Makes this slot, and no other, have one consumer. part is borrowed. */
+void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_consumer *part);
 void fake_node_set_replaying(struct node *node, uint32_t slots);
 void fake_node_set_full(struct node *node, uint32_t slots); /* refuse appends */
 void fake_node_set_serving(struct node *node, bool serving);

@@ -12,8 +12,7 @@
 #include "client.h"
 #include "fake_node.h"
 #include "http/http.h"
-#include "http/request/request.h"
-#include "http/server/address_limits.h"
+#include "http/request/internal/address_limits.h"
 #include "http/server/inflight.h"
 #include "http/server/server.h"
 #include "suites.h"
@@ -106,8 +105,7 @@ START_TEST(connections_per_address_are_limited)
     client_close(&clients[0]);
     uint64_t end_ms = clock_mono_ms() + 5000;
     int status = 0;
-    while (status != 200 &&
-           clock_mono_ms() < end_ms) { /* until the server has noticed the disconnect */
+    while (status != 200 && clock_mono_ms() < end_ms) { /* until the server has noticed the disconnect */
         usleep(10000);
         client_open(&clients[0], http_address(http));
         status = client_ask(&clients[0], "GET", "/livez", NULL, NULL);
@@ -158,9 +156,8 @@ START_TEST(idle_connections_make_room)
         ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
         client_close(&client);
     }
-    for (int i = 0; i < IDLE; i++) {
+    for (int i = 0; i < IDLE; i++)
         closed += is_closed(&idle[i]);
-    }
     ck_assert_int_ge(closed, IDLE - LIMIT);
     ck_assert_int_lt(closed, IDLE);
     ck_assert_int_eq(client_ask(&admin, "GET", "/v1/cluster", NULL, NULL), 200);
@@ -181,12 +178,10 @@ START_TEST(operators_have_connections_of_their_own)
     start();
     for (int i = 0; i < LIMIT; i++) {
         client_open(&busy[i], http_address(http));
-        send_text(&busy[i],
-                  "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 9\r\n\r\n");
+        send_text(&busy[i], "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 9\r\n\r\n");
     }
     usleep(1500000);
-    static const char *const served[] = {"/livez", "/readyz", "/metrics", "/v1/admin/placement",
-                                         "/v1/cluster"};
+    static const char *const served[] = {"/livez", "/readyz", "/metrics", "/v1/admin/placement", "/v1/cluster"};
     for (size_t i = 0; i < ARRAY_LEN(served); i++) {
         client_open(&client, http_address(http));
         ck_assert_int_eq(client_ask(&client, "GET", served[i], NULL, NULL), 200);
@@ -229,9 +224,8 @@ START_TEST(one_address_leaves_connections)
     start();
     for (int i = 0; i < LIMIT; i++) {
         client_open(&busy[i], http_address(http));
-        send_text(&busy[i], i < LIMIT / 2 ? poll
-                                          : "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON
-                                            "Content-Length: 9\r\n\r\n");
+        send_text(&busy[i],
+                  i < LIMIT / 2 ? poll : "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 9\r\n\r\n");
     }
     usleep(300000);
     ck_assert_int_eq(ask_from("127.0.0.1", "GET", MESSAGES, NULL), 503);
@@ -245,9 +239,8 @@ START_TEST(one_address_leaves_connections)
 END_TEST
 
 /* ---- bytes in memory ----------------------------------------------------------------------------- */
-static const char announcement[] =
-    "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
-    "Content-Length: 60000\r\n\r\n";
+static const char announcement[] = "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n"
+                                   "Content-Length: 60000\r\n\r\n";
 
 /* Bytes that were announced but not sent use no memory. */
 START_TEST(announced_bodies_hold_nothing)
@@ -266,8 +259,7 @@ START_TEST(announced_bodies_hold_nothing)
     }
     usleep(100000);
     client_open(&other, http_address(http));
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                     201);
+    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     for (int i = 0; i < COUNT; i++)
         client_close(&silent[i]);
     client_close(&other);
@@ -316,8 +308,7 @@ START_TEST(memory_for_bodies_is_limited)
     client_send(&holding, body, 50000);
     client_send(&holding, body, 9000);
     usleep(100000); /* until the server has received this unfinished body */
-    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                     503);
+    ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 503);
     ck_assert(client_has(&other, "\"code\":\"busy\""));
     ck_assert(client_has(&other, "Retry-After: 1\r\n"));
     ck_assert(client_has(&other, "of the 100000 bytes allowed by 'http.max_inflight_bytes'"));
@@ -334,8 +325,7 @@ START_TEST(memory_for_bodies_is_limited)
     client_close(&holding);
     usleep(200000);
     for (int i = 0; i < 10; i++)
-        ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                         201);
+        ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     ck_assert_int_eq(client_ask(&other, "GET", "/metrics", NULL, NULL), 200);
     ck_assert(client_has(&other, "\nlethe_http_inflight_bytes 0\n"));
     client_close(&other);
@@ -360,8 +350,7 @@ START_TEST(memory_for_replies_is_limited)
     start();
     client_open(other, http_address(http));
     for (int i = 0; i < COUNT; i++)
-        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                         201);
+        ck_assert_int_eq(client_ask(other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     for (int i = 0; i < READERS; i++) {
         client_open(&lazy[i], http_address(http));
         setsockopt(lazy[i].fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
@@ -374,13 +363,13 @@ START_TEST(memory_for_replies_is_limited)
     ck_assert_int_eq(client_ask(other, "GET", "/metrics", NULL, NULL), 200);
     ck_assert_int_eq(client_ask(other, "GET", "/readyz", NULL, NULL), 200);
     ck_assert_int_eq(client_ask(other, "POST", "/v1/admin/compact-log", JSON, "{}"), 200);
-    ck_assert_uint_le(http_inflight_bytes(http), options.max_inflight_bytes);
+    ck_assert_uint_le(http->shared.inflight_bytes, options.max_inflight_bytes);
     for (int i = 0; i < READERS; i++)
         client_close(&lazy[i]);
     uint64_t end_ms = clock_mono_ms() + 5000;
-    while (http_inflight_bytes(http) > 0 && clock_mono_ms() < end_ms)
+    while (http->shared.inflight_bytes > 0 && clock_mono_ms() < end_ms)
         usleep(10000);
-    ck_assert_uint_eq(http_inflight_bytes(http), 0);
+    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
     client_close(other);
     free(other);
     free(body);
@@ -395,15 +384,15 @@ static atomic_int above_limit, taken;
 
 static void take_often(void *arg)
 {
-    struct request *req = arg;
+    struct exchange *ex = arg;
     struct why why;
     for (int i = 0; i < ROUNDS_OF_TAKER; i++) {
-        if (inflight_take(req, TAKEN_BYTES, &why) != OK)
+        if (inflight_take(ex, TAKEN_BYTES, &why) != OK)
             continue;
-        if (http_inflight_bytes(http) > options.max_inflight_bytes)
+        if (http->shared.inflight_bytes > options.max_inflight_bytes)
             atomic_fetch_add(&above_limit, 1);
         atomic_fetch_add(&taken, 1);
-        inflight_set(req, 0);
+        inflight_set(ex, 0);
     }
 }
 
@@ -413,21 +402,20 @@ START_TEST(two_event_loops_do_not_take_the_same_memory)
     struct address clients[2] = {0};
     set_options();
     start();
-    options.max_inflight_bytes = http->options.max_inflight_bytes = 2 * TAKEN_BYTES - 1;
+    options.max_inflight_bytes = http->shared.options.max_inflight_bytes = 2 * TAKEN_BYTES - 1;
     atomic_store(&above_limit, 0);
     atomic_store(&taken, 0);
     struct connection *connections = alloc_zero(2 * sizeof(*connections));
     for (int i = 0; i < 2; i++) {
-        connections[i].address = &clients[i];
-        connections[i].request.http = http;
-        ck_assert_int_eq(thread_start(&threads[i], "taker", take_often, &connections[i].request),
-                         OK);
+        connections[i].exchange.address = &clients[i];
+        connections[i].exchange.req.http = &http->shared;
+        ck_assert_int_eq(thread_start(&threads[i], "taker", take_often, &connections[i].exchange), OK);
     }
     for (int i = 0; i < 2; i++)
         thread_join(&threads[i]);
     ck_assert_int_eq(atomic_load(&above_limit), 0);
     ck_assert_int_gt(atomic_load(&taken), 0);
-    ck_assert_uint_eq(http_inflight_bytes(http), 0);
+    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
     ck_assert_uint_eq(clients[0].bytes + clients[1].bytes, 0);
     free(connections);
     stop();
@@ -435,42 +423,27 @@ START_TEST(two_event_loops_do_not_take_the_same_memory)
 END_TEST
 
 /* ---- options that change while the server runs ----------------------------------------------- */
-static void tune(void)
-{
-    struct why why = {0};
-    ck_assert_msg(http_tune(http, &options, &why) == OK, "%s", why.text);
-}
-
 START_TEST(request_limits_can_change)
 {
     struct client client;
     static char body[5001];
-    struct why why = {0};
     memset(body, 'a', sizeof(body) - 1);
     set_options();
     start();
     client_open(&client, http_address(http));
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                     201);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     options.max_message_bytes = 1000;
-    tune();
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                     413);
+    http_tune(http, &options);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_message_bytes' is 1000"));
     options.max_body_bytes = 2000;
-    tune();
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                     413);
+    http_tune(http, &options);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_body_bytes' is 2000"));
-    options.max_body_bytes = 100; /* out of range: nothing is changed */
-    options.max_connections = 1;
-    ck_assert_int_eq(http_tune(http, &options, &why), ERR_BAD_CONFIG);
-    ck_assert_msg(strstr(why.text, "'http.max_body_bytes' is 100") != NULL, "%s", why.text);
     http_options_init(&options);
     options.max_inflight_bytes = options.max_body_bytes;
-    tune();
-    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body),
-                     201);
+    http_tune(http, &options);
+    ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     client_close(&client);
     stop();
 }
@@ -487,7 +460,7 @@ START_TEST(connection_limits_can_change)
         ck_assert_int_eq(client_ask(&clients[i], "GET", "/livez", NULL, NULL), 200);
     }
     options.max_connections_per_address = 2; /* earlier connections count */
-    tune();
+    http_tune(http, &options);
     client_open(&clients[2], http_address(http));
     ck_assert_int_eq(client_ask(&clients[2], "GET", "/livez", NULL, NULL), 0);
     client_close(&clients[2]);
@@ -495,16 +468,16 @@ START_TEST(connection_limits_can_change)
 
     options.max_connections_per_address = 0;
     options.max_connections = 2;
-    tune();
+    http_tune(http, &options);
     client_open(&clients[2], http_address(http)); /* the others were in use just now */
     ck_assert_int_eq(client_ask(&clients[2], "GET", MESSAGES, NULL, NULL), 503);
     client_close(&clients[2]);
     options.max_connections = 4;
-    tune();
+    http_tune(http, &options);
     client_open(&clients[2], http_address(http));
     ck_assert_int_eq(client_ask(&clients[2], "GET", MESSAGES, NULL, NULL), 200);
     options.max_connections = 1; /* fewer than are open */
-    tune();
+    http_tune(http, &options);
     for (int i = 0; i < 3; i++)
         ck_assert_int_eq(client_ask(&clients[i], "GET", MESSAGES, NULL, NULL), 200);
     for (int i = 0; i < 3; i++)
@@ -523,8 +496,7 @@ static void ask_all_the_time(void *arg)
         assert(status == 201);
         status = client_ask(client, "GET", "/v1/admin/config", NULL, NULL);
         assert(status == 200);
-        assert(client_has(client, "\"value\":\"first\"") !=
-               client_has(client, "\"value\":\"second\""));
+        assert(client_has(client, "\"value\":\"first\"") != client_has(client, "\"value\":\"second\""));
     }
     client_close(client);
     free(client);
@@ -534,8 +506,7 @@ static void ask_all_the_time(void *arg)
 START_TEST(options_change_under_load)
 {
     struct http_config_value first = {.key = "a", .value = "first", .source = "default"};
-    struct http_config_value second = {
-        .key = "a", .value = "second", .source = "file", .after_restart = "third"};
+    struct http_config_value second = {.key = "a", .value = "second", .source = "file", .after_restart = "third"};
     struct thread threads[2] = {{0}};
     atomic_bool must_end = false;
     set_options();
@@ -550,8 +521,7 @@ START_TEST(options_change_under_load)
         options.max_body_bytes = options.max_message_bytes = 10000 + i;
         options.max_inflight_bytes = 8ull * 1024 * 1024 + i;
         options.request_timeout_ms = 5000 + i;
-        options.replica_lag_threshold = i;
-        tune();
+        http_tune(http, &options);
         http_show_config(http, i % 2 == 0 ? &second : &first, 1);
         usleep(1000);
     }
@@ -603,21 +573,16 @@ START_TEST(refuses_bad_options)
     options.admin_listen = "nonsense";
     ck_assert_int_eq(http_start(&options, node, &http, &why), ERR_BAD_CONFIG);
     ck_assert_msg(strstr(why.text, "'http.admin_listen' is 'nonsense'") != NULL, "%s", why.text);
-    options.admin_listen = "";
-    options.max_inflight_bytes = options.max_body_bytes - 1;
-    ck_assert_int_eq(http_start(&options, node, &http, &why), ERR_BAD_CONFIG);
-    ck_assert_msg(strstr(why.text, "'http.max_inflight_bytes'") != NULL, "%s", why.text);
     fake_node_free(node);
 }
 END_TEST
 
 Suite *suite_acceptor(void)
 {
-    return UNIT_SUITE(
-        "acceptor", 20, addresses, connections_per_address_are_limited, idle_connections_make_room,
-        operators_have_connections_of_their_own, one_address_leaves_connections,
-        one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
-        memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
-        admin_requests_need_the_admin_listener, refuses_bad_options, request_limits_can_change,
-        connection_limits_can_change, options_change_under_load);
+    return UNIT_SUITE("acceptor", 20, addresses, connections_per_address_are_limited, idle_connections_make_room,
+                      operators_have_connections_of_their_own, one_address_leaves_connections,
+                      one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
+                      memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,
+                      admin_requests_need_the_admin_listener, refuses_bad_options, request_limits_can_change,
+                      connection_limits_can_change, options_change_under_load);
 }

@@ -30,18 +30,14 @@ static void write_tokens(const char *const rows[][2], size_t count)
     for (size_t i = 0; i < count; i++) {
         char token[64];
         snprintf(token, sizeof(token), "token-of-%s-------", rows[i][0]);
-        ck_assert_int_eq(
-            token_make_line(rows[i][0], rows[i][1], bytes_of_string(token), &text, NULL), OK);
+        ck_assert_int_eq(token_make_line(rows[i][0], rows[i][1], bytes_of_string(token), &text, NULL), OK);
     }
     ck_assert_int_eq(file_write_atomic(path, buf_bytes(&text), 0600, NULL), OK);
     buf_done(&text);
 }
 
-static const char *const one_each[][2] = {{"read", "read"},
-                                          {"write", "write"},
-                                          {"delete", "delete"},
-                                          {"admin", "admin"},
-                                          {"metrics", "metrics"}};
+static const char *const one_each[][2] = {
+    {"read", "read"}, {"write", "write"}, {"delete", "delete"}, {"admin", "admin"}, {"metrics", "metrics"}};
 
 static void start(const char *const rows[][2], size_t count)
 {
@@ -74,8 +70,7 @@ static int ask(const char *method, const char *target, const char *headers, cons
 static int ask_as(const char *who, const char *method, const char *target, const char *body)
 {
     char headers[256];
-    snprintf(headers, sizeof(headers), "Authorization: Bearer token-of-%s-------\r\n%s", who,
-             body == NULL ? "" : JSON);
+    snprintf(headers, sizeof(headers), "Authorization: Bearer token-of-%s-------\r\n%s", who, body == NULL ? "" : JSON);
     return ask(method, target, headers, body);
 }
 
@@ -104,21 +99,32 @@ START_TEST(every_route_checks_roles)
         char target[128];
         target_of(route, target, sizeof(target));
         bool is_open = (route->access & ACCESS_OPEN) != 0;
+        bool needs_two = strcmp(route->name, "download_backup") == 0;
         /* Some bodies are large. */
         const char *method = strcmp(route->method, "GET") == 0 ? "HEAD" : route->method;
         int status = ask(method, target, NULL, NULL);
-        ck_assert_msg((status == 401) == !is_open, "%s %s without a token: %d", route->method,
-                      target, status);
-        ck_assert_int_eq(client_has(&client, "WWW-Authenticate: Bearer realm=\"lethe\"\r\n"),
-                         !is_open);
+        ck_assert_msg((status == 401) == !is_open, "%s %s without a token: %d", route->method, target, status);
+        ck_assert_int_eq(client_has(&client, "WWW-Authenticate: Bearer realm=\"lethe\"\r\n"), !is_open);
         for (unsigned role = 0; role < ROLES_COUNT; role++) {
-            bool is_enough = is_open || (route->access & 1u << role) != 0;
+            bool is_enough = is_open || ((route->access & 1u << role) != 0 && !needs_two);
             status = ask_as(one_each[role][0], method, target, NULL);
-            ck_assert_msg((status == 403) == !is_enough && status != 401, "%s %s as %s: %d",
-                          route->method, target, one_each[role][0], status);
+            ck_assert_msg((status == 403) == !is_enough && status != 401, "%s %s as %s: %d", route->method, target,
+                          one_each[role][0], status);
         }
     }
     ck_assert_uint_eq(fake_node_commands(node), 0);
+    stop();
+}
+END_TEST
+
+/* A backup has the messages of all channels. */
+START_TEST(download_needs_admin_and_read)
+{
+    static const char *const rows[][2] = {{"admin", "admin"}, {"limited", "admin,read@2/"}, {"both", "admin,read"}};
+    start(rows, ARRAY_LEN(rows));
+    ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/backups/none:download", NULL), 403);
+    ck_assert_int_eq(ask_as("limited", "POST", "/v1/admin/backups/none:download", NULL), 403);
+    ck_assert_int_eq(ask_as("both", "POST", "/v1/admin/backups/none:download", NULL), 404);
     stop();
 }
 END_TEST
@@ -164,10 +170,12 @@ START_TEST(missing_token_is_explained)
         ck_assert_msg(ask("GET", "/v1/channels/2/a", headers[i], NULL) == 401, "%s", headers[i]);
         ck_assert(client_has(&client, "error=\"invalid_token\""));
         ck_assert(!client_has(&client, "token-of-read")); /* the token is never repeated */
+        client_close(&client);                            /* the server may close it after a colon without a blank */
+        client_open(&client, http_address(http));
     }
-    ck_assert_int_eq(
-        ask("GET", "/v1/channels/2/a", "authorization:  bearer   token-of-read------- \r\n", NULL),
-        200);
+    ck_assert_int_eq(ask("GET", "/v1/channels/2/a", "authorization:  bearer   token-of-read------- \r\n", NULL), 200);
+    client_close(&client); /* as above */
+    client_open(&client, http_address(http));
     ck_assert_int_eq(ask("GET", "/nothing", NULL, NULL), 404);
     ck_assert_int_eq(ask("OPTIONS", "/v1/channels/2/a", NULL, NULL), 204);
     stop();
@@ -180,8 +188,7 @@ START_TEST(without_token_little_is_read)
     char head[256];
     start(one_each, ARRAY_LEN(one_each));
     int len = snprintf(head, sizeof(head),
-                       "POST /v1/channels/2/a/messages HTTP/1.1\r\nHost: x\r\n" JSON
-                       "Content-Length: %d\r\n\r\n",
+                       "POST /v1/channels/2/a/messages HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: %d\r\n\r\n",
                        1024 * 1024);
     client_send(&client, head, (size_t)len);
     ck_assert(client_read(&client, 5000)); /* before any of the body is sent */
@@ -193,9 +200,8 @@ END_TEST
 
 START_TEST(roles_are_limited_to_channels)
 {
-    static const char *const rows[][2] = {
-        {"part", "read@2/room-,write@2/room-,delete@2/room-,read@3/"},
-        {"all", "read,write,delete"}};
+    static const char *const rows[][2] = {{"part", "read@2/room-,write@2/room-,delete@2/room-,read@3/"},
+                                          {"all", "read,write,delete"}};
     static const struct {
         const char *method, *target, *body;
         bool is_fine;
@@ -212,24 +218,23 @@ START_TEST(roles_are_limited_to_channels)
         {"GET", "/v1/channels/2/x/messages", NULL, false},
         {"DELETE", "/v1/channels/2/x", NULL, false},
         {"GET", "/v1/channels?prefix=room-", NULL, false},
-        {"GET", "/v1/deletes?channel_type=2&channel_id=room-1", NULL, false},
+        {"GET", "/v1/deletes?channel_type=2&channel_id=room-1", NULL, true},
+        {"GET", "/v1/deletes?channel_type=2&channel_id=x", NULL, false},
         {"GET", "/v1/slots", NULL, true},
     };
     start(rows, ARRAY_LEN(rows));
     for (size_t i = 0; i < ARRAY_LEN(asks); i++) {
         int status = ask_as("part", asks[i].method, asks[i].target, asks[i].body);
-        ck_assert_msg((status == 403) == !asks[i].is_fine && status != 401, "%s %s: %d",
-                      asks[i].method, asks[i].target, status);
-        status = ask_as("all", asks[i].method, asks[i].target, asks[i].body);
-        ck_assert_msg(status != 403 && status != 401, "%s %s: %d", asks[i].method, asks[i].target,
+        ck_assert_msg((status == 403) == !asks[i].is_fine && status != 401, "%s %s: %d", asks[i].method, asks[i].target,
                       status);
+        status = ask_as("all", asks[i].method, asks[i].target, asks[i].body);
+        ck_assert_msg(status != 403 && status != 401, "%s %s: %d", asks[i].method, asks[i].target, status);
     }
     uint64_t before = fake_node_commands(node);
-    ck_assert_int_eq(
-        ask_as("part", "POST", "/v1/messages:batch",
-               "{\"messages\":[{\"channel_type\":2,\"channel_id\":\"room-1\",\"payload\":\"\"},"
-               "{\"channel_type\":2,\"channel_id\":\"other\",\"payload\":\"\"}]}"),
-        200);
+    ck_assert_int_eq(ask_as("part", "POST", "/v1/messages:batch",
+                            "{\"messages\":[{\"channel_type\":2,\"channel_id\":\"room-1\",\"payload\":\"\"},"
+                            "{\"channel_type\":2,\"channel_id\":\"other\",\"payload\":\"\"}]}"),
+                     200);
     ck_assert(client_has(&client, "\"code\":\"forbidden\""));
     ck_assert_uint_eq(fake_node_commands(node), before + 1);
     stop();
@@ -239,8 +244,7 @@ END_TEST
 START_TEST(operator_is_the_token)
 {
     start(one_each, ARRAY_LEN(one_each));
-    ck_assert_int_eq(ask_as("write", "POST", "/v1/channels/2/a/messages", "{\"payload\":\"\"}"),
-                     201);
+    ck_assert_int_eq(ask_as("write", "POST", "/v1/channels/2/a/messages", "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(ask_as("delete", "POST", "/v1/channels/2/a/deletes",
                             "{\"start_seq\":1,\"end_seq\":1,\"operator\":\"somebody\"}"),
                      200);
@@ -312,11 +316,10 @@ START_TEST(denied_requests_are_logged)
     size_t len = fread(text, 1, sizeof(text) - 1, log);
     text[len] = '\0';
     fclose(log);
-    static const char *const wanted[] = {
-        "operator=read method=GET path=/v1/admin/config status=403 ",
-        "operator=- method=GET path=/v1/admin/backups status=401 ",
-        "operator=write method=DELETE path=/v1/channels/2/c status=403 ",
-        "operator=admin method=POST path=/v1/admin/compact-log status=200 "};
+    static const char *const wanted[] = {"operator=read method=GET path=/v1/admin/config status=403 ",
+                                         "operator=- method=GET path=/v1/admin/backups status=401 ",
+                                         "operator=write method=DELETE path=/v1/channels/2/c status=403 ",
+                                         "operator=admin method=POST path=/v1/admin/compact-log status=200 "};
     for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
         ck_assert_msg(strstr(text, wanted[i]) != NULL, "%s is not in\n%s", wanted[i], text);
     ck_assert_ptr_null(strstr(text, "path=/v1/jobs"));
@@ -330,8 +333,7 @@ START_TEST(revoked_tokens_end_streams)
 {
     static const char *const before[][2] = {
         {"gone", "read"}, {"less", "read"}, {"stays", "read@2/r"}, {"admin", "admin"}};
-    static const char *const after[][2] = {
-        {"less", "read@2/other,write"}, {"stays", "read"}, {"admin", "admin"}};
+    static const char *const after[][2] = {{"less", "read@2/other,write"}, {"stays", "read"}, {"admin", "admin"}};
     static const char request[] = "GET /v1/channels/2/room/messages%s HTTP/1.1\r\nHost: x\r\n"
                                   "Authorization: Bearer token-of-%s-------\r\n\r\n";
     struct client tails[3], poll;
@@ -356,8 +358,7 @@ START_TEST(revoked_tokens_end_streams)
         size_t len = 0;
         ssize_t got;
         while (len < sizeof(text) * 100 &&
-               (got = recv(tails[i].fd, tails[i].reply + len, sizeof(tails[i].reply) - len - 1,
-                           MSG_DONTWAIT)) > 0)
+               (got = recv(tails[i].fd, tails[i].reply + len, sizeof(tails[i].reply) - len - 1, MSG_DONTWAIT)) > 0)
             len += (size_t)got;
         tails[i].reply[len] = '\0';
         bool has_ended = strstr(tails[i].reply, "\r\n0\r\n\r\n") != NULL; /* the last chunk */
@@ -376,9 +377,8 @@ static int ask_with(const char *method, const char *target, const char *headers)
 {
     char text[1000];
     const char *body = strcmp(method, "POST") == 0 ? "x" : "";
-    int len = snprintf(
-        text, sizeof(text), "%s %s HTTP/1.1\r\n%s\r\nContent-Length: %zu\r\n%s\r\n%s", method,
-        target, headers, strlen(body), body[0] == '\0' ? "" : "Content-Type: text/plain\r\n", body);
+    int len = snprintf(text, sizeof(text), "%s %s HTTP/1.1\r\n%s\r\nContent-Length: %zu\r\n%s\r\n%s", method, target,
+                       headers, strlen(body), body[0] == '\0' ? "" : "Content-Type: text/plain\r\n", body);
     client_close(&client);
     client_open(&client, http_address(http));
     client_send(&client, text, (size_t)len);
@@ -393,8 +393,7 @@ static void start_open(const char *origin)
     node = fake_node_new();
     http_options_init(&options);
     options.listen = "127.0.0.1:0";
-    options.cors_origins = &origin;
-    options.cors_origins_count = origin == NULL ? 0 : 1;
+    options.cors_origins = (struct config_list){(char *[]){(char *)origin}, origin == NULL ? 0 : 1};
     ck_assert_int_eq(http_start(&options, node, &http, &why), OK);
     client_open(&client, http_address(http));
 }
@@ -422,15 +421,12 @@ START_TEST(unknown_hosts_are_refused)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         char host[100];
         snprintf(host, sizeof(host), "Host: %s", rows[i].host);
-        ck_assert_msg(ask_with("GET", ROOM, host) == rows[i].status, "%s: %d", rows[i].host,
-                      client.status);
+        ck_assert_msg(ask_with("GET", ROOM, host) == rows[i].status, "%s: %d", rows[i].host, client.status);
         ck_assert_int_eq(ask_with("GET", "/readyz", host), 200);
     }
     stop_open();
     start(one_each, ARRAY_LEN(one_each)); /* with tokens, every name is good */
-    ck_assert_int_eq(
-        ask_with("GET", ROOM, "Host: evil.example.org\r\n" BEARER("token-of-read-------") "X: 1"),
-        200);
+    ck_assert_int_eq(ask_with("GET", ROOM, "Host: evil.example.org\r\n" BEARER("token-of-read-------") "X: 1"), 200);
     stop();
 }
 END_TEST
@@ -453,13 +449,12 @@ START_TEST(cross_site_requests_are_refused)
                 {SITE "Sec-Fetch-Site: cross-site\r\nOrigin: https://app.example.org", 201}};
     start_open("https://app.example.org");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        ck_assert_msg(ask_with("POST", ROOM, rows[i].headers) == rows[i].status, "%s: %d",
-                      rows[i].headers, client.status);
+        ck_assert_msg(ask_with("POST", ROOM, rows[i].headers) == rows[i].status, "%s: %d", rows[i].headers,
+                      client.status);
         ck_assert_int_eq(ask_with("GET", ROOM, rows[i].headers), 200);
     }
     ck_assert_int_eq(ask("POST", ROOM, "", "{\"payload\":\"\"}"), 415);
-    ck_assert_int_eq(ask("POST", ROOM, "Content-Type: application/x-www-form-urlencoded\r\n", "{}"),
-                     415);
+    ck_assert_int_eq(ask("POST", ROOM, "Content-Type: application/x-www-form-urlencoded\r\n", "{}"), 415);
     ck_assert(client_has(&client, "add -H 'Content-Type: application/json' to curl"));
     stop_open();
 }
@@ -467,9 +462,9 @@ END_TEST
 
 Suite *suite_access(void)
 {
-    return UNIT_SUITE(
-        "access", 20, every_route_checks_roles, jobs_have_their_roles, missing_token_is_explained,
-        without_token_little_is_read, roles_are_limited_to_channels, operator_is_the_token,
-        tokens_are_reloaded, invalid_tokens_prevent_the_start, denied_requests_are_logged,
-        revoked_tokens_end_streams, unknown_hosts_are_refused, cross_site_requests_are_refused);
+    return UNIT_SUITE("access", 20, every_route_checks_roles, download_needs_admin_and_read, jobs_have_their_roles,
+                      missing_token_is_explained, without_token_little_is_read, roles_are_limited_to_channels,
+                      operator_is_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
+                      denied_requests_are_logged, revoked_tokens_end_streams, unknown_hosts_are_refused,
+                      cross_site_requests_are_refused);
 }

@@ -14,9 +14,7 @@ static struct channel room(uint8_t type, const char *id)
 START_TEST(round_trip)
 {
     uint64_t scope = cursor_scope("messages", room(2, "a"), BYTES_NONE);
-    struct cursor cursor = {.scope = scope,
-                            .numbers = {1, UINT64_MAX, 0, 77, 5, 1},
-                            .name = bytes_of_string("x/y")},
+    struct cursor cursor = {.scope = scope, .numbers = {1, UINT64_MAX, 0, 77, 5, 1}, .name = bytes_of_string("x/y")},
                   got;
     struct buf buf = BUF_INIT;
     cursor_append(&buf, &cursor);
@@ -62,11 +60,9 @@ START_TEST(refuses_damaged_cursors)
         buf.data[i] = was == 'A' ? 'B' : 'A';
         ck_assert_int_eq(cursor_parse(buf_bytes(&buf), 9, &arena, &got, NULL), ERR_BAD_PARAMETER);
         buf.data[i] = was;
-        ck_assert_int_eq(cursor_parse(bytes_of(buf.data, i), 9, &arena, &got, NULL),
-                         ERR_BAD_PARAMETER);
+        ck_assert_int_eq(cursor_parse(bytes_of(buf.data, i), 9, &arena, &got, NULL), ERR_BAD_PARAMETER);
     }
-    ck_assert_int_eq(cursor_parse(bytes_of_string("hello!"), 9, &arena, &got, NULL),
-                     ERR_BAD_PARAMETER);
+    ck_assert_int_eq(cursor_parse(bytes_of_string("hello!"), 9, &arena, &got, NULL), ERR_BAD_PARAMETER);
     buf_done(&buf);
     arena_done(&arena);
 }

@@ -36,8 +36,7 @@ static void start(void)
     client_open(&client, http_address(http));
     for (int i = 0; i < 9; i++) {
         char body[96];
-        snprintf(body, sizeof(body),
-                 "{\"payload\":\"aGk=\",\"client_msg_no\":\"n%d\",\"from_uid\":\"u\"}", i);
+        snprintf(body, sizeof(body), "{\"payload\":\"hi\",\"client_msg_no\":\"n%d\",\"from_uid\":\"u\"}", i);
         ck_assert_int_eq(ask("POST", MESSAGES, JSON, body), 201);
     }
     ck_assert_int_eq(ask("DELETE", MESSAGES "?start_seq=2&end_seq=3&reason=r", NULL, NULL), 200);
@@ -98,8 +97,7 @@ START_TEST(all_reading_routes)
         {"GET", MESSAGES, NULL, NULL},
         {"GET", MESSAGES "?after_seq=0&limit=3", NULL, NULL},
         {"GET", MESSAGES "?after_seq=4&before_seq=5", NULL, NULL},
-        {"GET", MESSAGES "?after_seq=0&consistency=leader", "Accept: application/x-ndjson\r\n",
-         NULL},
+        {"GET", MESSAGES "?after_seq=0&consistency=leader", "Accept: application/x-ndjson\r\n", NULL},
         {"GET", MESSAGES "?seqs=1,2,9", NULL, NULL},
         {"GET", MESSAGES "?client_msg_no=n4", NULL, NULL},
         {"GET", MESSAGES "?after_seq=0&min_index=5", NULL, NULL},
@@ -141,14 +139,12 @@ START_TEST(all_reading_routes)
         fake_node_read_elsewhere(node, 0);
         int status = ask(rows[i].method, rows[i].target, rows[i].headers, rows[i].body);
         char *here = reply_text();
-        ck_assert_msg(status == 200 || (status >= 404 && status < 500), "%s: %s", rows[i].target,
-                      client.reply);
+        ck_assert_msg(status == 200 || (status >= 404 && status < 500), "%s: %s", rows[i].target, client.reply);
         fake_node_read_elsewhere(node, 2);
         (void)ask(rows[i].method, rows[i].target, rows[i].headers, rows[i].body);
         ck_assert(!client_has(&client, "\"served_by\":1"));
         char *there = reply_text();
-        ck_assert_msg(strcmp(here, there) == 0, "%s %s\n%s\n%s", rows[i].method, rows[i].target,
-                      here, there);
+        ck_assert_msg(strcmp(here, there) == 0, "%s %s\n%s\n%s", rows[i].method, rows[i].target, here, there);
         free(here);
         free(there);
     }
@@ -168,8 +164,7 @@ START_TEST(writes_after_a_read)
     char headers[128];
     const char *tag = strstr(client.reply, "ETag: ");
     ck_assert_ptr_nonnull(tag);
-    snprintf(headers, sizeof(headers), JSON "If-Match: %.*s\r\n", (int)strcspn(tag + 6, "\r"),
-             tag + 6);
+    snprintf(headers, sizeof(headers), JSON "If-Match: %.*s\r\n", (int)strcspn(tag + 6, "\r"), tag + 6);
     ck_assert_int_eq(ask("POST", MESSAGES, headers, "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(ask("POST", MESSAGES, headers, "{\"payload\":\"\"}"), 412);
     stop();
@@ -216,6 +211,6 @@ END_TEST
 
 Suite *suite_forwarded(void)
 {
-    return UNIT_SUITE("forwarded", 60, all_reading_routes, writes_after_a_read,
-                      reports_the_serving_node, long_poll_through_another_node);
+    return UNIT_SUITE("forwarded", 60, all_reading_routes, writes_after_a_read, reports_the_serving_node,
+                      long_poll_through_another_node);
 }

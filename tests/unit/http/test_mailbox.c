@@ -4,7 +4,7 @@
 #include <poll.h>
 #include <unistd.h>
 
-#include "http/server/mailbox.h"
+#include "http/request/internal/mailbox.h"
 #include "suites.h"
 #include "sys/thread.h"
 
@@ -119,6 +119,6 @@ END_TEST
 
 Suite *suite_mailbox(void)
 {
-    return UNIT_SUITE("mailbox", 60, keeps_order, wakes_only_a_sleeping_owner,
-                      added_items_wake_when_they_are_delivered, many_senders);
+    return UNIT_SUITE("mailbox", 60, keeps_order, wakes_only_a_sleeping_owner, added_items_wake_when_they_are_delivered,
+                      many_senders);
 }

@@ -27,8 +27,7 @@ START_TEST(chooses_by_accept)
                 {"nonsense", MEDIA_NONE},
                 {",;,", MEDIA_NONE}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        ck_assert_msg(media_type_choose(rows[i].accept, offers, 3) == rows[i].media, "%s",
-                      rows[i].accept);
+        ck_assert_msg(media_type_choose(rows[i].accept, offers, 3) == rows[i].media, "%s", rows[i].accept);
 }
 END_TEST
 
@@ -56,8 +55,7 @@ START_TEST(recognises_bodies)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         enum body_form form = BODY_IS_EMPTY;
         bool is_text = false;
-        ck_assert_msg(media_type_of_body(rows[i].type, &form, &is_text) == rows[i].ok, "%s",
-                      rows[i].type);
+        ck_assert_msg(media_type_of_body(rows[i].type, &form, &is_text) == rows[i].ok, "%s", rows[i].type);
         if (rows[i].ok) {
             ck_assert_int_eq(form, rows[i].form);
             ck_assert_int_eq(is_text, rows[i].is_text);

@@ -9,9 +9,7 @@ static struct arena arena;
 START_TEST(splits_before_decoding)
 {
     struct path path;
-    ck_assert_int_eq(
-        path_parse(bytes_of_string("/v1/channels/2/a%2Fb/messages?x=1?y"), &arena, &path, NULL),
-        OK);
+    ck_assert_int_eq(path_parse(bytes_of_string("/v1/channels/2/a%2Fb/messages?x=1?y"), &arena, &path, NULL), OK);
     ck_assert_uint_eq(path.count, 5);
     ck_assert(bytes_is_equal(path.segments[3], bytes_of_string("a/b")));
     ck_assert(bytes_is_equal(path.query, bytes_of_string("x=1?y")));
@@ -55,8 +53,7 @@ START_TEST(refuses_invalid_targets)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct path path;
         struct why why = {.err = OK};
-        ck_assert_int_eq(path_parse(bytes_of_string(rows[i].target), &arena, &path, &why),
-                         rows[i].err);
+        ck_assert_int_eq(path_parse(bytes_of_string(rows[i].target), &arena, &path, &why), rows[i].err);
         ck_assert_int_eq(why.err, rows[i].err);
     }
     arena_done(&arena);
@@ -81,8 +78,8 @@ START_TEST(removes_the_authority)
                 {"", ""}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct bytes got = path_origin_form(bytes_of_string(rows[i].target));
-        ck_assert_msg(bytes_is_equal(got, bytes_of_string(rows[i].origin)), "'%s' became '%.*s'",
-                      rows[i].target, (int)got.len, (const char *)got.data);
+        ck_assert_msg(bytes_is_equal(got, bytes_of_string(rows[i].origin)), "'%s' became '%.*s'", rows[i].target,
+                      (int)got.len, (const char *)got.data);
     }
 }
 END_TEST
@@ -116,6 +113,6 @@ END_TEST
 
 Suite *suite_path(void)
 {
-    return UNIT_SUITE("path", 10, splits_before_decoding, keeps_a_nul, refuses_invalid_targets,
-                      removes_the_authority, parses_numbers);
+    return UNIT_SUITE("path", 10, splits_before_decoding, keeps_a_nul, refuses_invalid_targets, removes_the_authority,
+                      parses_numbers);
 }

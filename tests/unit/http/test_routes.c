@@ -7,7 +7,7 @@
 
 #include "http/request/access.h"
 #include "http/request/reply.h"
-#include "http/request/route.h"
+#include "http/server/router.h"
 #include "openapi_json.h"
 #include "text/words.h"
 #include "suites.h"
@@ -36,13 +36,10 @@ START_TEST(finds_paths)
                 {"/v1/channels/2/a%2Fmessages", "/v1/channels/{channel_type}/{channel_id}"},
                 {"/v1/channels/2/a/messages", "/v1/channels/{channel_type}/{channel_id}/messages"},
                 {"/v1/channels/2/../messages", "/v1/channels/{channel_type}/{channel_id}/messages"},
-                {"/v1/channels/2/a/messages:batch",
-                 "/v1/channels/{channel_type}/{channel_id}/messages:batch"},
-                {"/v1/channels/2/a/messages%3Abatch",
-                 "/v1/channels/{channel_type}/{channel_id}/messages:batch"},
+                {"/v1/channels/2/a/messages:batch", "/v1/channels/{channel_type}/{channel_id}/messages:batch"},
+                {"/v1/channels/2/a/messages%3Abatch", "/v1/channels/{channel_type}/{channel_id}/messages:batch"},
                 {"/v1/channels/2/a/messages:nothing", NULL},
-                {"/v1/channels/2/a/messages/7",
-                 "/v1/channels/{channel_type}/{channel_id}/messages/{message_seq}"},
+                {"/v1/channels/2/a/messages/7", "/v1/channels/{channel_type}/{channel_id}/messages/{message_seq}"},
                 {"/v1/channels/2/a/messages/7/", NULL},
                 {"/v1/admin/nodes/3:promote", "/v1/admin/nodes/{node_id}:promote"},
                 {"/v1/admin/nodes/3", "/v1/admin/nodes/{node_id}"},
@@ -58,11 +55,9 @@ START_TEST(finds_paths)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const struct route *route = find(rows[i].target);
         if (rows[i].path == NULL)
-            ck_assert_msg(route == NULL, "'%s' is %s", rows[i].target,
-                          route == NULL ? "" : route->path);
+            ck_assert_msg(route == NULL, "'%s' is %s", rows[i].target, route == NULL ? "" : route->path);
         else
-            ck_assert_msg(route != NULL && strcmp(route->path, rows[i].path) == 0, "'%s'",
-                          rows[i].target);
+            ck_assert_msg(route != NULL && strcmp(route->path, rows[i].path) == 0, "'%s'", rows[i].target);
     }
     arena_done(&arena);
 }
@@ -83,8 +78,7 @@ END_TEST
 static json_t *load(void)
 {
     json_error_t error;
-    json_t *doc = json_loadb((const char *)openapi_json, sizeof(openapi_json),
-                             JSON_REJECT_DUPLICATES, &error);
+    json_t *doc = json_loadb((const char *)openapi_json, sizeof(openapi_json), JSON_REJECT_DUPLICATES, &error);
     ck_assert_msg(doc != NULL, "%s", error.text);
     return doc;
 }
@@ -145,8 +139,8 @@ static void check_parameters(json_t *doc, const struct route *route, json_t *ope
             ck_assert_msg(strstr(route->path, wanted) != NULL, "%s has no %s", route->path, wanted);
             in_path++;
         } else if (strcmp(where, "query") == 0 && strcmp(name, "pretty") != 0) {
-            ck_assert_msg(words_has(parameters, bytes_of_string(name)), "%s %s does not take '%s'",
-                          route->method, route->path, name);
+            ck_assert_msg(words_has(parameters, bytes_of_string(name)), "%s %s does not take '%s'", route->method,
+                          route->path, name);
             in_query++;
         } else {
             has_if_match = has_if_match || strcmp(name, "If-Match") == 0;
@@ -155,11 +149,9 @@ static void check_parameters(json_t *doc, const struct route *route, json_t *ope
     size_t braces = 0;
     for (const char *at = route->path; *at != '\0'; at++)
         braces += *at == '{';
-    ck_assert_msg(has_if_match == route->takes_if_match, "'If-Match' of %s %s", route->method,
-                  route->path);
+    ck_assert_msg(has_if_match == route->takes_if_match, "'If-Match' of %s %s", route->method, route->path);
     ck_assert_msg(in_path == braces, "path parameters of %s", route->path);
-    ck_assert_msg(in_query == count_words(parameters), "query parameters of %s %s", route->method,
-                  route->path);
+    ck_assert_msg(in_query == count_words(parameters), "query parameters of %s %s", route->method, route->path);
 }
 
 static void check_body(const struct route *route, json_t *operation)
@@ -174,8 +166,7 @@ static void check_body(const struct route *route, json_t *operation)
     ck_assert_msg(raw == ((route->takes & TAKES_RAW) != 0), "%s", route->path);
 }
 
-static void check_properties(json_t *doc, json_t *schema, const char *members, const char *path,
-                             size_t *described)
+static void check_properties(json_t *doc, json_t *schema, const char *members, const char *path, size_t *described)
 {
     const char *name;
     json_t *value, *part;
@@ -187,8 +178,7 @@ static void check_properties(json_t *doc, json_t *schema, const char *members, c
     }
     json_object_foreach(json_object_get(schema, "properties"), name, value)
     {
-        ck_assert_msg(words_has(members, bytes_of_string(name)), "%s does not take '%s'", path,
-                      name);
+        ck_assert_msg(words_has(members, bytes_of_string(name)), "%s does not take '%s'", path, name);
         ++*described;
     }
 }
@@ -198,16 +188,14 @@ static void check_properties(json_t *doc, json_t *schema, const char *members, c
 static void check_members(json_t *doc, const struct route *route, json_t *operation)
 {
     json_t *content = json_object_get(json_object_get(operation, "requestBody"), "content");
-    json_t *types[] = {json_object_get(content, "application/json"),
-                       json_object_get(content, "application/x-ndjson")};
+    json_t *types[] = {json_object_get(content, "application/json"), json_object_get(content, "application/x-ndjson")};
     const char *members[] = {route->members, route->message_members};
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
         const char *words = members[i] == NULL || route->takes == TAKES_NONE ? "" : members[i];
         size_t described = 0;
         if (types[i] != NULL && (route->write_problem == NULL || members[i] != NULL))
             check_properties(doc, get(types[i], "schema"), words, route->path, &described);
-        ck_assert_msg(described == count_words(words), "members of the body of %s %s",
-                      route->method, route->path);
+        ck_assert_msg(described == count_words(words), "members of the body of %s %s", route->method, route->path);
     }
 }
 
@@ -225,8 +213,7 @@ static void check_offers(const struct route *route, json_t *operation)
         char type[64];
         snprintf(type, sizeof(type), "%s", reply_media_type((enum media)route->offers[offers]));
         type[strcspn(type, ";")] = '\0';
-        ck_assert_msg(json_object_get(content, type) != NULL, "%s %s has no %s", route->method,
-                      route->path, type);
+        ck_assert_msg(json_object_get(content, type) != NULL, "%s %s has no %s", route->method, route->path, type);
     }
     ck_assert_msg(offers == json_object_size(content), "%s %s", route->method, route->path);
 }
@@ -237,10 +224,9 @@ static void check_access(const struct route *route, json_t *operation)
     bool is_open = (route->access & ACCESS_OPEN) != 0;
     bool has_roles = (route->access & ROLES_ALL) != 0;
     json_t *security = json_object_get(operation, "security");
-    ck_assert_msg(is_open != has_roles, "%s %s: state its roles, or that it is open", route->method,
+    ck_assert_msg(is_open != has_roles, "%s %s: state its roles, or that it is open", route->method, route->path);
+    ck_assert_msg(is_open == (security != NULL && json_array_size(security) == 0), "'security' of %s %s", route->method,
                   route->path);
-    ck_assert_msg(is_open == (security != NULL && json_array_size(security) == 0),
-                  "'security' of %s %s", route->method, route->path);
 }
 
 START_TEST(all_routes_are_described)
@@ -250,8 +236,7 @@ START_TEST(all_routes_are_described)
     for (uint32_t i = 0; i < routes_count; i++) {
         json_t *path = json_object_get(paths, routes[i].path);
         json_t *operation = json_object_get(path, lower(routes[i].method, method));
-        ck_assert_msg(operation != NULL, "%s %s is not described", routes[i].method,
-                      routes[i].path);
+        ck_assert_msg(operation != NULL, "%s %s is not described", routes[i].method, routes[i].path);
         check_parameters(doc, &routes[i], operation);
         check_body(&routes[i], operation);
         check_members(doc, &routes[i], operation);
@@ -273,8 +258,7 @@ START_TEST(all_descriptions_have_routes)
         {
             bool found = false;
             for (uint32_t i = 0; i < routes_count; i++)
-                found = found || (strcmp(routes[i].path, name) == 0 &&
-                                  strcasecmp(routes[i].method, method) == 0);
+                found = found || (strcmp(routes[i].path, name) == 0 && strcasecmp(routes[i].method, method) == 0);
             ck_assert_msg(found, "%s %s has no route", method, name);
             count++;
         }
@@ -295,8 +279,7 @@ START_TEST(all_codes_are_described)
         if (err_kind((enum err)err) == ERR_KIND_BROKEN && err != ERR_INTERNAL)
             continue;
         char wanted[256];
-        snprintf(wanted, sizeof(wanted), "%d: %s", reply_status_of((enum err)err),
-                 err_sentence((enum err)err));
+        snprintf(wanted, sizeof(wanted), "%d: %s", reply_status_of((enum err)err), err_sentence((enum err)err));
         ck_assert_str_eq(json_string_value(get(texts, err_slug((enum err)err))), wanted);
         count++;
     }
@@ -311,6 +294,6 @@ END_TEST
 
 Suite *suite_routes(void)
 {
-    return UNIT_SUITE("routes", 10, finds_paths, finds_methods, all_routes_are_described,
-                      all_descriptions_have_routes, all_codes_are_described);
+    return UNIT_SUITE("routes", 10, finds_paths, finds_methods, all_routes_are_described, all_descriptions_have_routes,
+                      all_codes_are_described);
 }

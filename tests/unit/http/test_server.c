@@ -53,13 +53,13 @@ static int post(const char *target, const char *body)
 START_TEST(sends_reads_deletes)
 {
     start();
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"aGk=\",\"client_msg_no\":\"1\"}"), 201);
+    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi\",\"client_msg_no\":\"1\"}"), 201);
     ck_assert(client_has(&client, "\"message_seq\":1,"));
     ck_assert(client_has(&client, "Location: " MESSAGES "/1\r\n"));
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"aGk=\",\"client_msg_no\":\"1\"}"), 200);
+    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi\",\"client_msg_no\":\"1\"}"), 200);
     ck_assert(client_has(&client, "\"duplicate\":true"));
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"aGkh\",\"client_msg_no\":\"1\"}"), 422);
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"aGk=\",\"expected_last_seq\":7}"), 412);
+    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi!\",\"client_msg_no\":\"1\"}"), 422);
+    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi\",\"expected_last_seq\":7}"), 412);
     ck_assert(client_has(&client, "\"last_seq\":1"));
     ck_assert_int_eq(ask("GET", MESSAGES "/1", NULL, NULL), 200);
     ck_assert_int_eq(ask("HEAD", MESSAGES "/1", NULL, NULL), 200);
@@ -67,7 +67,7 @@ START_TEST(sends_reads_deletes)
     ck_assert_str_eq(client.body, "hi");
     ck_assert_int_eq(ask("DELETE", MESSAGES "?start_seq=1&end_seq=1", NULL, NULL), 200);
     ck_assert_int_eq(ask("GET", MESSAGES "/1", NULL, NULL), 410);
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"aGk=\",\"client_msg_no\":\"1\"}"), 200);
+    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi\",\"client_msg_no\":\"1\"}"), 200);
     ck_assert(client_has(&client, "\"deleted\":true"));
     stop();
 }
@@ -137,8 +137,7 @@ END_TEST
 START_TEST(most_deletes_are_short)
 {
     const struct range few[] = {{1, 1}, {5, 100}}, wide[] = {{1, 1}, {5, 5000}};
-    struct msg_delete_request request = {
-        .form = MSG_DELETE_RANGES, .ranges = few, .ranges_count = 2};
+    struct msg_delete_request request = {.form = MSG_DELETE_RANGES, .ranges = few, .ranges_count = 2};
     ck_assert(!delete_parts_is_long(&request));
     request.ranges = wide;
     ck_assert(delete_parts_is_long(&request));
@@ -154,20 +153,18 @@ START_TEST(errors_have_their_status)
         enum err err;
         int status;
         bool retry;
-    } rows[] = {{ERR_NO_LEADER, 503, true},  {ERR_PROVEN_LOST, 503, true},
-                {ERR_DRAINING, 503, true},   {ERR_OUTCOME_UNKNOWN, 504, false},
-                {ERR_DISK_FULL, 507, false}, {ERR_CORRUPT, 500, false},
-                {ERR_UNREADY, 503, true},    {ERR_QUEUE_FULL, 503, true}};
+    } rows[] = {{ERR_NO_LEADER, 503, true},        {ERR_PROVEN_LOST, 503, true}, {ERR_DRAINING, 503, true},
+                {ERR_OUTCOME_UNKNOWN, 504, false}, {ERR_DISK_FULL, 507, false},  {ERR_CORRUPT, 500, false},
+                {ERR_UNREADY, 503, true},          {ERR_QUEUE_FULL, 503, true}};
     start();
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         fake_node_fail(node, NODE_CALL_COMMAND, rows[i].err, 0);
         ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), rows[i].status);
         ck_assert_int_eq(client_has(&client, "Retry-After: "), rows[i].retry);
         ck_assert_int_eq(client_has(&client, "told to fail"), rows[i].status != 500);
-        ck_assert_int_eq(post("/v1/messages:batch",
-                              "{\"messages\":[{\"channel_type\":1,\"channel_id\":\"a\","
-                              "\"payload\":\"\"},{\"channel_type\":1,\"channel_id\":\"b\","
-                              "\"payload\":\"\"}]}"),
+        ck_assert_int_eq(post("/v1/messages:batch", "{\"messages\":[{\"channel_type\":1,\"channel_id\":\"a\","
+                                                    "\"payload\":\"\"},{\"channel_type\":1,\"channel_id\":\"b\","
+                                                    "\"payload\":\"\"}]}"),
                          rows[i].status);
     }
     fake_node_fail(node, NODE_CALL_COMMAND, OK, 0);
@@ -189,8 +186,8 @@ END_TEST
 static void expect_redirect(const char *rest)
 {
     char wanted[256];
-    snprintf(wanted, sizeof(wanted), "\r\nLocation: %s://%s\r\n",
-             client_certificates() == NULL ? "http" : "https", rest);
+    snprintf(wanted, sizeof(wanted), "\r\nLocation: %s://%s\r\n", client_certificates() == NULL ? "http" : "https",
+             rest);
     const char *found = strstr(client.reply, wanted);
     ck_assert_msg(found != NULL, "no%sin%s", wanted, client.reply);
     ck_assert_ptr_null(strstr(found + 2, "\r\nLocation:"));
@@ -246,14 +243,11 @@ START_TEST(checks_conditions)
     ck_assert_int_eq(ask("GET", "/v1/channels/2/room", NULL, NULL), 200);
     ck_assert(client_has(&client, "ETag: \"1-0\"\r\n"));
     ck_assert_int_eq(ask("GET", "/v1/channels/2/room", "If-None-Match: \"1-0\"\r\n", NULL), 304);
-    ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"0-0\"\r\n", "{\"payload\":\"\"}"),
-                     412);
-    ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"1-0\"\r\n", "{\"payload\":\"\"}"),
-                     201);
+    ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"0-0\"\r\n", "{\"payload\":\"\"}"), 412);
+    ck_assert_int_eq(ask("POST", MESSAGES, JSON "If-Match: \"1-0\"\r\n", "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", "If-Match: \"1-0\"\r\n", NULL), 412);
     ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", "If-Match: \"2-0\"\r\n", NULL), 200);
-    ck_assert_int_eq(
-        ask("POST", MESSAGES ":batch", JSON "If-Match: \"2-1\"\r\n", "{\"messages\":[]}"), 501);
+    ck_assert_int_eq(ask("POST", MESSAGES ":batch", JSON "If-Match: \"2-1\"\r\n", "{\"messages\":[]}"), 501);
     ck_assert_int_eq(ask("GET", MESSAGES "?min_index=99", NULL, NULL), 503);
     stop();
 }
@@ -294,8 +288,7 @@ START_TEST(balances_leaders)
     ck_assert(client_has(&client, "\"moves\":[],\"before\":{\"1\":16},\"after\":{\"1\":16}"));
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(BALANCE, "{\"dry_run\":true}"), 200);
-    ck_assert(
-        client_has(&client, "{\"dry_run\":true,\"moves\":[{\"slot\":0,\"from\":1,\"to\":2},"));
+    ck_assert(client_has(&client, "{\"dry_run\":true,\"moves\":[{\"slot\":0,\"from\":1,\"to\":2},"));
     ck_assert(client_has(&client, "\"before\":{\"1\":16,\"2\":0},\"after\":{\"1\":8,\"2\":8}"));
     ck_assert(!client_has(&client, "done"));
     ck_assert_int_eq(ask("POST", BALANCE, NULL, NULL), 200);
@@ -341,8 +334,7 @@ START_TEST(admin_requests)
     start();
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{\"through_index\":7,\"keep\":1}"),
-                     200);
+    ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{\"through_index\":7,\"keep\":1}"), 200);
     ck_assert(client_has(&client, "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
                                   "\"first_index_after\":7,\"applied_index\":1,"
                                   "\"skipped_reason\":null},"));
@@ -351,8 +343,7 @@ START_TEST(admin_requests)
     ck_assert(client_has(&client, "{\"slot\":15,\"node\":2,"));
     ck_assert_int_eq(post("/v1/admin/compact-log", "{\"through_index\":7}"), 400);
     ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{\"through_index\":0}"), 400);
-    ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":2,\"force_floor\":true}"),
-                     200);
+    ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":2,\"force_floor\":true}"), 200);
     ck_assert_str_eq(client.body, "{\"items\":[{\"slot\":2,\"floor_before\":1,\"floor_after\":1,"
                                   "\"removed\":1,\"held_by\":[]}],\"failed\":[]}");
     ck_assert_int_eq(ask("POST", "/v1/admin/delete-log/collect", NULL, NULL), 200);
@@ -381,7 +372,7 @@ START_TEST(lists_jobs)
     ck_assert(client_has(&client, "1-7-1"));
     ck_assert_int_eq(ask("GET", "/v1/jobs/1-7-1", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"state\":\"running\",\"node\":1,\"slot\":null,"
-                                  "\"progress\":0.000,\"eta_ms\":null,\"created_at\":1000,"));
+                                  "\"progress\":0.0,\"eta_ms\":null,\"cancellable\":true,"));
     ck_assert(client_has(&client, "{\"slot\":1,\"result\":\"diverged\",\"reason\":null,\"nodes\":["
                                   "{\"node\":1,\"result\":\"ok\",\"reason\":null},{\"node\":2,"
                                   "\"result\":\"diverged\",\"reason\":\"the rows do not add up\"}"
@@ -403,7 +394,7 @@ START_TEST(jobs_of_other_nodes)
     start();
     ck_assert_int_eq(ask("GET", "/v1/jobs/3-1-1", NULL, NULL), 200);
     ck_assert(client_has(&client, "{\"id\":\"3-1-1\",\"kind\":\"compaction\",\"state\":\"running\","
-                                  "\"node\":3,\"slot\":null,\"progress\":0.250,"));
+                                  "\"node\":3,\"slot\":null,\"progress\":0.25,"));
     ck_assert(client_has(&client, "{\"slot\":null,\"family\":\"messages\",\"result\":\"ok\","));
     ck_assert_int_eq(post("/v1/jobs/3-1-1:cancel", ""), 200);
     ck_assert(client_has(&client, "\"state\":\"cancelled\""));
@@ -427,27 +418,23 @@ END_TEST
 START_TEST(operations_on_nodes)
 {
     start();
-    ck_assert_int_eq(post("/v1/admin/nodes", "{\"id\":7,\"address\":\"h:1\",\"zone\":\"rack-1\"}"),
-                     202);
+    ck_assert_int_eq(post("/v1/admin/nodes", "{\"id\":7,\"address\":\"h:1\",\"zone\":\"rack-1\"}"), 202);
     ck_assert(client_has(&client, "Location: /v1/jobs/members-3\r\n"));
-    ck_assert_str_eq(client.body,
-                     "{\"revision\":3,\"replica_count\":3,\"done\":false,\"job\":\"members-3\","
-                     "\"feature_level\":4,\"slots\":{\"total\":4,"
-                     "\"settled\":2},\"nodes\":[{\"id\":7,\"state\":\"draining\",\"learner\":false,"
-                     "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"
-                     "\"slot\":2,\"from\":[7],\"to\":[8]}]}");
-    ck_assert_int_eq(post("/v1/admin/nodes", "{\"id\":7,\"address\":\"h:1\",\"dry_run\":true}"),
-                     200);
-    static const char *const bad[] = {
-        "{\"address\":\"h:1\"}",
-        "{\"id\":7}",
-        "{\"id\":0,\"address\":\"h:1\"}",
-        "{\"id\":65536,\"address\":\"h:1\"}",
-        "{\"id\":7,\"address\":5}",
-        "{\"id\":7,\"address\":\"h:1\\n\"}",
-        "{\"id\":7,\"address\":\"h:1\",\"learner\":1}",
-        "{\"id\":7,\"address\":\"h:1\",\"learner\":true,\"replaces\":2}",
-        "{\"id\":7,\"address\":\"h:1\",\"zone\":[]}"};
+    ck_assert_str_eq(client.body, "{\"revision\":3,\"replica_count\":3,\"done\":false,\"job\":\"members-3\","
+                                  "\"feature_level\":4,\"slots\":{\"total\":4,"
+                                  "\"settled\":2},\"nodes\":[{\"id\":7,\"state\":\"draining\",\"learner\":false,"
+                                  "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"
+                                  "\"slot\":2,\"from\":[7],\"to\":[8]}]}");
+    ck_assert_int_eq(post("/v1/admin/nodes", "{\"id\":7,\"address\":\"h:1\",\"dry_run\":true}"), 200);
+    static const char *const bad[] = {"{\"address\":\"h:1\"}",
+                                      "{\"id\":7}",
+                                      "{\"id\":0,\"address\":\"h:1\"}",
+                                      "{\"id\":65536,\"address\":\"h:1\"}",
+                                      "{\"id\":7,\"address\":5}",
+                                      "{\"id\":7,\"address\":\"h:1\\n\"}",
+                                      "{\"id\":7,\"address\":\"h:1\",\"learner\":1}",
+                                      "{\"id\":7,\"address\":\"h:1\",\"learner\":true,\"replaces\":2}",
+                                      "{\"id\":7,\"address\":\"h:1\",\"zone\":[]}"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(post("/v1/admin/nodes", bad[i]) == 400, "%s", bad[i]);
     ck_assert_int_eq(post("/v1/admin/nodes/3:promote", ""), 202);
@@ -464,9 +451,10 @@ START_TEST(operations_on_nodes)
     ck_assert_int_eq(post("/v1/admin/upgrade:finalize", "{\"dry_run\":true}"), 200);
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-3", NULL, NULL), 200);
     ck_assert(client_has(&client, "{\"id\":\"members-3\",\"kind\":\"drain_node\",\"state\":"
-                                  "\"running\",\"node\":null,\"slot\":null,\"member\":7,"
-                                  "\"progress\":0.250,\"eta_ms\":"));
+                                  "\"running\",\"node\":null,\"slot\":null,"
+                                  "\"progress\":0.25,\"eta_ms\":"));
     ck_assert(client_has(&client, "\"cancellable\":true,\"created_at\":1000"));
+    ck_assert(client_has(&client, "\"member\":7,\"items_left_out\":0,\"items\":[]}"));
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-4", NULL, NULL), 404);
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-", NULL, NULL), 404);
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-3x", NULL, NULL), 404);
@@ -509,13 +497,14 @@ START_TEST(lists_backups)
 {
     start();
     ck_assert_int_eq(ask("GET", "/v1/admin/backups", NULL, NULL), 200);
-    ck_assert(client_has(&client,
-                         "{\"backups\":[{\"id\":\"good\",\"state\":\"verified\",\"verified\":true,"
-                         "\"node\":1,\"cluster_id\":\"lethe\",\"incarnation\":"
-                         "\"0000000000000abc\",\"created_at\":1000,\"verified_at\":2000,"
-                         "\"expires_at\":9000,\"age_ms\":5000,\"bytes\":4096,"
-                         "\"holds_deleted\":true,\"path\":\"/backups/good\",\"detail\":null},"));
+    ck_assert(client_has(&client, "{\"backups\":[{\"id\":\"good\",\"state\":\"verified\",\"verified\":true,"
+                                  "\"node\":1,\"cluster_id\":\"lethe\",\"incarnation\":"
+                                  "\"0000000000000abc\",\"created_at\":1000,\"verified_at\":2000,"
+                                  "\"expires_at\":9000,\"age_ms\":5000,\"bytes\":4096,"
+                                  "\"holds_deleted\":true,\"path\":\"/backups/good\",\"detail\":null},"));
     ck_assert(client_has(&client, "\"state\":\"damaged\",\"verified\":false,\"node\":1,"));
+    /* The fake node has a path in Latin-1, and a text that ends inside a character. */
+    ck_assert(client_has(&client, "\"path\":\"/caf?/bad\",\"detail\":\"cannot read \xc3\xa4?\"}"));
     ck_assert(client_has(&client, "],\"more\":false,\"failed\":[]}"));
     ck_assert_int_eq(post("/v1/admin/backups", "{\"name\":7}"), 400);
     ck_assert_int_eq(post("/v1/admin/backups", "{\"name\":\"good\"}"), 409);
@@ -553,8 +542,8 @@ END_TEST
 
 START_TEST(returns_the_configuration)
 {
-    static const struct http_config_value values[] = {
-        {"node.id", "1", "flag", true, NULL}, {"auth.tokens_file", "hidden", "file", false, NULL}};
+    static const struct http_config_value values[] = {{"node.id", "1", "flag", true, NULL},
+                                                      {"auth.tokens_file", "hidden", "file", false, NULL}};
     struct http_options options;
     struct why why;
     node = fake_node_new();
@@ -622,8 +611,7 @@ END_TEST
 /* ---- requests that try to mislead the parser ------------------------------------------------- */
 START_TEST(raw_nul_in_the_target)
 {
-    static const char request[] =
-        "DELETE /v1/channels/2/room\0x/messages HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char request[] = "DELETE /v1/channels/2/room\0x/messages HTTP/1.1\r\nHost: x\r\n\r\n";
     start();
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     client_send(&client, request, sizeof(request) - 1);
@@ -641,20 +629,17 @@ END_TEST
 
 START_TEST(two_lengths)
 {
-    static const char *const heads[] = {
-        "Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-        "Content-Length: 14\r\nContent-Length: 0\r\n\r\n{\"payload\":\"\"}",
-        "Content-Length: +14\r\n\r\n{\"payload\":\"\"}",
-        "Content-Length: 14, 14\r\n\r\n{\"payload\":\"\"}"};
+    static const char *const heads[] = {"Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+                                        "Content-Length: 14\r\nContent-Length: 0\r\n\r\n{\"payload\":\"\"}",
+                                        "Content-Length: +14\r\n\r\n{\"payload\":\"\"}",
+                                        "Content-Length: 14, 14\r\n\r\n{\"payload\":\"\"}"};
     start();
     for (size_t i = 0; i < ARRAY_LEN(heads); i++) {
         char request[512];
-        int len = snprintf(request, sizeof(request),
-                           "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "%s", heads[i]);
+        int len = snprintf(request, sizeof(request), "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "%s", heads[i]);
         client_send(&client, request, (size_t)len);
         client_read(&client, 5000);
-        ck_assert_msg(client.status == 400 || client.status == 0, "%d: %s", client.status,
-                      heads[i]);
+        ck_assert_msg(client.status == 400 || client.status == 0, "%d: %s", client.status, heads[i]);
         client_close(&client);
         client_open(&client, http_address(http));
     }
@@ -665,8 +650,7 @@ END_TEST
 
 START_TEST(body_in_chunks)
 {
-    static const char head[] =
-        "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Transfer-Encoding: chunked\r\n\r\n";
+    static const char head[] = "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Transfer-Encoding: chunked\r\n\r\n";
     static const char *const pieces[] = {"5\r\n{\"pay\r\n", "9\r\nload\":\"\"}\r\n", "0\r\n\r\n"};
     start();
     client_send(&client, head, sizeof(head) - 1);
@@ -676,8 +660,7 @@ START_TEST(body_in_chunks)
     }
     ck_assert(client_read(&client, 5000));
     ck_assert_int_eq(client.status, 201);
-    /* The connection can still be used. */
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
+    ck_assert(client_has(&client, "\r\nConnection: close\r\n"));
     stop();
 }
 END_TEST
@@ -704,6 +687,8 @@ START_TEST(large_bodies)
     client_send(&client, "\r\n0\r\n\r\n", 7);
     ck_assert(client_read(&client, 10000));
     ck_assert_int_eq(client.status, 413);
+    client_close(&client);
+    client_open(&client, http_address(http));
     body[1024 * 1024 + 1] = '\0';
     ck_assert_int_eq(ask("POST", MESSAGES, "Content-Type: text/plain\r\n", body), 413);
     ck_assert(client_has(&client, "'http.max_message_bytes' is 1048576"));
@@ -793,8 +778,7 @@ END_TEST
 /* Sends a head while the server stops, and the body later. Returns whether there was a reply. */
 static bool is_answered_during_the_stop(void)
 {
-    static const char head[] =
-        "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 14\r\n\r\n";
+    static const char head[] = "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 14\r\n\r\n";
     struct thread stopper = {.is_started = false};
     start();
     ck_assert_int_eq(ask("GET", "/livez", NULL, NULL), 200);
@@ -829,9 +813,7 @@ START_TEST(contradictory_headers)
     ck_assert_int_eq(ask("POST", MESSAGES, JSON JSON, body), 400);
     ck_assert_int_eq(ask("POST", MESSAGES, JSON "Content-Encoding: gzip\r\n", body), 415);
     ck_assert(client_has(&client, "'Content-Encoding' is 'gzip'"));
-    ck_assert_int_eq(
-        ask("POST", MESSAGES, JSON "Content-Encoding: br\r\nContent-Encoding: identity\r\n", body),
-        415);
+    ck_assert_int_eq(ask("POST", MESSAGES, JSON "Content-Encoding: br\r\nContent-Encoding: identity\r\n", body), 415);
     ck_assert_int_eq(ask("POST", MESSAGES "#x", JSON, body), 400);
     ck_assert_int_eq(ask("POST", "http:///v1/channels/2/room/messages", JSON, body), 400);
     ck_assert_uint_eq(fake_node_commands(node), 0);
@@ -852,9 +834,8 @@ START_TEST(expected_last_seq_in_a_batch)
 {
     start();
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(post(MESSAGES ":batch",
-                          "{\"messages\":[{\"payload\":\"\",\"expected_last_seq\":"
-                          "7},{\"payload\":\"\"}]}"),
+    ck_assert_int_eq(post(MESSAGES ":batch", "{\"messages\":[{\"payload\":\"\",\"expected_last_seq\":"
+                                             "7},{\"payload\":\"\"}]}"),
                      200);
     ck_assert(client_has(&client, "the last seq after this batch is "));
     ck_assert(client_has(&client, "\"last_seq\":"));
@@ -884,23 +865,14 @@ START_TEST(refuses_bad_options)
     struct http_options options;
     struct http *never = NULL;
     struct why why;
-    static const char *const listens[] = {"",
-                                          "127.0.0.1",
-                                          "127.0.0.1:",
-                                          "127.0.0.1:x",
-                                          ":5001",
-                                          "127.0.0.1:70000",
-                                          "no.such.host.invalid:1"};
+    static const char *const listens[] = {
+        "", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", ":5001", "127.0.0.1:70000", "no.such.host.invalid:1"};
     node = fake_node_new();
     http_options_init(&options);
     for (size_t i = 0; i < ARRAY_LEN(listens); i++) {
         options.listen = listens[i];
         ck_assert_int_eq(http_start(&options, node, &never, &why), ERR_BAD_CONFIG);
     }
-    options.listen = "127.0.0.1:0";
-    client_set_options(&options);
-    options.max_connections = 0;
-    ck_assert_int_eq(http_start(&options, node, &never, &why), ERR_BAD_CONFIG);
     ck_assert_ptr_null(never);
     http_options_init(&options);
     options.listen = "127.0.0.1:0";

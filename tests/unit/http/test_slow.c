@@ -2,6 +2,8 @@
 /* Clients that are too slow, never finish or never read are disconnected at absolute deadlines.
  * Many busy connections do not block the server (see the epoll fault of libmicrohttpd in loop.c).
  */
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,13 +15,14 @@
 #include "fake_node.h"
 #include "http/http.h"
 #include "http/request/limits.h"
+#include "http/server/server.h"
 #include "suites.h"
 #include "sys/clock.h"
 
 static struct node *node;
 static struct http *http;
 
-static void start(uint32_t timeout_ms, uint32_t max_connections)
+static void start_with(uint32_t timeout_ms, uint32_t reply_timeout_ms, uint32_t max_connections)
 {
     struct http_options options;
     struct why why;
@@ -30,8 +33,22 @@ static void start(uint32_t timeout_ms, uint32_t max_connections)
     options.threads = 1; /* otherwise another event loop might answer */
     options.request_timeout_ms = timeout_ms < 1000 ? 1000 : timeout_ms;
     options.header_timeout_ms = options.body_timeout_ms = timeout_ms;
-    options.reply_timeout_ms = options.idle_timeout_ms = timeout_ms;
+    options.idle_timeout_ms = timeout_ms;
+    options.reply_timeout_ms = reply_timeout_ms;
     ck_assert_int_eq(http_start(&options, node, &http, &why), OK);
+}
+
+static void start(uint32_t timeout_ms, uint32_t max_connections)
+{
+    start_with(timeout_ms, timeout_ms, max_connections);
+}
+
+static void wait_for_readers(uint32_t count, uint64_t at_most_ms)
+{
+    uint64_t end_ms = clock_mono_ms() + at_most_ms;
+    while (http->shared.readers_count != count && clock_mono_ms() < end_ms)
+        usleep(10000);
+    ck_assert_uint_eq(http->shared.readers_count, count);
 }
 
 static void stop(void)
@@ -130,9 +147,8 @@ START_TEST(pauses_in_a_large_body)
         struct client client;
         client_open(&client, http_address(http));
         uint64_t began_ms = clock_mono_ms();
-        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/1/a/messages",
-                                    "Content-Type: application/json\r\n", body),
-                         400);
+        ck_assert_int_eq(
+            client_ask(&client, "POST", "/v1/channels/1/a/messages", "Content-Type: application/json\r\n", body), 400);
         uint64_t took_ms = clock_mono_ms() - began_ms;
         least_ms = took_ms < least_ms ? took_ms : least_ms;
         client_close(&client);
@@ -179,8 +195,11 @@ START_TEST(unread_reply)
     char chunk[65536];
     start(500, 100);
     client_open(&client, http_address(http));
-    int small = 4096;
+    int small = 4096, one = 1;
     setsockopt(client.fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
+    /* If the kernel gives up before the server does, it sends no reset. A keepalive probe provokes one. */
+    setsockopt(client.fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
+    setsockopt(client.fd, IPPROTO_TCP, TCP_KEEPIDLE, &one, sizeof(one));
     for (int i = 0; i < 200; i++)
         client_send(&client, "GET /openapi.json HTTP/1.1\r\nHost: x\r\n\r\n", 40);
     usleep(1500000);
@@ -201,49 +220,44 @@ END_TEST
  * longer than `reply_timeout`. */
 START_TEST(unread_tail)
 {
-    enum { PAYLOAD = 1000000, COUNT = 24 };
-    static const char tail[] =
-        "GET /v1/channels/1/a/messages:tail?after_seq=0 HTTP/1.1\r\nHost: x\r\n\r\n";
+    enum { PAYLOAD = 1000000, COUNT = 12 };
+    static const char tail[] = "GET /v1/channels/1/a/messages:tail?after_seq=0 HTTP/1.1\r\nHost: x\r\n\r\n";
     struct client client, lazy;
     char *body = alloc(PAYLOAD + 1), chunk[65536];
     memset(body, 'a', PAYLOAD);
     body[PAYLOAD] = '\0';
-    start(3000, 4); /* two readers at most; a read takes longer under a sanitizer */
+    start_with(60000, 4000, 4); /* two readers at most */
     client_open(&client, http_address(http));
     for (int i = 0; i < COUNT; i++)
-        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/1/a/messages",
-                                    "Content-Type: text/plain\r\n", body),
+        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", body),
                          201);
     client_close(&client);
-    client_open(&lazy,
-                http_address(http)); /* with a smaller window, the rest would arrive slowly */
-    client_send(&lazy, tail, sizeof(tail) - 1);
     client_open(&client, http_address(http));
     client_send(&client, tail, sizeof(tail) - 1);
-    uint64_t started_ms = clock_mono_ms(), got = 0;
-    while (got < (uint64_t)PAYLOAD * COUNT && clock_mono_ms() - started_ms < 20000) {
-        ssize_t len = recv(client.fd, chunk, sizeof(chunk), 0);
+    uint64_t got = 0;
+    while (got < (uint64_t)PAYLOAD * COUNT) {
+        ssize_t len = client_receive(&client, chunk, sizeof(chunk), 60000);
         ck_assert_int_gt(len, 0);
         got += (size_t)len;
     }
-    ck_assert_uint_ge(got, (uint64_t)PAYLOAD * COUNT);
-    usleep(5000000); /* quiet for longer than `reply_timeout` */
+    while (client_receive(&client, chunk, sizeof(chunk), 100) > 0)
+        continue;
+    client_open(&lazy, http_address(http));
+    client_send(&lazy, tail, sizeof(tail) - 1);
+    ck_assert_int_gt(client_receive(&lazy, chunk, 1, 60000), 0);
+    wait_for_readers(1, 60000); /* meanwhile, the first tail is quiet for longer than `reply_timeout` */
     struct client sender;
     client_open(&sender, http_address(http));
-    ck_assert_int_eq(client_ask(&sender, "POST", "/v1/channels/1/a/messages",
-                                "Content-Type: text/plain\r\n", "new"),
+    ck_assert_int_eq(client_ask(&sender, "POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "new"),
                      201);
     client_close(&sender);
-    ck_assert_int_gt(recv(client.fd, chunk, sizeof(chunk), 0), 0);
+    ck_assert_int_gt(client_receive(&client, chunk, sizeof(chunk), 60000), 0);
     got = 0;
     for (ssize_t len; (len = recv(lazy.fd, chunk, sizeof(chunk), 0)) > 0;)
         got += (size_t)len;
-    ck_assert_uint_lt(got, (uint64_t)PAYLOAD *
-                               COUNT); /* disconnected; this is what the kernel had buffered */
-    client_open(&sender, http_address(http)); /* the place is free again */
-    ck_assert_int_eq(
-        client_ask(&sender, "GET", "/v1/channels/1/a/messages?after_seq=99&wait=10ms", NULL, NULL),
-        200);
+    ck_assert_uint_lt(got, (uint64_t)PAYLOAD * COUNT); /* disconnected; this is what the kernel had buffered */
+    client_open(&sender, http_address(http));          /* the place is free again */
+    ck_assert_int_eq(client_ask(&sender, "GET", "/v1/channels/1/a/messages?after_seq=99&wait=10ms", NULL, NULL), 200);
     client_close(&sender);
     client_close(&client);
     client_close(&lazy);
@@ -255,9 +269,8 @@ END_TEST
 /* A client disconnects while its call is open. The answer is freed. */
 START_TEST(client_disconnects)
 {
-    static const char request[] =
-        "POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\n"
-        "Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{\"payload\":\"\"}";
+    static const char request[] = "POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\n"
+                                  "Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{\"payload\":\"\"}";
     start(5000, 100);
     fake_node_delay(node, 20);
     for (int i = 0; i < 20; i++) {
@@ -274,11 +287,11 @@ START_TEST(client_disconnects)
 }
 END_TEST
 
-static void wait_for_held(void)
+static void wait_for_held(uint32_t count)
 {
-    for (int i = 0; i < 1000 && fake_node_held(node) == 0; i++)
+    for (int i = 0; i < 3000 && fake_node_held(node) < count; i++)
         usleep(10000);
-    ck_assert_uint_eq(fake_node_held(node), 1);
+    ck_assert_uint_eq(fake_node_held(node), count);
 }
 
 static int ask_once(const char *method, const char *target, const char *headers, const char *body)
@@ -303,7 +316,7 @@ static void work_beside(const char *method, const char *target, const char *body
     client_open(&client, http_address(http));
     client_send(&client, head, (size_t)len);
     client_send(&client, body, strlen(body));
-    wait_for_held();
+    wait_for_held(1);
     ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
     fake_node_hold(node, false);
     ck_assert(client_read(&client, 10000));
@@ -316,13 +329,81 @@ START_TEST(long_work)
     static const char sync[] = "{\"login_uid\":\"u\",\"channel_id\":\"a\",\"channel_type\":1}";
     char large[HTTP_LONG_BODY_BYTES + 100];
     start(30000, 100);
-    ck_assert_int_eq(
-        ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "x"), 201);
     (void)snprintf(large, sizeof(large), "%-*s", HTTP_LONG_BODY_BYTES + 1, sync);
     work_beside("POST", "/channel/messagesync", large);
     work_beside("GET", "/v1/channels/1/a/messages?limit=1000", "");
     work_beside("GET", "/v1/users/u/messages:export", "");
     work_beside("DELETE", "/v1/channels/1/a", "");
+    stop();
+}
+END_TEST
+
+START_TEST(event_loops_do_not_wait_for_the_disk)
+{
+    start(30000, 100);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    work_beside("GET", "/v1/channels/1/a/messages?limit=1", "");
+    work_beside("GET", "/v1/channels/1/a/messages/1", "");
+    work_beside("GET", "/v1/channels/1/a", "");
+    work_beside("GET", "/v1/channels", "");
+    work_beside("GET", "/v1/deletes", "");
+    work_beside("POST", "/v1/channels/1/a/deletes", "{\"seqs\":[1]}");
+    stop();
+}
+END_TEST
+
+START_TEST(reads_wait_for_the_disk_at_the_same_time)
+{
+    static const char request[] = "GET /v1/channels/1/a/messages?limit=1 HTTP/1.1\r\nHost: x\r\n\r\n";
+    struct client clients[HTTP_READ_THREADS];
+    char large[HTTP_LONG_BODY_BYTES + 2];
+    start(30000, 100);
+    fake_node_hold(node, true);
+    for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
+        client_open(&clients[i], http_address(http));
+        client_send(&clients[i], request, sizeof(request) - 1);
+    }
+    wait_for_held(ARRAY_LEN(clients));
+    (void)snprintf(large, sizeof(large), "%-*s", HTTP_LONG_BODY_BYTES + 1, "x");
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: text/plain\r\n", large), 201);
+    fake_node_hold(node, false);
+    for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
+        ck_assert(client_read(&clients[i], 30000));
+        ck_assert_int_eq(clients[i].status, 200);
+        client_close(&clients[i]);
+    }
+    stop();
+}
+END_TEST
+
+/* Reads from a stream until a part has the text. */
+static void receive_text(struct client *client, const char *text)
+{
+    char part[4096] = "";
+    while (strstr(part, text) == NULL) {
+        ssize_t len = client_receive(client, part, sizeof(part) - 1, 30000);
+        ck_assert_int_gt(len, 0);
+        part[len] = '\0';
+    }
+}
+
+START_TEST(a_waiting_tail_leaves_its_loop_to_read_the_disk)
+{
+    static const char request[] = "GET /v1/channels/1/a/messages:tail?after_seq=0 HTTP/1.1\r\nHost: x\r\n\r\n";
+    struct client client;
+    start(30000, 100);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "first"), 201);
+    client_open(&client, http_address(http));
+    client_send(&client, request, sizeof(request) - 1);
+    receive_text(&client, "first");
+    fake_node_hold(node, true);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/a/messages", "Content-Type: text/plain\r\n", "second"), 201);
+    wait_for_held(1);
+    ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
+    fake_node_hold(node, false);
+    receive_text(&client, "second");
+    client_close(&client);
     stop();
 }
 END_TEST
@@ -336,7 +417,7 @@ START_TEST(client_leaves_long_work)
     fake_node_hold(node, true);
     client_open(&client, http_address(http));
     client_send(&client, request, sizeof(request) - 1);
-    wait_for_held();
+    wait_for_held(1);
     client_close(&client);
     fake_node_hold(node, false);
     ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
@@ -350,8 +431,7 @@ enum { CONNECTIONS_MAX = 1024, ROUNDS = 4 };
 static void busy(uint32_t count)
 {
     struct client *clients = alloc_array(count, sizeof(*clients));
-    static const char request[] =
-        "GET /v1/channels/1/a/messages?limit=1 HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char request[] = "GET /v1/channels/1/a/messages?limit=1 HTTP/1.1\r\nHost: x\r\n\r\n";
     start(30000, 2 * CONNECTIONS_MAX);
     for (uint32_t i = 0; i < count; i++)
         client_open(&clients[i], http_address(http));
@@ -405,7 +485,7 @@ START_TEST(slow_reads_of_the_server_do_not_end_an_export)
     client_open(&client, http_address(http));
     fake_node_hold(node, true);
     client_send(&client, request, sizeof(request) - 1);
-    wait_for_held();
+    wait_for_held(1);
     usleep(4 * TIMEOUT_MS * 1000);
     fake_node_hold(node, false);
     ck_assert(client_read(&client, 5000));
@@ -418,9 +498,9 @@ END_TEST
 
 Suite *suite_slow(void)
 {
-    return UNIT_SUITE("slow", 120, slow_header, slow_body, steady_body, pauses_in_a_large_body,
-                      idle_connection, connects_after_a_long_pause, unread_reply, unread_tail,
-                      client_disconnects, long_work, client_leaves_long_work,
-                      slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512,
-                      busy_1024);
+    return UNIT_SUITE("slow", 120, slow_header, slow_body, steady_body, pauses_in_a_large_body, idle_connection,
+                      connects_after_a_long_pause, unread_reply, unread_tail, client_disconnects, long_work,
+                      event_loops_do_not_wait_for_the_disk, reads_wait_for_the_disk_at_the_same_time,
+                      a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
+                      slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }

@@ -12,11 +12,11 @@
 #include "client.h"
 #include "fake_node.h"
 #include "http/http.h"
-#include "http/request/request.h"
+#include "http/server/server.h"
 #include "suites.h"
 #include "sys/clock.h"
 
-#define LINE "{\"channel_type\":2,\"channel_id\":\"room\",\"payload\":\"aGk=\"}\n"
+#define LINE "{\"channel_type\":2,\"channel_id\":\"room\",\"payload\":\"hi\"}\n"
 
 enum { TIMEOUT_MS = 500, BODY_BYTES = 256 * 1024, WAIT_MS = 30000 };
 
@@ -51,9 +51,8 @@ static void stop(void)
 static void open_stream(struct client *client)
 {
     client_open(client, http_address(http));
-    ck_assert_int_eq(client_ask(client, "POST", "/v1/messages:stream",
-                                "Connection: Upgrade\r\nUpgrade: ndjson\r\n", NULL),
-                     101);
+    ck_assert_int_eq(
+        client_ask(client, "POST", "/v1/messages:stream", "Connection: Upgrade\r\nUpgrade: ndjson\r\n", NULL), 101);
 }
 
 static void send_text(struct client *client, const char *text)
@@ -68,8 +67,7 @@ static int read_lines(struct client *client, int count)
     int lines = 0;
     client->reply[0] = '\0';
     while (lines < count) {
-        ssize_t got =
-            client_receive(client, client->reply + len, sizeof(client->reply) - 1 - len, WAIT_MS);
+        ssize_t got = client_receive(client, client->reply + len, sizeof(client->reply) - 1 - len, WAIT_MS);
         if (got <= 0)
             break;
         for (size_t end = len + (size_t)got; len < end; len++)
@@ -116,8 +114,7 @@ START_TEST(streams_share_commands)
         open_stream(&clients[i]);
     for (int round = 0; round < ROUNDS; round++) {
         for (int i = 0; i < STREAMS; i++) {
-            snprintf(line, sizeof(line),
-                     "{\"channel_type\":%d,\"channel_id\":\"room\",\"payload\":\"\"}\n", i);
+            snprintf(line, sizeof(line), "{\"channel_type\":%d,\"channel_id\":\"room\",\"payload\":\"\"}\n", i);
             send_text(&clients[i], line);
         }
         snprintf(seq, sizeof(seq), "\"message_seq\":%d,", round + 1);
@@ -238,10 +235,10 @@ START_TEST(unread_answers_have_a_deadline)
     open_stream(&client);
     send_unread(&client);
     for (uint64_t end_ms = clock_mono_ms() + WAIT_MS;
-         clock_mono_ms() < end_ms && http_connections(http) > 0;)
+         clock_mono_ms() < end_ms && http->shared.connections_count[LISTENER_MAIN] > 0;)
         usleep(10000);
-    ck_assert_uint_eq(http_connections(http), 0);
-    ck_assert_uint_eq(http_inflight_bytes(http), 0);
+    ck_assert_uint_eq(http->shared.connections_count[LISTENER_MAIN], 0);
+    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
     client_close(&client);
     stop();
 }
@@ -262,7 +259,7 @@ START_TEST(streams_wait_for_memory)
              BODY_BYTES);
     send_text(&greedy, head);
     client_send(&greedy, body, BODY_BYTES - 10);
-    while (http_inflight_bytes(http) < BODY_BYTES - 10)
+    while (http->shared.inflight_bytes < BODY_BYTES - 10)
         usleep(1000);
     send_text(&client, LINE);
     usleep(TIMEOUT_MS * 1000 / 2);

@@ -99,8 +99,7 @@ START_TEST(expiry_is_a_metric)
     ck_assert_int_eq(start(&why), OK);
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", "/metrics", NULL, NULL), 200);
-    const char *line =
-        strstr(client.reply, "\nlethe_certificate_expiry_timestamp_seconds{use=\"http\"} ");
+    const char *line = strstr(client.reply, "\nlethe_certificate_expiry_timestamp_seconds{use=\"http\"} ");
     ck_assert_ptr_nonnull(line);
     uint64_t expiry_s = strtoull(strchr(line, ' ') + 1, NULL, 10), now_s = clock_wall_ms() / 1000;
     ck_assert_uint_gt(expiry_s, now_s + 86400);
@@ -127,8 +126,7 @@ START_TEST(invalid_files_prevent_the_start)
         char certificate[512] = "", key[512] = "";
         struct why why = {0};
         if (rows[i].certificate[0] != '\0')
-            snprintf(certificate, sizeof(certificate), "%s/%s", client_certificates(),
-                     rows[i].certificate);
+            snprintf(certificate, sizeof(certificate), "%s/%s", client_certificates(), rows[i].certificate);
         if (rows[i].key[0] != '\0')
             snprintf(key, sizeof(key), "%s/%s", client_certificates(), rows[i].key);
         node = fake_node_new();
@@ -147,8 +145,7 @@ END_TEST
 static int handshake_with(const char *flags)
 {
     char command[256];
-    snprintf(command, sizeof(command),
-             "echo | openssl s_client -connect 127.0.0.1%s %s >/dev/null 2>&1",
+    snprintf(command, sizeof(command), "echo | openssl s_client -connect 127.0.0.1%s %s >/dev/null 2>&1",
              strrchr(http_address(http), ':'), flags);
     return system(command);
 }
@@ -193,9 +190,8 @@ END_TEST
 Suite *suite_tls(void)
 {
     static const TTest *tests[8];
-    const TTest *const rows[] = {certificate_is_replaced, expiry_is_a_metric,
-                                 invalid_files_prevent_the_start, old_versions_are_refused,
-                                 invalid_handshakes_are_disconnected};
+    const TTest *const rows[] = {certificate_is_replaced, expiry_is_a_metric, invalid_files_prevent_the_start,
+                                 old_versions_are_refused, invalid_handshakes_are_disconnected};
     memcpy(tests, rows, sizeof(rows));
     return unit_suite_with("tls", 30, client_use_tls, tests, ARRAY_LEN(rows));
 }

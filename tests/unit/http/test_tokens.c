@@ -74,16 +74,14 @@ START_TEST(errors_name_the_line)
         {"o\"ps read " HASH_A "\n", "the name must have"},
         {"a read " HASH_A "\nb read " HASH_A "\n", "tokens:2: 'a' and 'b' have the same token"},
         {"a read " HASH_A "\na read " HASH_B "\n", "tokens:2: the name 'a' is used twice"},
-        {"a read sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a0x\n",
-         "only hexadecimal digits"},
+        {"a read sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a0x\n", "only hexadecimal digits"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct tokens *tokens = NULL;
         struct why why = {0};
         ck_assert_msg(parse(rows[i][0], &tokens, &why) == ERR_BAD_CONFIG, "'%s'", rows[i][0]);
         ck_assert_ptr_null(tokens);
-        ck_assert_msg(strstr(why.text, rows[i][1]) != NULL, "'%s' is not in '%s'", rows[i][1],
-                      why.text);
+        ck_assert_msg(strstr(why.text, rows[i][1]) != NULL, "'%s' is not in '%s'", rows[i][1], why.text);
     }
 }
 END_TEST
@@ -123,12 +121,9 @@ START_TEST(creates_tokens)
     ck_assert_int_eq(token_make("a", "reads", token, &line, &why), ERR_BAD_PARAMETER);
     ck_assert_int_eq(token_make("a\nb", "read", token, &line, &why), ERR_BAD_PARAMETER);
     ck_assert_int_eq(token_make("#a", "read", token, &line, &why), ERR_BAD_PARAMETER);
-    ck_assert_int_eq(token_make_line("a", "read", bytes_of_string(""), &line, &why),
-                     ERR_BAD_PARAMETER);
-    ck_assert_int_eq(token_make_line("a", "read", bytes_of_string("0123456789abcde"), &line, &why),
-                     ERR_BAD_PARAMETER);
-    ck_assert_int_eq(token_make_line("a", "read", bytes_of_string("0123456789 bcdef"), &line, &why),
-                     ERR_BAD_PARAMETER);
+    ck_assert_int_eq(token_make_line("a", "read", bytes_of_string(""), &line, &why), ERR_BAD_PARAMETER);
+    ck_assert_int_eq(token_make_line("a", "read", bytes_of_string("0123456789abcde"), &line, &why), ERR_BAD_PARAMETER);
+    ck_assert_int_eq(token_make_line("a", "read", bytes_of_string("0123456789 bcdef"), &line, &why), ERR_BAD_PARAMETER);
     ck_assert_uint_eq(line.len, 0);
     buf_done(&line);
 }
@@ -136,6 +131,5 @@ END_TEST
 
 Suite *suite_tokens(void)
 {
-    return UNIT_SUITE("tokens", 10, reads_tokens, errors_name_the_line, limits_the_number_of_tokens,
-                      creates_tokens);
+    return UNIT_SUITE("tokens", 10, reads_tokens, errors_name_the_line, limits_the_number_of_tokens, creates_tokens);
 }

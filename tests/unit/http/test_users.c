@@ -7,6 +7,7 @@
 #include "fake_node.h"
 #include "http/http.h"
 #include "suites.h"
+#include "sys/clock.h"
 
 #define JSON "Content-Type: application/json\r\n"
 #define ANN "/v1/users/ann%20%2F%C3%A9"
@@ -36,8 +37,7 @@ static void start(void)
         for (int i = 0; i <= 2 * room + 1; i++) {
             char target[64], body[96];
             snprintf(target, sizeof(target), "/v1/channels/%d/room%d/messages", room + 1, room);
-            snprintf(body, sizeof(body), "{\"payload\":\"aGk=\",\"from_uid\":\"%s\"}",
-                     i % 2 == 0 ? UID : "bob");
+            snprintf(body, sizeof(body), "{\"payload\":\"hi\",\"from_uid\":\"%s\"}", i % 2 == 0 ? UID : "bob");
             ck_assert_int_eq(client_ask(&client, "POST", target, JSON, body), 201);
         }
     }
@@ -59,12 +59,15 @@ START_TEST(counts)
         {"?dry_run=1&channel_type=3", "\"messages\":3,\"channels\":1,\"bytes\":6}"},
         {"?dry_run=1&channel_type=3&channel_prefix=room1", "\"messages\":0,\"channels\":0,"},
         {"?dry_run=1&channel_prefix=room4", "\"messages\":5,\"channels\":1,"},
-        {"?dry_run=1&before=9999-01-01T00:00:00Z", "\"messages\":15,"},
+        {"?dry_run=1&before=-0s", "\"messages\":15,"},
         /* These times are 0, which would select all messages. */
         {"?dry_run=1&before=1970-01-01T00:00:00Z", "\"messages\":0,"},
         {"?dry_run=1&before=0", "\"messages\":0,"},
     };
     start();
+    uint64_t sent_ms = clock_wall_ms();
+    while (clock_wall_ms() <= sent_ms) /* `before` excludes the messages of this millisecond */
+        continue;
     ck_assert_int_eq(ask("GET", ANN), 200);
     ck_assert_str_eq(client.body, "{\"from_uid\":\"" UID "\",\"messages\":15,\"channels\":5,"
                                   "\"bytes\":30,\"blocked\":false}");
@@ -101,8 +104,7 @@ START_TEST(refuses_bad_requests)
     start();
     uint64_t before = fake_node_commands(node);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        ck_assert_msg(ask(rows[i].method, rows[i].target) == 400, "%s: %s", rows[i].target,
-                      client.reply);
+        ck_assert_msg(ask(rows[i].method, rows[i].target) == 400, "%s: %s", rows[i].target, client.reply);
         ck_assert_msg(client_has(&client, rows[i].detail), "%s: %s", rows[i].target, client.body);
     }
     char target[300] = "/v1/users/";
@@ -136,10 +138,9 @@ START_TEST(begins_a_job_in_all_slots)
     ck_assert_int_eq(ask("GET", job), 200);
     ck_assert(client_has(&client, "\"kind\":\"delete_user\",\"state\":\"running\",\"node\":null,"));
     ck_assert(client_has(&client, "\"from_uid\":\"" UID "\","));
-    ck_assert(
-        client_has(&client, "\"reason\":\"gdpr\",\"channel_prefix\":\"r\",\"progress\":0.000"));
-    ck_assert(
-        client_has(&client, "\"items_count\":16,\"items_left_out\":0,\"items\":[{\"slot\":0,"));
+    ck_assert(client_has(&client, "\"channel_prefix\":\"r\",\"operator\":\"\",\"reason\":\"gdpr\","));
+    ck_assert(client_has(&client, "\"progress\":0.0,") && client_has(&client, "\"items_count\":16,"));
+    ck_assert(client_has(&client, "\"items_left_out\":0,\"items\":[{\"slot\":0,"));
     ck_assert_int_eq(ask("GET", ANN), 200);
     ck_assert(client_has(&client, "\"blocked\":true"));
     ck_assert_int_eq(ask("DELETE", ANN "/block"), 200);
@@ -211,8 +212,7 @@ START_TEST(exports_can_be_resumed)
     char cursor[160] = "", target[256];
     start();
     for (int left = 15; left >= 0; left--) {
-        snprintf(target, sizeof(target), "%s/messages:export%s%s", ANN,
-                 left == 15 ? "" : "?cursor=", cursor);
+        snprintf(target, sizeof(target), "%s/messages:export%s%s", ANN, left == 15 ? "" : "?cursor=", cursor);
         ck_assert_int_eq(ask("GET", target), 200);
         ck_assert_int_eq(count_of("{\"message_seq\":"), left);
         ck_assert(client_has(&client, "\n{\"done\":true,\"messages\":15,\"channels\":5}\n"));
@@ -231,6 +231,5 @@ END_TEST
 Suite *suite_users(void)
 {
     return UNIT_SUITE("users", 20, counts, refuses_bad_requests, begins_a_job_in_all_slots,
-                      a_job_that_waits_names_the_nodes, slots_without_a_leader,
-                      exports_can_be_resumed);
+                      a_job_that_waits_names_the_nodes, slots_without_a_leader, exports_can_be_resumed);
 }

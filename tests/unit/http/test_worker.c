@@ -7,12 +7,12 @@
 
 enum { REQUESTS = 4 };
 
-static struct request requests[REQUESTS];
+static struct exchange requests[REQUESTS];
 static uint32_t order[REQUESTS], taken;
 
-static void note(struct request *req)
+static void note(struct exchange *ex)
 {
-    order[taken++] = (uint32_t)(req - requests);
+    order[taken++] = (uint32_t)(ex - requests);
 }
 
 static enum stream_next no_part(struct request *req)
@@ -32,11 +32,10 @@ static void run(unsigned pause_ms)
     for (uint32_t i = 0; i < REQUESTS; i++) {
         if (i == 2)
             usleep(pause_ms * 1000);
-        requests[i] =
-            (struct request){.body.len = sizes[i], .stream_more = i == 0 ? no_part : NULL};
+        requests[i] = (struct exchange){.req.body.len = sizes[i], .stream_more = i == 0 ? no_part : NULL};
         worker_push(&worker, &requests[i]);
     }
-    ck_assert_int_eq(worker_start(&worker, 1), OK);
+    ck_assert_int_eq(worker_start(&worker, "work", 1), OK);
     worker_stop(&worker);
     ck_assert_uint_eq(taken, REQUESTS);
 }

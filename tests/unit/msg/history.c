@@ -13,10 +13,10 @@ static struct bytes text_of(struct history *history, const char *format, uint64_
     return arena_copy(&history->arena, bytes_of_string(text));
 }
 
-static struct command_message random_message(struct history *history)
+static struct message_body random_message(struct history *history)
 {
     struct rng *rng = &history->rng;
-    struct command_message message = {.from_uid = text_of(history, "u%lu", rng_below(rng, 3))};
+    struct message_body message = {.from_uid = text_of(history, "u%lu", rng_below(rng, 3))};
     uint64_t number = rng_below(rng, 60);
     if (rng_below(rng, 2) == 0) {
         /* Few different numbers, so that retries are common, sometimes with another payload. */
@@ -24,14 +24,12 @@ static struct command_message random_message(struct history *history)
         message.payload = text_of(history, "payload of %lu", number + (rng_below(rng, 8) == 0));
     } else {
         uint8_t bytes[40];
-        for (size_t i = 0; i < sizeof(bytes); i++) {
+        for (size_t i = 0; i < sizeof(bytes); i++)
             bytes[i] = (uint8_t)rng_next(rng);
-        }
         message.payload = arena_copy(&history->arena, bytes_of(bytes, rng_below(rng, 41)));
     }
-    for (size_t i = 0; i < sizeof(message.salt); i++) {
+    for (size_t i = 0; i < sizeof(message.salt); i++)
         message.salt[i] = (uint8_t)rng_next(rng);
-    }
     return message;
 }
 
@@ -41,12 +39,10 @@ static struct command_part random_part(struct history *history, const struct mod
     struct rng *rng = &history->rng;
     (void)model;
     uint32_t count = (uint32_t)rng_between(rng, 1, messages_max);
-    struct command_message *messages = arena_alloc(&history->arena, count * sizeof(*messages));
-    for (uint32_t i = 0; i < count; i++) {
+    struct message_body *messages = arena_alloc(&history->arena, count * sizeof(*messages));
+    for (uint32_t i = 0; i < count; i++)
         messages[i] = random_message(history);
-    }
-    struct command_part part = {
-        .channel = channel_of(channel->name), .messages = messages, .messages_count = count};
+    struct command_part part = {.channel = channel_of(channel->name), .messages = messages, .messages_count = count};
     if (rng_below(rng, 6) == 0) {
         part.has_expected_last_seq = true;
         uint64_t drawn = rng_below(rng, 3);
@@ -57,8 +53,8 @@ static struct command_part random_part(struct history *history, const struct mod
     return part;
 }
 
-static void random_append(struct history *history, const struct model *model,
-                          const struct model_channel *channel, struct command *ret)
+static void random_append(struct history *history, const struct model *model, const struct model_channel *channel,
+                          struct command *ret)
 {
     struct rng *rng = &history->rng;
     bool atomic = rng_below(rng, 4) == 0;
@@ -66,8 +62,8 @@ static void random_append(struct history *history, const struct model *model,
     struct command_part *parts = arena_alloc(&history->arena, count * sizeof(*parts));
     for (uint32_t i = 0; i < count; i++) {
         const struct model_channel *other = &model->channels[rng_below(rng, MODEL_CHANNELS)];
-        parts[i] = random_part(history, model, other->slot == channel->slot ? other : channel,
-                               rng_below(rng, 3) == 0 ? 8 : 1);
+        parts[i] =
+            random_part(history, model, other->slot == channel->slot ? other : channel, rng_below(rng, 3) == 0 ? 8 : 1);
     }
     ret->kind = COMMAND_APPEND;
     ret->flags = atomic ? COMMAND_ATOMIC : 0;
@@ -82,9 +78,8 @@ static struct range random_range(struct rng *rng, const struct model_channel *ch
     case 0: /* the newest ones */
         return (struct range){last > 3 ? last - rng_below(rng, 4) : 1, last > 0 ? last : 1};
     case 1: /* everything, sometimes */
-        if (rng_below(rng, 10) == 0 && last > 0) {
+        if (rng_below(rng, 10) == 0 && last > 0)
             return (struct range){1, last};
-        }
         return (struct range){start, start};
     case 2: /* partly or completely beyond the end */
         start = rng_below(rng, 3) == 0 ? last + 1 : start;
@@ -96,8 +91,7 @@ static struct range random_range(struct rng *rng, const struct model_channel *ch
     }
 }
 
-static void random_delete(struct history *history, const struct model_channel *channel,
-                          struct command *ret)
+static void random_delete(struct history *history, const struct model_channel *channel, struct command *ret)
 {
     struct rng *rng = &history->rng;
     struct ranges ranges;
@@ -114,14 +108,14 @@ static void random_delete(struct history *history, const struct model_channel *c
     ret->delete_ = (struct command_delete){.channel = channel_of(channel->name),
                                            .ranges = copy,
                                            .ranges_count = (uint32_t)ranges.count,
-                                           .operator_name = bytes_of_string("op"),
-                                           .reason = text_of(history, "r%lu", rng_below(rng, 3)),
-                                           .request_id = bytes_of_string("q")};
+                                           .origin.operator_name = bytes_of_string("op"),
+                                           .origin.reason = text_of(history, "r%lu", rng_below(rng, 3)),
+                                           .origin.request_id = bytes_of_string("q")};
     ranges_done(&ranges);
 }
 
-static void random_small(struct history *history, const struct model *model,
-                         const struct model_channel *channel, struct command *ret)
+static void random_small(struct history *history, const struct model *model, const struct model_channel *channel,
+                         struct command *ret)
 {
     struct rng *rng = &history->rng;
     const struct model_slot *slot = &model->slots[channel->slot];
@@ -132,9 +126,8 @@ static void random_small(struct history *history, const struct model *model,
         break;
     case 1:
         ret->kind = COMMAND_RAISE_FLOOR;
-        ret->raise_floor.floor = slot->records_count == 0
-                                     ? slot->floor
-                                     : slot->records[rng_below(rng, slot->records_count)].log_index;
+        ret->raise_floor.floor =
+            slot->records_count == 0 ? slot->floor : slot->records[rng_below(rng, slot->records_count)].log_index;
         break;
     case 2:
         ret->kind = COMMAND_CHECK;
@@ -153,17 +146,15 @@ static void random_small(struct history *history, const struct model *model,
 
 static const struct model_job *running_job(const struct model_slot *slot)
 {
-    for (size_t i = 0; i < slot->jobs_count; i++) {
-        if (slot->jobs[i].state == 0) {
+    for (size_t i = 0; i < slot->jobs_count; i++)
+        if (slot->jobs[i].state == 0)
             return &slot->jobs[i];
-        }
-    }
     return NULL;
 }
 
 /* Returns the first visible message that the job covers, and sets its seq. NULL: there is none. */
-static const struct model_channel *find_covered(const struct model *model, uint32_t slot,
-                                                const struct model_job *job, uint64_t *ret_seq)
+static const struct model_channel *find_covered(const struct model *model, uint32_t slot, const struct model_job *job,
+                                                uint64_t *ret_seq)
 {
     for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
         const struct model_channel *channel = &model->channels[c];
@@ -179,8 +170,7 @@ static const struct model_channel *find_covered(const struct model *model, uint3
 }
 
 /* What a leader does with a job that deletes the messages of a user: begins it, deletes, and ends it. */
-static void random_job(struct history *history, const struct model *model, uint32_t slot,
-                       struct command *ret)
+static void random_job(struct history *history, const struct model *model, uint32_t slot, struct command *ret)
 {
     struct rng *rng = &history->rng;
     const struct model_job *job = running_job(&model->slots[slot]);
@@ -188,7 +178,7 @@ static void random_job(struct history *history, const struct model *model, uint3
     ret->kind = COMMAND_USER_DELETION;
     if (rng_below(rng, 6) == 0) {
         step->step = USER_DELETION_UNBLOCK;
-        step->from_uid = text_of(history, "u%lu", rng_below(rng, 3));
+        step->selection.from_uid = text_of(history, "u%lu", rng_below(rng, 3));
         return;
     }
     if (model->slots[slot].jobs_count > 0 && rng_below(rng, 10) == 0) { /* it may have ended */
@@ -200,10 +190,10 @@ static void random_job(struct history *history, const struct model *model, uint3
     if (job == NULL || rng_below(rng, 20) == 0) {
         step->step = USER_DELETION_BEGIN;
         step->job = text_of(history, "job-%lu", rng_next(rng) >> 20);
-        step->from_uid = text_of(history, "u%lu", rng_below(rng, 3));
+        step->selection.from_uid = text_of(history, "u%lu", rng_below(rng, 3));
         step->blocks = rng_below(rng, 6) == 0;
-        step->before_ms = rng_below(rng, 4) == 0 ? history->time_ms - 300 : 0;
-        step->channel_prefix =
+        step->selection.before_ms = rng_below(rng, 4) == 0 ? history->time_ms - 300 : 0;
+        step->selection.channel_prefix =
             rng_below(rng, 4) == 0 ? text_of(history, "room-%lu", rng_below(rng, 8)) : BYTES_NONE;
         return;
     }
@@ -215,14 +205,12 @@ static void random_job(struct history *history, const struct model *model, uint3
         return;
     }
     uint64_t end = seq;
-    while (end < channel->last_seq && model_covers(job, channel, &channel->messages[end])) {
+    while (end < channel->last_seq && model_covers(job, channel, &channel->messages[end]))
         end++;
-    }
     struct range *range = arena_alloc(&history->arena, sizeof(*range));
     *range = (struct range){seq, end};
     ret->kind = COMMAND_DELETE;
-    ret->delete_ = (struct command_delete){
-        .channel = channel_of(channel->name), .ranges = range, .ranges_count = 1};
+    ret->delete_ = (struct command_delete){.channel = channel_of(channel->name), .ranges = range, .ranges_count = 1};
 }
 
 struct command history_next(struct history *history, const struct model *model, uint32_t *ret_slot)
@@ -233,18 +221,16 @@ struct command history_next(struct history *history, const struct model *model, 
     *ret_slot = channel->slot;
     history->time_ms += rng_below(rng, 40);
     struct command command = {.time_ms = history->time_ms};
-    if (rng_below(rng, 50) == 0) {
+    if (rng_below(rng, 50) == 0)
         command.time_ms -= 500; /* a leader whose clock is slow */
-    }
     uint64_t draw = rng_below(rng, 100);
-    if (draw < (history->has_no_jobs ? 58 : 50)) {
+    if (draw < (history->has_no_jobs ? 58 : 50))
         random_append(history, model, channel, &command);
-    } else if (draw < 62 && !history->has_no_jobs) {
+    else if (draw < 62 && !history->has_no_jobs)
         random_job(history, model, channel->slot, &command);
-    } else if (draw < 92) {
+    else if (draw < 92)
         random_delete(history, channel, &command);
-    } else {
+    else
         random_small(history, model, channel, &command);
-    }
     return command;
 }

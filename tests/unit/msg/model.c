@@ -16,16 +16,14 @@ void model_init(struct model *model)
         snprintf(channel->name, sizeof(channel->name), "room-%u", i);
         channel->slot = rig_slot(channel_of(channel->name));
     }
-    for (uint32_t i = 0; i < RIG_SLOTS; i++) {
+    for (uint32_t i = 0; i < RIG_SLOTS; i++)
         model->slots[i].generations_count = 1;
-    }
 }
 
 void model_done(struct model *model)
 {
-    for (uint32_t i = 0; i < MODEL_CHANNELS; i++) {
+    for (uint32_t i = 0; i < MODEL_CHANNELS; i++)
         free(model->channels[i].messages);
-    }
     for (uint32_t i = 0; i < RIG_SLOTS; i++) {
         free(model->slots[i].dedup);
         free(model->slots[i].records);
@@ -34,8 +32,7 @@ void model_done(struct model *model)
     arena_done(&model->arena);
 }
 
-static struct model_channel *channel_at(struct model *model, struct channel channel,
-                                        uint32_t *ret_index)
+static struct model_channel *channel_at(struct model *model, struct channel channel, uint32_t *ret_index)
 {
     for (uint32_t i = 0; i < MODEL_CHANNELS; i++) {
         if (bytes_is_equal(channel.id, bytes_of_string(model->channels[i].name))) {
@@ -48,8 +45,7 @@ static struct model_channel *channel_at(struct model *model, struct channel chan
 }
 
 /* ---- appends ------------------------------------------------------------------------------------ */
-static struct model_dedup *find_dedup(struct model_slot *slot, uint32_t channel,
-                                      const struct command_message *message)
+static struct model_dedup *find_dedup(struct model_slot *slot, uint32_t channel, const struct message_body *message)
 {
     for (size_t i = 0; i < slot->dedup_count; i++) {
         struct model_dedup *dedup = &slot->dedup[i];
@@ -61,9 +57,8 @@ static struct model_dedup *find_dedup(struct model_slot *slot, uint32_t channel,
     return NULL;
 }
 
-static void append_one(struct model *model, struct model_channel *channel, uint32_t channel_index,
-                       uint64_t index, uint32_t position, uint64_t time_ms,
-                       const struct command_message *message)
+static void append_one(struct model *model, struct model_channel *channel, uint32_t channel_index, uint64_t index,
+                       uint32_t position, uint64_t time_ms, const struct message_body *message)
 {
     if (!channel->exists) {
         channel->exists = true;
@@ -71,11 +66,9 @@ static void append_one(struct model *model, struct model_channel *channel, uint3
     }
     if (channel->last_seq == channel->capacity) {
         channel->capacity = channel->capacity * 2 + 64;
-        channel->messages =
-            alloc_resize(channel->messages, channel->capacity, sizeof(*channel->messages));
+        channel->messages = alloc_resize(channel->messages, channel->capacity, sizeof(*channel->messages));
     }
-    uint64_t timestamp_ms =
-        time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
+    uint64_t timestamp_ms = time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
     channel->last_timestamp_ms = timestamp_ms;
     channel->messages[channel->last_seq++] = (struct model_message){
         .id = message_id_of(channel->slot, index, position),
@@ -84,9 +77,8 @@ static void append_one(struct model *model, struct model_channel *channel, uint3
         .from_uid = arena_copy(&model->arena, message->from_uid),
         .client_msg_no = arena_copy(&model->arena, message->client_msg_no),
     };
-    if (message->client_msg_no.len == 0) {
+    if (message->client_msg_no.len == 0)
         return;
-    }
     struct model_slot *slot = &model->slots[channel->slot];
     if (slot->dedup_count == slot->dedup_capacity) {
         slot->dedup_capacity = slot->dedup_capacity * 2 + 64;
@@ -118,11 +110,16 @@ static void expect_duplicate(const struct model_channel *channel, const struct m
     ck_assert_int_eq(got->deleted, channel->messages[dedup->seq - 1].deleted);
 }
 
+static bool is_reused(const struct model_channel *channel, const struct model_dedup *dedup,
+                      const struct message_body *message)
+{
+    return !channel->messages[dedup->seq - 1].deleted && !bytes_is_equal(dedup->payload, message->payload);
+}
+
 static bool is_mismatch(const struct command_part *part, const struct model_channel *channel)
 {
     return (part->has_expected_last_seq && part->expected_last_seq != channel->last_seq) ||
-           (part->has_expected_delete_version &&
-            part->expected_delete_version != channel->delete_version);
+           (part->has_expected_delete_version && part->expected_delete_version != channel->delete_version);
 }
 
 /* Checks an atomic command without applying it. Returns false if a message stops it. Messages
@@ -133,26 +130,23 @@ static bool atomic_holds(struct model *model, const struct command_part *part)
     struct model_channel *channel = channel_at(model, part->channel, &channel_index);
     bool mismatch = is_mismatch(part, channel);
     for (uint32_t m = 0; m < part->messages_count; m++) {
-        const struct command_message *message = &part->messages[m];
+        const struct message_body *message = &part->messages[m];
         bool named = message->client_msg_no.len != 0;
         const struct model_dedup *dedup =
             named ? find_dedup(&model->slots[channel->slot], channel_index, message) : NULL;
         if (dedup != NULL) {
-            if (!bytes_is_equal(dedup->payload, message->payload)) {
+            if (is_reused(channel, dedup, message))
                 return false;
-            }
             continue;
         }
-        if (mismatch || model_is_blocked(&model->slots[channel->slot], message->from_uid)) {
+        if (mismatch || model_is_blocked(&model->slots[channel->slot], message->from_uid))
             return false;
-        }
         for (uint32_t k = 0; named && k < m; k++) {
-            const struct command_message *other = &part->messages[k];
+            const struct message_body *other = &part->messages[k];
             if (bytes_is_equal(other->client_msg_no, message->client_msg_no) &&
                 bytes_is_equal(other->from_uid, message->from_uid)) {
-                if (!bytes_is_equal(other->payload, message->payload)) {
+                if (!bytes_is_equal(other->payload, message->payload))
                     return false;
-                }
                 break;
             }
         }
@@ -160,8 +154,7 @@ static bool atomic_holds(struct model *model, const struct command_part *part)
     return true;
 }
 
-static void expect_failed_atomic(struct model *model, const struct command_part *part,
-                                 const struct msg_result *result)
+static void expect_failed_atomic(struct model *model, const struct command_part *part, const struct msg_result *result)
 {
     uint32_t channel_index, culprits = 0;
     struct model_channel *channel = channel_at(model, part->channel, &channel_index);
@@ -171,7 +164,7 @@ static void expect_failed_atomic(struct model *model, const struct command_part 
             part->messages[m].client_msg_no.len == 0
                 ? NULL
                 : find_dedup(&model->slots[channel->slot], channel_index, &part->messages[m]);
-        if (dedup != NULL && bytes_is_equal(dedup->payload, part->messages[m].payload)) {
+        if (dedup != NULL && !is_reused(channel, dedup, &part->messages[m])) {
             expect_duplicate(channel, dedup, got);
         } else {
             ck_assert_int_ne(got->err, OK);
@@ -196,13 +189,12 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
         struct model_channel *channel = channel_at(model, part->channel, &channel_index);
         bool mismatch = is_mismatch(part, channel);
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
-            const struct command_message *message = &part->messages[m];
+            const struct message_body *message = &part->messages[m];
             const struct msg_append_result *got = &result->appends[position];
-            const struct model_dedup *dedup =
-                message->client_msg_no.len == 0
-                    ? NULL
-                    : find_dedup(&model->slots[channel->slot], channel_index, message);
-            if (dedup != NULL && !bytes_is_equal(dedup->payload, message->payload)) {
+            const struct model_dedup *dedup = message->client_msg_no.len == 0
+                                                  ? NULL
+                                                  : find_dedup(&model->slots[channel->slot], channel_index, message);
+            if (dedup != NULL && is_reused(channel, dedup, message)) {
                 ck_assert_int_eq(got->err, ERR_CLIENT_MSG_NO_REUSED);
             } else if (dedup != NULL) {
                 expect_duplicate(channel, dedup, got);
@@ -211,8 +203,7 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
             } else if (mismatch) {
                 ck_assert_int_eq(got->err, ERR_SEQ_MISMATCH);
             } else {
-                append_one(model, channel, channel_index, index, position, command->time_ms,
-                           message);
+                append_one(model, channel, channel_index, index, position, command->time_ms, message);
                 ck_assert_int_eq(got->err, OK);
                 ck_assert(!got->duplicate);
                 ck_assert_uint_eq(got->seq, channel->last_seq);
@@ -227,11 +218,9 @@ static void apply_append(struct model *model, uint64_t index, const struct comma
 /* ---- deletes ------------------------------------------------------------------------------------ */
 static uint64_t first_visible(const struct model_channel *channel)
 {
-    for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
-        if (!channel->messages[seq - 1].deleted) {
+    for (uint64_t seq = 1; seq <= channel->last_seq; seq++)
+        if (!channel->messages[seq - 1].deleted)
             return seq;
-        }
-    }
     return 0;
 }
 
@@ -249,9 +238,8 @@ static void apply_delete(struct model *model, uint64_t index, const struct comma
         struct range range = delete_->ranges[i];
         beyond = beyond || range.end > channel->last_seq;
         range.end = range.end > channel->last_seq ? channel->last_seq : range.end;
-        if (range.start <= range.end) {
+        if (range.start <= range.end)
             ranges_add(&normal, range.start, range.end);
-        }
     }
     ck_assert_uint_eq(got->last_seq, channel->last_seq);
     if (beyond && (command->flags & COMMAND_CLAMP) == 0) {
@@ -287,19 +275,17 @@ static void apply_delete(struct model *model, uint64_t index, const struct comma
         struct model_slot *slot = &model->slots[channel->slot];
         if (slot->records_count == slot->records_capacity) {
             slot->records_capacity = slot->records_capacity * 2 + 64;
-            slot->records =
-                alloc_resize(slot->records, slot->records_capacity, sizeof(*slot->records));
+            slot->records = alloc_resize(slot->records, slot->records_capacity, sizeof(*slot->records));
         }
         struct range *ranges = arena_alloc(&model->arena, normal.count * sizeof(*ranges));
         memcpy(ranges, normal.items, normal.count * sizeof(*ranges));
-        slot->records[slot->records_count++] =
-            (struct model_record){.channel = channel_index,
-                                  .log_index = index,
-                                  .deleted_at_ms = command->time_ms,
-                                  .deleted_count = deleted,
-                                  .already_deleted = already,
-                                  .ranges = ranges,
-                                  .ranges_count = (uint32_t)normal.count};
+        slot->records[slot->records_count++] = (struct model_record){.channel = channel_index,
+                                                                     .log_index = index,
+                                                                     .deleted_at_ms = command->time_ms,
+                                                                     .deleted_count = deleted,
+                                                                     .already_deleted = already,
+                                                                     .ranges = ranges,
+                                                                     .ranges_count = (uint32_t)normal.count};
     }
     ranges_done(&normal);
 }
@@ -312,26 +298,21 @@ static void apply_generation(struct model_slot *slot, uint64_t index, const stru
     while (slot->generations_count > 1 && command->time_ms >= window_ms &&
            slot->started_ms[1] <= command->time_ms - window_ms) {
         size_t kept = 0;
-        for (size_t i = 0; i < slot->dedup_count; i++) {
-            if (slot->dedup[i].generation == slot->generations[0]) {
+        for (size_t i = 0; i < slot->dedup_count; i++)
+            if (slot->dedup[i].generation == slot->generations[0])
                 removed++;
-            } else {
+            else
                 slot->dedup[kept++] = slot->dedup[i];
-            }
-        }
         slot->dedup_count = kept;
         slot->generations_count--;
-        memmove(slot->generations, slot->generations + 1,
-                slot->generations_count * sizeof(slot->generations[0]));
-        memmove(slot->started_ms, slot->started_ms + 1,
-                slot->generations_count * sizeof(slot->started_ms[0]));
+        memmove(slot->generations, slot->generations + 1, slot->generations_count * sizeof(slot->generations[0]));
+        memmove(slot->started_ms, slot->started_ms + 1, slot->generations_count * sizeof(slot->started_ms[0]));
     }
     ck_assert_uint_eq(result->removed, removed);
     ck_assert_uint_lt(slot->generations_count, 64);
     uint64_t previous_ms = slot->started_ms[slot->generations_count - 1];
     slot->generations[slot->generations_count] = index;
-    slot->started_ms[slot->generations_count++] =
-        command->time_ms > previous_ms ? command->time_ms : previous_ms;
+    slot->started_ms[slot->generations_count++] = command->time_ms > previous_ms ? command->time_ms : previous_ms;
 }
 
 static void apply_floor(struct model_slot *slot, uint64_t index, const struct command *command,
@@ -341,43 +322,36 @@ static void apply_floor(struct model_slot *slot, uint64_t index, const struct co
     floor = floor > index ? index : floor;
     slot->floor = floor > slot->floor ? floor : slot->floor;
     size_t kept = 0;
-    for (size_t i = 0; i < slot->records_count; i++) {
-        if (slot->records[i].log_index > slot->floor) {
+    for (size_t i = 0; i < slot->records_count; i++)
+        if (slot->records[i].log_index > slot->floor)
             slot->records[kept++] = slot->records[i];
-        } else {
+        else
             removed++;
-        }
-    }
     slot->records_count = kept;
     ck_assert_uint_eq(result->floor, slot->floor);
     ck_assert_uint_eq(result->removed, removed);
     kept = 0;
     for (size_t i = 0; i < slot->jobs_count; i++) {
         const struct model_job *job = &slot->jobs[i];
-        if (job->state == 0 || job->blocks || job->changed_index > slot->floor) {
+        if (job->state == 0 || job->blocks || job->changed_index > slot->floor)
             slot->jobs[kept++] = *job;
-        }
     }
     slot->jobs_count = slot->floor > before ? kept : slot->jobs_count;
 }
 
 /* ---- users -------------------------------------------------------------------------------------- */
-bool model_covers(const struct model_job *job, const struct model_channel *channel,
-                  const struct model_message *message)
+bool model_covers(const struct model_job *job, const struct model_channel *channel, const struct model_message *message)
 {
-    return bytes_is_equal(message->from_uid, job->user) &&
-           message_id_log_index(message->id) < job->fence &&
+    return bytes_is_equal(message->from_uid, job->user) && message_id_log_index(message->id) < job->fence &&
            (job->before_ms == 0 || message->timestamp_ms < job->before_ms) &&
            bytes_has_prefix(bytes_of_string(channel->name), job->prefix);
 }
 
 bool model_is_blocked(const struct model_slot *slot, struct bytes user)
 {
-    for (size_t i = 0; i < slot->jobs_count; i++) {
-        if (slot->jobs[i].blocks && bytes_is_equal(slot->jobs[i].user, user)) {
+    for (size_t i = 0; i < slot->jobs_count; i++)
+        if (slot->jobs[i].blocks && bytes_is_equal(slot->jobs[i].user, user))
             return true;
-        }
-    }
     return false;
 }
 
@@ -389,10 +363,10 @@ static void begin_job(struct model *model, struct model_slot *slot, uint64_t ind
         slot->jobs = alloc_resize(slot->jobs, slot->jobs_capacity, sizeof(*slot->jobs));
     }
     struct model_job *job = &slot->jobs[slot->jobs_count++];
-    *job = (struct model_job){.user = arena_copy(&model->arena, command->from_uid),
-                              .prefix = arena_copy(&model->arena, command->channel_prefix),
+    *job = (struct model_job){.user = arena_copy(&model->arena, command->selection.from_uid),
+                              .prefix = arena_copy(&model->arena, command->selection.channel_prefix),
                               .fence = index,
-                              .before_ms = command->before_ms,
+                              .before_ms = command->selection.before_ms,
                               .changed_index = index,
                               .blocks = command->blocks};
     ck_assert_uint_lt(command->job.len, sizeof(job->name));
@@ -409,7 +383,7 @@ static void apply_user_deletion(struct model *model, struct model_slot *slot, ui
     for (size_t i = 0; i < slot->jobs_count; i++) {
         struct model_job *job = &slot->jobs[i];
         if (command->step == USER_DELETION_UNBLOCK) {
-            bool changes = job->blocks && bytes_is_equal(job->user, command->from_uid);
+            bool changes = job->blocks && bytes_is_equal(job->user, command->selection.from_uid);
             job->blocks = job->blocks && !changes;
             job->changed_index = changes ? index : job->changed_index;
         } else if (!bytes_is_equal(bytes_of_string(job->name), command->job)) {
@@ -432,9 +406,8 @@ static void apply_retention(struct model *model, const struct command *command)
     uint32_t channel_index;
     struct model_channel *channel = channel_at(model, set->channel, &channel_index);
     bool none = set->max_age_ms == 0 && set->max_messages == 0 && set->max_bytes == 0;
-    if (!channel->exists && none) {
+    if (!channel->exists && none)
         return;
-    }
     if (!channel->exists) {
         channel->exists = true;
         channel->created_ms = command->time_ms;
@@ -471,7 +444,9 @@ void model_apply(struct model *model, uint32_t slot, uint64_t index, const struc
     case COMMAND_USER_DELETION:
         apply_user_deletion(model, &model->slots[slot], index, &command->user_deletion);
         break;
-    case COMMAND_MEMBERS: /* tested in test_install.c, not used by random histories */
+    case COMMAND_CONSUMER: /* tested in the simulator */
+    case COMMAND_FORGET:   /* tested in test_forget.c and in the simulator */
+    case COMMAND_MEMBERS:  /* tested in test_install.c, not used by random histories */
         break;
     }
 }

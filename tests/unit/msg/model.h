@@ -75,11 +75,9 @@ bool model_covers(const struct model_job *job, const struct model_channel *chann
                   const struct model_message *message);
 bool model_is_blocked(const struct model_slot *slot, struct bytes user);
 /* Compares all kinds of queries for one channel, with random ranges. */
-void model_compare_channel(const struct model *model, struct rig *rig, uint32_t channel,
-                           struct rng *rng);
+void model_compare_channel(const struct model *model, struct rig *rig, uint32_t channel, struct rng *rng);
 /* Compares one page of the flushed state. */
-void model_compare_page(const struct model_channel *channel, struct rig *rig,
-                        const struct msg_page_query *query);
+void model_compare_page(const struct model_channel *channel, struct rig *rig, const struct msg_page_query *query);
 /* Compares the delete log, its floor, counts, the list of channels, and the recomputed digest. */
 void model_compare_slot(const struct model *model, struct rig *rig, uint32_t slot);
 

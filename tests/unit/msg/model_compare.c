@@ -15,18 +15,16 @@ static void compare_message(const struct model_channel *channel, const struct ms
     ck_assert(!want->deleted);
     ck_assert_uint_eq(got->message_id, want->id);
     ck_assert_uint_eq(got->timestamp_ms, want->timestamp_ms);
-    ck_assert(bytes_is_equal(got->payload, want->payload));
-    ck_assert(bytes_is_equal(got->from_uid, want->from_uid));
-    ck_assert(bytes_is_equal(got->client_msg_no, want->client_msg_no));
+    ck_assert(bytes_is_equal(got->body.payload, want->payload));
+    ck_assert(bytes_is_equal(got->body.from_uid, want->from_uid));
+    ck_assert(bytes_is_equal(got->body.client_msg_no, want->client_msg_no));
 }
 
 static uint64_t first_visible(const struct model_channel *channel)
 {
-    for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
-        if (!channel->messages[seq - 1].deleted) {
+    for (uint64_t seq = 1; seq <= channel->last_seq; seq++)
+        if (!channel->messages[seq - 1].deleted)
             return seq;
-        }
-    }
     return 0;
 }
 
@@ -39,14 +37,13 @@ struct expected {
     uint64_t next_seq;
 };
 
-static void expect_page(const struct model_channel *channel, uint64_t from, uint64_t to,
-                        uint32_t limit, bool down, struct expected *ret)
+static void expect_page(const struct model_channel *channel, uint64_t from, uint64_t to, uint32_t limit, bool down,
+                        struct expected *ret)
 {
     *ret = (struct expected){.seqs = alloc_array(limit, sizeof(uint64_t))};
     ranges_init(&ret->deleted);
-    if (from > to) {
+    if (from > to)
         return;
-    }
     for (uint64_t i = 0; i <= to - from; i++) {
         uint64_t seq = down ? to - i : from + i;
         if (channel->messages[seq - 1].deleted) {
@@ -63,34 +60,29 @@ static void expect_page(const struct model_channel *channel, uint64_t from, uint
 
 /* Applies since and until to the range of a page, which then ends before the next visible
  * messages outside. */
-static void cut_window(const struct model_channel *channel, const struct msg_page_query *query,
-                       uint64_t *from, uint64_t *to)
+static void cut_window(const struct model_channel *channel, const struct msg_page_query *query, uint64_t *from,
+                       uint64_t *to)
 {
     uint64_t low = *from, high = *to;
     for (uint64_t seq = *from; seq <= *to; seq++) {
         const struct model_message *message = &channel->messages[seq - 1];
-        if (message->deleted) {
+        if (message->deleted)
             continue;
-        }
-        if (query->since_ms != 0 && message->timestamp_ms < query->since_ms) {
+        if (query->since_ms != 0 && message->timestamp_ms < query->since_ms)
             low = seq + 1;
-        }
-        if (query->until_ms != 0 && message->timestamp_ms > query->until_ms && seq - 1 < high) {
+        if (query->until_ms != 0 && message->timestamp_ms > query->until_ms && seq - 1 < high)
             high = seq - 1;
-        }
     }
     *from = low;
     *to = high;
 }
 
-void model_compare_page(const struct model_channel *channel, struct rig *rig,
-                        const struct msg_page_query *query)
+void model_compare_page(const struct model_channel *channel, struct rig *rig, const struct msg_page_query *query)
 {
     struct msg_page page;
     ck_assert_ok(msg_get_page(rig->msg, query, &rig->arena, &page, why));
     uint64_t from = query->from_seq == 0 ? 1 : query->from_seq;
-    uint64_t to =
-        query->to_seq == 0 || query->to_seq > channel->last_seq ? channel->last_seq : query->to_seq;
+    uint64_t to = query->to_seq == 0 || query->to_seq > channel->last_seq ? channel->last_seq : query->to_seq;
     cut_window(channel, query, &from, &to);
     struct expected want;
     bool down = query->descending || query->newest;
@@ -117,9 +109,8 @@ void model_compare_page(const struct model_channel *channel, struct rig *rig,
 
 static uint64_t random_time(const struct model_channel *channel, struct rng *rng)
 {
-    if (channel->last_seq == 0) {
+    if (channel->last_seq == 0)
         return 1;
-    }
     uint64_t seq = rng_below(rng, channel->last_seq);
     return channel->messages[seq].timestamp_ms + rng_below(rng, 3) - 1;
 }
@@ -168,8 +159,8 @@ static void compare_figures(const struct model_channel *channel, struct rig *rig
     ck_assert_uint_eq(got.retention_max_bytes, channel->retention[2]);
 }
 
-static void compare_singles(const struct model *model, const struct model_channel *channel,
-                            struct rig *rig, struct rng *rng)
+static void compare_singles(const struct model *model, const struct model_channel *channel, struct rig *rig,
+                            struct rng *rng)
 {
     const struct model_slot *slot = &model->slots[channel->slot];
     uint64_t seqs[8];
@@ -177,8 +168,8 @@ static void compare_singles(const struct model *model, const struct model_channe
         uint64_t seq = seqs[i] = rng_below(rng, channel->last_seq + 2);
         struct msg_message got;
         uint64_t delete_index = 0;
-        enum err err = msg_get_message(rig->msg, channel_of(channel->name), seq, &rig->arena, &got,
-                                       &delete_index, NULL, NULL);
+        enum err err =
+            msg_get_message(rig->msg, channel_of(channel->name), seq, &rig->arena, &got, &delete_index, NULL, NULL);
         if (seq == 0 || seq > channel->last_seq) {
             ck_assert_int_eq(err, ERR_SEQ_NOT_FOUND);
             continue;
@@ -187,17 +178,14 @@ static void compare_singles(const struct model *model, const struct model_channe
         if (!want->deleted) {
             ck_assert_int_eq(err, OK);
             compare_message(channel, &got);
-            ck_assert_ok(msg_find_message_id(rig->msg, channel_of(channel->name), want->id,
-                                             &rig->arena, &got, why));
+            ck_assert_ok(msg_find_message_id(rig->msg, channel_of(channel->name), want->id, &rig->arena, &got, why));
             ck_assert_uint_eq(got.seq, seq);
             continue;
         }
         ck_assert_int_eq(err, ERR_SEQ_DELETED);
-        if (want->delete_index > slot->floor) {
+        if (want->delete_index > slot->floor)
             ck_assert_uint_eq(delete_index, want->delete_index);
-        }
-        ck_assert_int_eq(msg_find_message_id(rig->msg, channel_of(channel->name), want->id,
-                                             &rig->arena, &got, NULL),
+        ck_assert_int_eq(msg_find_message_id(rig->msg, channel_of(channel->name), want->id, &rig->arena, &got, NULL),
                          ERR_NOT_FOUND);
     }
     struct msg_page page;
@@ -210,15 +198,13 @@ static void compare_singles(const struct model *model, const struct model_channe
     for (int i = 0; i < 8; i++) {
         bool known = seqs[i] >= 1 && seqs[i] <= channel->last_seq;
         bool visible = known && !channel->messages[seqs[i] - 1].deleted, shown = false;
-        for (uint32_t k = 0; k < page.messages_count; k++) {
+        for (uint32_t k = 0; k < page.messages_count; k++)
             shown = shown || page.messages[k].seq == seqs[i];
-        }
         ck_assert_int_eq(shown, visible);
     }
 }
 
-void model_compare_channel(const struct model *model, struct rig *rig, uint32_t index,
-                           struct rng *rng)
+void model_compare_channel(const struct model *model, struct rig *rig, uint32_t index, struct rng *rng)
 {
     rig_flush(rig);
     rig_clear(rig);
@@ -242,18 +228,15 @@ static void compare_log(const struct model *model, struct rig *rig, uint32_t slo
         ck_assert_uint_eq(got.records[i].deleted_at_ms, record->deleted_at_ms);
         ck_assert_uint_eq(got.records[i].deleted_count, record->deleted_count);
         ck_assert_uint_eq(got.records[i].already_deleted, record->already_deleted);
-        ck_assert(bytes_is_equal(got.records[i].channel.id,
-                                 bytes_of_string(model->channels[record->channel].name)));
+        ck_assert(bytes_is_equal(got.records[i].channel.id, bytes_of_string(model->channels[record->channel].name)));
         ck_assert_uint_eq(got.records[i].ranges_count, record->ranges_count);
-        ck_assert_mem_eq(got.records[i].ranges, record->ranges,
-                         record->ranges_count * sizeof(*record->ranges));
+        ck_assert_mem_eq(got.records[i].ranges, record->ranges, record->ranges_count * sizeof(*record->ranges));
     }
     for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
         struct channel channel = channel_of(model->channels[c].name);
         uint32_t expected = 0;
-        for (size_t i = 0; i < want->records_count; i++) {
+        for (size_t i = 0; i < want->records_count; i++)
             expected += want->records[i].channel == c;
-        }
         query.channel = &channel;
         if (model->channels[c].slot == slot) {
             ck_assert_ok(msg_list_deletes(rig->msg, &query, &rig->arena, &got, why));
@@ -265,21 +248,17 @@ static void compare_log(const struct model *model, struct rig *rig, uint32_t slo
 static void compare_list(const struct model *model, struct rig *rig, uint32_t slot)
 {
     uint32_t expected = 0, seen = 0;
-    for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
+    for (uint32_t c = 0; c < MODEL_CHANNELS; c++)
         expected += model->channels[c].slot == slot && model->channels[c].exists;
-    }
-    struct msg_channels_query query = {
-        .slot = slot, .type = 2, .prefix = bytes_of_string("room-"), .limit = 2};
+    struct msg_channels_query query = {.slot = slot, .type = 2, .prefix = bytes_of_string("room-"), .limit = 2};
     struct msg_channels got = {.more = true};
     while (got.more) {
         ck_assert_ok(msg_list_channels(rig->msg, &query, &rig->arena, &got, why));
         for (uint32_t i = 0; i < got.count; i++) {
             for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
-                if (bytes_is_equal(got.channels[i].channel.id,
-                                   bytes_of_string(model->channels[c].name))) {
+                if (bytes_is_equal(got.channels[i].channel.id, bytes_of_string(model->channels[c].name))) {
                     ck_assert_uint_eq(got.channels[i].last_seq, model->channels[c].last_seq);
-                    ck_assert_uint_eq(got.channels[i].first_seq,
-                                      first_visible(&model->channels[c]));
+                    ck_assert_uint_eq(got.channels[i].first_seq, first_visible(&model->channels[c]));
                     seen++;
                 }
             }
@@ -297,28 +276,25 @@ static void compare_list(const struct model *model, struct rig *rig, uint32_t sl
 
 static bool is_in(const struct msg_user_channel *part, uint64_t seq)
 {
-    for (uint32_t i = 0; i < part->ranges_count; i++) {
-        if (part->ranges[i].start <= seq && seq <= part->ranges[i].end) {
+    for (uint32_t i = 0; i < part->ranges_count; i++)
+        if (part->ranges[i].start <= seq && seq <= part->ranges[i].end)
             return true;
-        }
-    }
     return false;
 }
 
 /* The answers, in small parts, have exactly the visible messages of the user. */
-static void compare_user(const struct model *model, struct rig *rig, uint32_t slot,
-                         const char *user)
+static void compare_user(const struct model *model, struct rig *rig, uint32_t slot, const char *user)
 {
     uint64_t expected = 0, got = 0;
     for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
         const struct model_channel *channel = &model->channels[c];
         for (uint64_t i = 0; channel->slot == slot && i < channel->last_seq; i++) {
-            expected += !channel->messages[i].deleted &&
-                        bytes_is_equal(channel->messages[i].from_uid, bytes_of_string(user));
+            expected +=
+                !channel->messages[i].deleted && bytes_is_equal(channel->messages[i].from_uid, bytes_of_string(user));
         }
     }
     struct msg_user_query query = {
-        .slot = slot, .from_uid = bytes_of_string(user), .rows_max = 7, .wants = MSG_USER_RANGES};
+        .slot = slot, .selection.from_uid = bytes_of_string(user), .rows_max = 7, .wants = MSG_USER_RANGES};
     struct msg_user found = {.more = true};
     while (found.more) {
         ck_assert_ok(msg_get_user(rig->msg, &query, &rig->arena, &found, why));
@@ -327,14 +303,12 @@ static void compare_user(const struct model *model, struct rig *rig, uint32_t sl
             got += part->count;
             for (uint32_t c = 0; c < MODEL_CHANNELS; c++) {
                 const struct model_channel *channel = &model->channels[c];
-                if (!bytes_is_equal(part->channel.id, bytes_of_string(channel->name))) {
+                if (!bytes_is_equal(part->channel.id, bytes_of_string(channel->name)))
                     continue;
-                }
                 for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
                     const struct model_message *message = &channel->messages[seq - 1];
                     ck_assert(!is_in(part, seq) ||
-                              (!message->deleted &&
-                               bytes_is_equal(message->from_uid, bytes_of_string(user))));
+                              (!message->deleted && bytes_is_equal(message->from_uid, bytes_of_string(user))));
                 }
             }
         }
@@ -342,7 +316,9 @@ static void compare_user(const struct model *model, struct rig *rig, uint32_t sl
         query.next_seq = found.next_seq;
     }
     ck_assert_uint_eq(got, expected);
-    ck_assert_int_eq(found.is_blocked, model_is_blocked(&model->slots[slot], query.from_uid));
+    query.wants = MSG_USER_COUNTS;
+    ck_assert_ok(msg_get_user(rig->msg, &query, &rig->arena, &found, why));
+    ck_assert_int_eq(found.is_blocked, model_is_blocked(&model->slots[slot], query.selection.from_uid));
 }
 
 static void compare_jobs(const struct model *model, struct rig *rig, uint32_t slot)
@@ -356,7 +332,7 @@ static void compare_jobs(const struct model *model, struct rig *rig, uint32_t sl
         bool has_name = job->state == 0 || job->blocks;
         ck_assert(bytes_is_equal(got.items[i].job, bytes_of_string(job->name)));
         ck_assert_uint_eq(got.items[i].state, job->state);
-        ck_assert(bytes_is_equal(got.items[i].from_uid, has_name ? job->user : BYTES_NONE));
+        ck_assert(bytes_is_equal(got.items[i].selection.from_uid, has_name ? job->user : BYTES_NONE));
     }
 }
 

@@ -22,7 +22,8 @@ static void open_store(struct rig *rig)
                                    : store_open(&options, &rig->store, why));
     struct msg_options msg_options = {.store = rig->store,
                                       .slot_count = RIG_SLOTS,
-                                      .cache_channels = rig->cache_channels,
+                                      .recent_changes = rig->recent_changes,
+                                      .memory_bytes = rig->cache_channels * 400, /* about one head */
                                       .batch_max_bytes = rig->batch_max_bytes};
     rig->msg = msg_new(&msg_options);
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
@@ -88,21 +89,18 @@ struct channel channel_of(const char *id)
     return (struct channel){2, bytes_of_string(id)};
 }
 
-struct command_message message_from(const char *payload, const char *from_uid,
-                                    const char *client_msg_no)
+struct message_body message_from(const char *payload, const char *from_uid, const char *client_msg_no)
 {
     static uint64_t salt = 1;
-    struct command_message message = {.payload = bytes_of_string(payload),
-                                      .from_uid = bytes_of_string(from_uid)};
-    if (client_msg_no != NULL) {
+    struct message_body message = {.payload = bytes_of_string(payload), .from_uid = bytes_of_string(from_uid)};
+    if (client_msg_no != NULL)
         message.client_msg_no = bytes_of_string(client_msg_no);
-    }
     salt += 0x9e3779b97f4a7c15ull;
     memcpy(message.salt, &salt, sizeof(salt));
     return message;
 }
 
-struct command_message message_of(const char *payload, const char *client_msg_no)
+struct message_body message_of(const char *payload, const char *client_msg_no)
 {
     return message_from(payload, "u1", client_msg_no);
 }
@@ -116,9 +114,8 @@ struct msg_result *rig_apply(struct rig *rig, uint32_t slot, const struct comman
     ck_assert_ok(msg_apply(rig->msg, slot, ++rig->index[slot], 1, blob_bytes(blob), &result, why));
     ck_assert_ptr_nonnull(result);
     blob_unref(blob);
-    if (rig->flush_each) {
+    if (rig->flush_each)
         rig_flush(rig);
-    }
     return result;
 }
 
@@ -132,16 +129,14 @@ struct msg_append_result rig_append_part(struct rig *rig, const struct command_p
     return first;
 }
 
-struct msg_append_result rig_append(struct rig *rig, const char *channel,
-                                    struct command_message message)
+struct msg_append_result rig_append(struct rig *rig, const char *channel, struct message_body message)
 {
-    struct command_part part = {
-        .channel = channel_of(channel), .messages = &message, .messages_count = 1};
+    struct command_part part = {.channel = channel_of(channel), .messages = &message, .messages_count = 1};
     return rig_append_part(rig, &part);
 }
 
-struct msg_append_result rig_append_expecting(struct rig *rig, const char *channel,
-                                              struct command_message message, uint64_t expected)
+struct msg_append_result rig_append_expecting(struct rig *rig, const char *channel, struct message_body message,
+                                              uint64_t expected)
 {
     struct command_part part = {.channel = channel_of(channel),
                                 .has_expected_last_seq = true,
@@ -151,54 +146,48 @@ struct msg_append_result rig_append_expecting(struct rig *rig, const char *chann
     return rig_append_part(rig, &part);
 }
 
-struct msg_result *rig_append_batch(struct rig *rig, const char *channel,
-                                    const struct command_message *messages, uint32_t count,
-                                    uint16_t flags)
+struct msg_result *rig_append_batch(struct rig *rig, const char *channel, const struct message_body *messages,
+                                    uint32_t count, uint16_t flags)
 {
-    struct command_part part = {
-        .channel = channel_of(channel), .messages = messages, .messages_count = count};
+    struct command_part part = {.channel = channel_of(channel), .messages = messages, .messages_count = count};
     struct command command = {.kind = COMMAND_APPEND, .flags = flags, .append = {&part, 1}};
     return rig_apply(rig, rig_slot(part.channel), &command);
 }
 
 void rig_fill(struct rig *rig, const char *channel, uint32_t n)
 {
-    struct command_message *messages = alloc_array(n, sizeof(*messages));
+    struct message_body *messages = alloc_array(n, sizeof(*messages));
     for (uint32_t done = 0; done < n;) {
         uint32_t count = n - done < 1000 ? n - done : 1000;
-        for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t i = 0; i < count; i++)
             messages[i] = message_of("payload", NULL);
-        }
         msg_result_free(rig_append_batch(rig, channel, messages, count, 0));
         done += count;
     }
     free(messages);
 }
 
-struct msg_delete_result rig_delete_ranges(struct rig *rig, const char *channel,
-                                           const struct range *ranges, uint32_t count,
-                                           uint16_t flags)
+struct msg_delete_result rig_delete_ranges(struct rig *rig, const char *channel, const struct range *ranges,
+                                           uint32_t count, uint16_t flags)
 {
     struct command command = {.kind = COMMAND_DELETE,
                               .flags = flags,
                               .delete_ = {.channel = channel_of(channel),
                                           .ranges = ranges,
                                           .ranges_count = count,
-                                          .operator_name = bytes_of_string("alice"),
-                                          .reason = bytes_of_string("test")}};
+                                          .origin.operator_name = bytes_of_string("alice"),
+                                          .origin.reason = bytes_of_string("test")}};
     struct msg_result *result = rig_apply(rig, rig_slot(command.delete_.channel), &command);
     struct msg_delete_result deleted = result->deleted;
     struct range *copy = arena_alloc(&rig->arena, (deleted.ranges_count + 1) * sizeof(*copy));
-    if (deleted.ranges_count != 0) {
+    if (deleted.ranges_count != 0)
         memcpy(copy, deleted.ranges, deleted.ranges_count * sizeof(*copy));
-    }
     deleted.ranges = copy;
     msg_result_free(result);
     return deleted;
 }
 
-struct msg_delete_result rig_delete(struct rig *rig, const char *channel, uint64_t start,
-                                    uint64_t end)
+struct msg_delete_result rig_delete(struct rig *rig, const char *channel, uint64_t start, uint64_t end)
 {
     struct range range = {start, end};
     return rig_delete_ranges(rig, channel, &range, 1, 0);
@@ -220,14 +209,11 @@ void rig_clear(struct rig *rig)
     arena_clear(&rig->arena);
 }
 
-struct msg_page rig_page(struct rig *rig, const char *channel, uint64_t from, uint64_t to,
-                         uint32_t limit, bool descending)
+struct msg_page rig_page(struct rig *rig, const char *channel, uint64_t from, uint64_t to, uint32_t limit,
+                         bool descending)
 {
-    struct msg_page_query query = {.channel = channel_of(channel),
-                                   .from_seq = from,
-                                   .to_seq = to,
-                                   .limit = limit,
-                                   .descending = descending};
+    struct msg_page_query query = {
+        .channel = channel_of(channel), .from_seq = from, .to_seq = to, .limit = limit, .descending = descending};
     struct msg_page page;
     rig_flush(rig);
     ck_assert_ok(msg_get_page(rig->msg, &query, &rig->arena, &page, why));
@@ -239,7 +225,7 @@ struct hash128 rig_check(struct rig *rig, uint32_t slot)
     struct msg_check check;
     rig_flush(rig);
     ck_assert_ok(msg_recompute(rig->msg, slot, &check, why));
-    ck_assert_msg(check.counts_fit, "index %" PRIu64 ": %s", check.applied_index, check.misfit);
+    ck_assert_msg(check.is_consistent, "index %" PRIu64 ": %s", check.applied_index, check.inconsistency);
     ck_assert_uint_eq(check.applied_index, rig->index[slot]);
     char stored[HASH128_HEX_SIZE], recomputed[HASH128_HEX_SIZE];
     hash128_hex(check.stored, stored);
@@ -262,9 +248,8 @@ static void dump_messages(struct rig *rig, uint32_t slot, struct buf *ret)
         const struct row_message *row = store_iter_message(iter);
         struct channel channel = store_iter_channel(iter);
         uint64_t seq = store_iter_seq(iter);
-        buf_printf(ret, "message %.*s %" PRIu64 " ts=%" PRIu64 " bytes=%" PRIu64,
-                   (int)channel.id.len, (const char *)channel.id.data, seq, row->timestamp_ms,
-                   row->totals.bytes);
+        buf_printf(ret, "message %.*s %" PRIu64 " ts=%" PRIu64 " bytes=%" PRIu64, (int)channel.id.len,
+                   (const char *)channel.id.data, seq, row->timestamp_ms, row->totals.bytes);
         dump_hash(ret, "row", row_message_hash(slot, channel, seq, row));
         dump_hash(ret, "totals", row->totals.digest);
         buf_append_string(ret, "\n");
@@ -274,14 +259,12 @@ static void dump_messages(struct rig *rig, uint32_t slot, struct buf *ret)
 
 static void dump_channels(struct rig *rig, uint32_t slot, struct buf *ret)
 {
-    struct store_iter *iter =
-        store_iter_channels(rig->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_channels(rig->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
     while (store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         const struct row_channel *row = store_iter_channel_row(iter);
-        buf_printf(ret, "channel %.*s last=%" PRIu64 " deleted=%" PRIu64 " version=%" PRIu64,
-                   (int)channel.id.len, (const char *)channel.id.data, row->last_seq,
-                   row->deleted_count, row->delete_version);
+        buf_printf(ret, "channel %.*s last=%" PRIu64 " deleted=%" PRIu64 " version=%" PRIu64, (int)channel.id.len,
+                   (const char *)channel.id.data, row->last_seq, row->deleted_count, row->delete_version);
         dump_hash(ret, "row", row_channel_hash(slot, channel, row));
         buf_append_string(ret, "\n");
     }
@@ -313,13 +296,10 @@ static void dump_dedup(struct rig *rig, uint32_t slot, struct buf *ret)
     struct store_iter *iter = store_iter_dedup(rig->store, NULL, slot);
     while (store_iter_next(iter)) {
         uint64_t generation;
-        struct bytes from_uid, number;
-        const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &from_uid, &number);
-        buf_printf(ret, "dedup %" PRIu64 " %.*s seq=%" PRIu64, generation, (int)number.len,
-                   (const char *)number.data, row->seq);
-        dump_hash(
-            ret, "row",
-            row_dedup_hash(slot, generation, store_iter_channel(iter), from_uid, number, row));
+        struct hash128 id;
+        const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
+        buf_printf(ret, "dedup %" PRIu64 " seq=%" PRIu64, generation, row->seq);
+        dump_hash(ret, "row", row_dedup_hash(slot, generation, store_iter_channel(iter), id, row));
         buf_append_string(ret, "\n");
     }
     ck_assert_int_eq(store_iter_done(iter), OK);
@@ -327,15 +307,14 @@ static void dump_dedup(struct rig *rig, uint32_t slot, struct buf *ret)
 
 static void dump_users(struct rig *rig, uint32_t slot, struct buf *ret)
 {
-    struct store_iter *iter =
-        store_iter_user_channels(rig->store, NULL, slot, BYTES_NONE, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(rig->store, NULL, slot, BYTES_NONE, (struct channel){0});
     while (store_iter_next(iter)) {
         struct bytes from_uid;
         const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
         struct channel channel = store_iter_channel(iter);
         buf_printf(ret, "user %.*s in %.*s at %" PRIu64 " from %" PRIu64 "\n", (int)from_uid.len,
-                   (const char *)from_uid.data, (int)channel.id.len, (const char *)channel.id.data,
-                   row->log_index, row->first_seq);
+                   (const char *)from_uid.data, (int)channel.id.len, (const char *)channel.id.data, row->log_index,
+                   row->first_seq);
     }
     ck_assert_int_eq(store_iter_done(iter), OK);
     iter = store_iter_user_deletions(rig->store, NULL, slot);

@@ -21,6 +21,7 @@ struct rig {
     struct arena arena;        /* for queries and commands; emptied by rig_clear */
     uint64_t index[RIG_SLOTS]; /* last applied index */
     uint32_t cache_channels;
+    uint32_t recent_changes;
     uint64_t batch_max_bytes;
     bool flush_each;
     uint64_t time_ms; /* of the next command */
@@ -35,47 +36,42 @@ void rig_close(struct rig *rig);
 uint32_t rig_slot(struct channel channel);
 struct channel channel_of(const char *id);
 
-struct command_message message_of(const char *payload, const char *client_msg_no);
-struct command_message message_from(const char *payload, const char *from_uid,
-                                    const char *client_msg_no);
+struct message_body message_of(const char *payload, const char *client_msg_no);
+struct message_body message_from(const char *payload, const char *from_uid, const char *client_msg_no);
 
 /* Encodes a command and applies it at the next index of the slot. Free the result. */
 struct msg_result *rig_apply(struct rig *rig, uint32_t slot, const struct command *command);
-struct msg_append_result rig_append(struct rig *rig, const char *channel,
-                                    struct command_message message);
+struct msg_append_result rig_append(struct rig *rig, const char *channel, struct message_body message);
 /* Appends n short messages without client_msg_no. */
 void rig_fill(struct rig *rig, const char *channel, uint32_t n);
 /* Appends one part with one message. */
 struct msg_append_result rig_append_part(struct rig *rig, const struct command_part *part);
-struct msg_append_result rig_append_expecting(struct rig *rig, const char *channel,
-                                              struct command_message message, uint64_t expected);
-struct msg_result *rig_append_batch(struct rig *rig, const char *channel,
-                                    const struct command_message *messages, uint32_t count,
-                                    uint16_t flags);
+struct msg_append_result rig_append_expecting(struct rig *rig, const char *channel, struct message_body message,
+                                              uint64_t expected);
+struct msg_result *rig_append_batch(struct rig *rig, const char *channel, const struct message_body *messages,
+                                    uint32_t count, uint16_t flags);
 /* Ranges in the result are valid until rig_clear. */
-struct msg_delete_result rig_delete(struct rig *rig, const char *channel, uint64_t start,
-                                    uint64_t end);
-struct msg_delete_result rig_delete_ranges(struct rig *rig, const char *channel,
-                                           const struct range *ranges, uint32_t count,
-                                           uint16_t flags);
+struct msg_delete_result rig_delete(struct rig *rig, const char *channel, uint64_t start, uint64_t end);
+struct msg_delete_result rig_delete_ranges(struct rig *rig, const char *channel, const struct range *ranges,
+                                           uint32_t count, uint16_t flags);
 void rig_generation(struct rig *rig, uint32_t slot, uint64_t window_ms);
 void rig_flush(struct rig *rig);
 void rig_clear(struct rig *rig);
 
 /* Reads a page of the flushed state. */
-struct msg_page rig_page(struct rig *rig, const char *channel, uint64_t from, uint64_t to,
-                         uint32_t limit, bool descending);
+struct msg_page rig_page(struct rig *rig, const char *channel, uint64_t from, uint64_t to, uint32_t limit,
+                         bool descending);
 /* Flushes, and checks that the stored digest equals the recomputed one and all counts are right. */
 struct hash128 rig_check(struct rig *rig, uint32_t slot);
 /* All rows of a slot as text. */
 void rig_dump(struct rig *rig, uint32_t slot, struct buf *ret);
 
-#define ck_assert_ok(expr)                                                                         \
-    do {                                                                                           \
-        struct why why_ = {0};                                                                     \
-        struct why *why = &why_;                                                                   \
-        enum err err_ = (expr);                                                                    \
-        ck_assert_msg(err_ == OK, "%s: %s (%s)", #expr, err_slug(err_), why->text);                \
+#define ck_assert_ok(expr)                                                                                             \
+    do {                                                                                                               \
+        struct why why_ = {0};                                                                                         \
+        struct why *why = &why_;                                                                                       \
+        enum err err_ = (expr);                                                                                        \
+        ck_assert_msg(err_ == OK, "%s: %s (%s)", #expr, err_slug(err_), why->text);                                    \
     } while (0)
 
 #endif

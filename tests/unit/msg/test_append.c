@@ -28,8 +28,8 @@ START_TEST(seqs_and_ids_rise)
     ck_assert_uint_eq(page.first_seq, 1);
     ck_assert_uint_eq(page.last_seq, 5);
     ck_assert_uint_eq(page.applied_index, 5);
-    ck_assert(bytes_is_equal(page.messages[0].payload, bytes_of_string("hi")));
-    ck_assert(bytes_is_equal(page.messages[0].from_uid, bytes_of_string("u1")));
+    ck_assert(bytes_is_equal(page.messages[0].body.payload, bytes_of_string("hi")));
+    ck_assert(bytes_is_equal(page.messages[0].body.from_uid, bytes_of_string("u1")));
     rig_check(&rig, rig_slot(channel_of("room")));
     rig_close(&rig);
 }
@@ -39,7 +39,7 @@ START_TEST(all_fields_come_back)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
-    struct command_message message = message_from("{\"a\":1}", "bob", "c-1");
+    struct message_body message = message_from("{\"a\":1}", "bob", "c-1");
     message.payload_encoding = 2;
     message.header[0] = 1;
     message.header[2] = 1;
@@ -49,16 +49,16 @@ START_TEST(all_fields_come_back)
     rig_append(&rig, "room", message);
     struct msg_page page = rig_page(&rig, "room", 0, 0, 1, false);
     const struct msg_message *got = &page.messages[0];
-    ck_assert(bytes_is_equal(got->payload, message.payload));
-    ck_assert(bytes_is_equal(got->from_uid, message.from_uid));
-    ck_assert(bytes_is_equal(got->client_msg_no, message.client_msg_no));
-    ck_assert(bytes_is_equal(got->topic, message.topic));
-    ck_assert_uint_eq(got->payload_encoding, 2);
-    ck_assert_uint_eq(got->header[0], 1);
-    ck_assert_uint_eq(got->header[1], 0);
-    ck_assert_uint_eq(got->header[2], 1);
-    ck_assert_uint_eq(got->setting, 9);
-    ck_assert_uint_eq(got->expire_s, 3600);
+    ck_assert(bytes_is_equal(got->body.payload, message.payload));
+    ck_assert(bytes_is_equal(got->body.from_uid, message.from_uid));
+    ck_assert(bytes_is_equal(got->body.client_msg_no, message.client_msg_no));
+    ck_assert(bytes_is_equal(got->body.topic, message.topic));
+    ck_assert_uint_eq(got->body.payload_encoding, 2);
+    ck_assert_uint_eq(got->body.header[0], 1);
+    ck_assert_uint_eq(got->body.header[1], 0);
+    ck_assert_uint_eq(got->body.header[2], 1);
+    ck_assert_uint_eq(got->body.setting, 9);
+    ck_assert_uint_eq(got->body.expire_s, 3600);
     rig_close(&rig);
 }
 END_TEST
@@ -89,8 +89,7 @@ START_TEST(expected_last_seq_holds_or_nothing_is_stored)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
-    ck_assert_int_eq(rig_append_expecting(&rig, "room", message_of("a", NULL), 1).err,
-                     ERR_SEQ_MISMATCH);
+    ck_assert_int_eq(rig_append_expecting(&rig, "room", message_of("a", NULL), 1).err, ERR_SEQ_MISMATCH);
     struct msg_channel channel;
     rig_flush(&rig);
     ck_assert_ok(msg_get_channel(rig.msg, channel_of("room"), &rig.arena, &channel, why));
@@ -113,11 +112,9 @@ END_TEST
 START_TEST(expected_delete_version_holds_or_nothing_is_stored)
 {
     struct rig rig = {0};
-    struct command_message message = message_of("a", "n");
-    struct command_part part = {.channel = channel_of("room"),
-                                .has_expected_delete_version = true,
-                                .messages = &message,
-                                .messages_count = 1};
+    struct message_body message = message_of("a", "n");
+    struct command_part part = {
+        .channel = channel_of("room"), .has_expected_delete_version = true, .messages = &message, .messages_count = 1};
     rig_open_memory(&rig);
     ck_assert_int_eq(rig_append_part(&rig, &part).err, OK);
     rig_delete(&rig, "room", 1, 1);
@@ -136,8 +133,8 @@ START_TEST(atomic_batch_is_all_or_nothing)
     struct rig rig = {0};
     rig_open_memory(&rig);
     rig_append(&rig, "room", message_of("one", "n1"));
-    struct command_message messages[] = {message_of("x", NULL), message_of("one", "n1"),
-                                         message_of("other", "n1"), message_of("y", "n2")};
+    struct message_body messages[] = {message_of("x", NULL), message_of("one", "n1"), message_of("other", "n1"),
+                                      message_of("y", "n2")};
     struct msg_result *result = rig_append_batch(&rig, "room", messages, 4, COMMAND_ATOMIC);
     ck_assert_uint_eq(result->appends_count, 4);
     ck_assert_int_eq(result->appends[0].err, ERR_BATCH_FAILED);
@@ -150,14 +147,13 @@ START_TEST(atomic_batch_is_all_or_nothing)
     msg_result_free(result);
     ck_assert_uint_eq(rig_page(&rig, "room", 0, 0, 10, false).last_seq, 1);
     /* A number that is reused within the batch stops it as well. */
-    struct command_message twins[] = {message_of("a", "t"), message_of("b", "t")};
+    struct message_body twins[] = {message_of("a", "t"), message_of("b", "t")};
     result = rig_append_batch(&rig, "room", twins, 2, COMMAND_ATOMIC);
     ck_assert_int_eq(result->appends[0].err, ERR_BATCH_FAILED);
     ck_assert_int_eq(result->appends[1].err, ERR_CLIENT_MSG_NO_REUSED);
     msg_result_free(result);
     /* A duplicate is not an error. The others are stored with consecutive seqs. */
-    struct command_message fine[] = {message_of("x", NULL), message_of("one", "n1"),
-                                     message_of("y", "n2")};
+    struct message_body fine[] = {message_of("x", NULL), message_of("one", "n1"), message_of("y", "n2")};
     result = rig_append_batch(&rig, "room", fine, 3, COMMAND_ATOMIC);
     ck_assert_uint_eq(result->appends[0].seq, 2);
     ck_assert(result->appends[1].duplicate);
@@ -175,12 +171,11 @@ START_TEST(parts_of_one_command_stand_alone)
     /* Two channels of one slot. */
     char name[16];
     uint32_t slot = rig_slot(channel_of("a"));
-    for (int i = 0; i == 0 || rig_slot(channel_of(name)) != slot; i++) {
+    for (int i = 0; i == 0 || rig_slot(channel_of(name)) != slot; i++)
         snprintf(name, sizeof(name), "b%d", i);
-    }
-    struct command_message first[] = {message_of("1", NULL), message_of("2", NULL)};
-    struct command_message second[] = {message_of("3", NULL)};
-    struct command_message third[] = {message_of("4", NULL)};
+    struct message_body first[] = {message_of("1", NULL), message_of("2", NULL)};
+    struct message_body second[] = {message_of("3", NULL)};
+    struct message_body third[] = {message_of("4", NULL)};
     struct command_part parts[] = {
         {.channel = channel_of("a"), .messages = first, .messages_count = 2},
         {.channel = channel_of(name),
@@ -266,9 +261,8 @@ START_TEST(a_torn_batch_shows_at_first_use)
     ck_assert_ok(store_write(rig.store, batch, true, why));
     store_batch_free(batch);
     rig_reopen(&rig);
-    struct command_message message = message_of("b", NULL);
-    struct command_part part = {
-        .channel = channel_of("room"), .messages = &message, .messages_count = 1};
+    struct message_body message = message_of("b", NULL);
+    struct command_part part = {.channel = channel_of("room"), .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
     struct blob *blob = command_encode(&command);
     /* The slot is at index 0, so the row of index 1 should not exist yet. */
@@ -276,7 +270,7 @@ START_TEST(a_torn_batch_shows_at_first_use)
     struct msg_check check;
     ck_assert_int_eq(msg_apply(rig.msg, slot, 1, 1, blob_bytes(blob), NULL, NULL), ERR_CORRUPT);
     ck_assert_ok(msg_recompute(rig.msg, slot, &check, why));
-    ck_assert(!check.counts_fit);
+    ck_assert(!check.is_consistent);
     blob_unref(blob);
     rig_close(&rig);
 }
@@ -284,10 +278,8 @@ END_TEST
 
 Suite *suite_append(void)
 {
-    return UNIT_SUITE(
-        "append", 20, seqs_and_ids_rise, all_fields_come_back,
-        timestamp_is_the_commands_and_never_falls, expected_last_seq_holds_or_nothing_is_stored,
-        expected_delete_version_holds_or_nothing_is_stored, atomic_batch_is_all_or_nothing,
-        parts_of_one_command_stand_alone, unknown_command_stops,
-        nothing_moves_the_applied_index_alone, a_torn_batch_shows_at_first_use);
+    return UNIT_SUITE("append", 20, seqs_and_ids_rise, all_fields_come_back, timestamp_is_the_commands_and_never_falls,
+                      expected_last_seq_holds_or_nothing_is_stored, expected_delete_version_holds_or_nothing_is_stored,
+                      atomic_batch_is_all_or_nothing, parts_of_one_command_stand_alone, unknown_command_stops,
+                      nothing_moves_the_applied_index_alone, a_torn_batch_shows_at_first_use);
 }

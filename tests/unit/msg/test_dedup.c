@@ -3,6 +3,8 @@
  * numbers. */
 #include "rig.h"
 
+#include <stdio.h>
+
 #include "unit.h"
 
 Suite *suite_dedup(void);
@@ -22,13 +24,11 @@ START_TEST(a_retry_gives_the_first_result)
         ck_assert_uint_eq(again.message_id, first.message_id);
         ck_assert_uint_eq(again.timestamp_ms, 1000);
         ck_assert_uint_eq(again.log_index, first.log_index);
-        ck_assert_int_eq(rig_append(&rig, "room", message_of("ho", "n1")).err,
-                         ERR_CLIENT_MSG_NO_REUSED);
-        if (round == 0) {
+        ck_assert_int_eq(rig_append(&rig, "room", message_of("ho", "n1")).err, ERR_CLIENT_MSG_NO_REUSED);
+        if (round == 0)
             rig_flush(&rig);
-        } else {
+        else
             rig_reopen(&rig);
-        }
     }
     /* The same number of another sender or in another channel is a different message. */
     ck_assert(!rig_append(&rig, "room", message_from("hi", "u2", "n1")).duplicate);
@@ -42,8 +42,8 @@ START_TEST(twins_in_one_batch)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
-    struct command_message messages[] = {message_of("a", "n"), message_of("a", "n"),
-                                         message_of("b", "n"), message_of("c", "m")};
+    struct message_body messages[] = {message_of("a", "n"), message_of("a", "n"), message_of("b", "n"),
+                                      message_of("c", "m")};
     struct msg_result *result = rig_append_batch(&rig, "room", messages, 4, 0);
     ck_assert_uint_eq(result->appends[0].seq, 1);
     ck_assert(!result->appends[0].duplicate);
@@ -70,6 +70,8 @@ START_TEST(a_retry_never_revives_a_deleted_message)
         ck_assert(again.duplicate);
         ck_assert(again.deleted);
         ck_assert_uint_eq(again.seq, 1);
+        again = rig_append(&rig, "room", message_of("a guess", "n1")); /* the answer does not tell what was deleted */
+        ck_assert(again.duplicate && again.deleted);
         again = rig_append(&rig, "room", message_of("ho", "n2"));
         ck_assert(again.duplicate);
         ck_assert(!again.deleted);
@@ -116,9 +118,8 @@ START_TEST(generations_expire_as_a_whole)
     ck_assert_uint_eq(again.seq, 3);
     rig_check(&rig, slot);
     /* More generations than allowed: the newest one continues. */
-    for (int i = 0; i < 80; i++) {
+    for (int i = 0; i < 80; i++)
         rig_generation(&rig, slot, 1000000);
-    }
     ck_assert(rig_append(&rig, "room", message_of("a", "n1")).duplicate);
     rig_check(&rig, slot);
     ck_assert_ok(msg_get_slot_state(rig.msg, slot, &state, why));
@@ -158,9 +159,148 @@ START_TEST(found_by_client_msg_no)
 }
 END_TEST
 
+static void send_numbers(struct rig *rig, uint32_t from, uint32_t to, bool is_retry)
+{
+    char number[16];
+    for (uint32_t i = from; i < to; i++) {
+        snprintf(number, sizeof(number), "n%u", i);
+        ck_assert_msg(rig_append(rig, "room", message_of("hi", number)).duplicate == is_retry, "%s", number);
+    }
+    rig_flush(rig);
+}
+
+/* With the small cache, a set of ids is dropped when it must grow. Fails with LETHE_MUTANT=dedup_ids_in_part. */
+START_TEST(retries_are_found_with_and_without_ids_in_memory)
+{
+    for (uint32_t channels = 0; channels <= 3; channels += 3) {
+        struct rig rig = {.cache_channels = channels};
+        uint32_t slot = rig_slot(channel_of("room"));
+        rig_open_memory(&rig);
+        send_numbers(&rig, 0, 200, false);
+        send_numbers(&rig, 0, 200, true);
+        rig_reopen(&rig);
+        send_numbers(&rig, 200, 300, false);
+        rig.time_ms += 1000;
+        rig_generation(&rig, slot, 1500);
+        send_numbers(&rig, 300, 400, false);
+        send_numbers(&rig, 0, 400, true);
+        rig.time_ms += 2000;
+        rig_generation(&rig, slot, 1500); /* drops the first one */
+        send_numbers(&rig, 0, 300, false);
+        send_numbers(&rig, 0, 400, true);
+        struct msg_cache_stats stats = msg_cache_stats(rig.msg);
+        ck_assert_uint_le(stats.bytes, stats.limit_bytes);
+        rig_check(&rig, slot);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
+static void block(struct rig *rig, uint32_t slot, const char *user)
+{
+    const struct command command = {.kind = COMMAND_USER_DELETION,
+                                    .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                      .job = bytes_of_string(user),
+                                                      .selection.from_uid = bytes_of_string(user),
+                                                      .blocks = true}};
+    msg_result_free(rig_apply(rig, slot, &command));
+}
+
+/* Applies a command as a leader does that screens it. */
+static struct msg_result *apply_screened(struct rig *rig, uint32_t slot, const struct command *command)
+{
+    struct blob *encoded = command_encode(command);
+    struct msg_screened *screened = msg_screen(rig->msg, slot, blob_bytes(encoded));
+    ck_assert_ptr_nonnull(screened);
+    if (screened->rest != NULL) {
+        struct command rest;
+        ck_assert(!msg_has_retry(rig->msg, slot, blob_bytes(screened->rest)));
+        ck_assert_ok(command_decode(blob_bytes(screened->rest), &rig->arena, &rest, why));
+        struct msg_result *of_rest = rig_apply(rig, slot, &rest);
+        msg_screened_add(screened, of_rest);
+        msg_result_free(of_rest);
+    }
+    struct msg_result *ret = screened->result;
+    screened->result = NULL;
+    msg_screened_free(screened);
+    blob_unref(encoded);
+    return ret;
+}
+
+/* Bits of `variant`: 1 atomic, else in three parts; 2 with a blocked user; 4 with a condition that fails. */
+static struct msg_result *apply_mixed(unsigned variant, bool screens)
+{
+    struct rig rig = {0};
+    struct channel room = channel_of("room");
+    uint32_t slot = rig_slot(room);
+    rig_open_memory(&rig);
+    (void)rig_append(&rig, "room", message_of("gone", "n1"));
+    (void)rig_append(&rig, "room", message_of("stays", "n2"));
+    (void)rig_delete(&rig, "room", 1, 1);
+    block(&rig, slot, "ann");
+    rig_flush(&rig);
+    const struct message_body messages[] = {
+        message_of("gone", "n1"),  message_of("new", "n3"), message_from("hi", variant & 2 ? "ann" : "bob", NULL),
+        message_of("stays", "n2"), message_of("new", "n3"), message_of("gone", "n1")};
+    struct command_part parts[] = {{.channel = room, .messages = messages, .messages_count = variant & 1 ? 6 : 1},
+                                   {.channel = room, .messages = messages + 1, .messages_count = 3},
+                                   {.channel = room, .messages = messages + 4, .messages_count = 2}};
+    parts[0].has_expected_last_seq = parts[1].has_expected_last_seq = true;
+    parts[0].expected_last_seq = parts[1].expected_last_seq = variant & 4 ? 1 : 2;
+    const struct command command = {
+        .kind = COMMAND_APPEND, .flags = variant & 1 ? COMMAND_ATOMIC : 0, .append = {parts, variant & 1 ? 1 : 3}};
+    struct msg_result *ret = screens ? apply_screened(&rig, slot, &command) : rig_apply(&rig, slot, &command);
+    rig_close(&rig);
+    return ret;
+}
+
+START_TEST(a_batch_has_the_same_results_without_its_retries)
+{
+    for (unsigned variant = 0; variant < 8; variant++) {
+        struct msg_result *whole = apply_mixed(variant, false), *divided = apply_mixed(variant, true);
+        ck_assert_uint_eq(divided->appends_count, whole->appends_count);
+        for (uint32_t i = 0; i < whole->appends_count; i++) {
+            const struct msg_append_result *want = &whole->appends[i], *got = &divided->appends[i];
+            ck_assert_msg(got->err == want->err && got->seq == want->seq && got->log_index == want->log_index &&
+                              got->duplicate == want->duplicate && got->deleted == want->deleted &&
+                              got->last_seq == want->last_seq,
+                          "variant %u, message %u", variant, i);
+        }
+        msg_result_free(whole);
+        msg_result_free(divided);
+    }
+}
+END_TEST
+
+/* With this number of users, some hashes have the same place in the table of blocks. */
+START_TEST(a_blocked_user_is_logged_once_at_most)
+{
+    enum { USERS = 2000 };
+    struct rig rig = {0};
+    struct channel room = channel_of("room");
+    char user[16];
+    rig_open_memory(&rig);
+    for (int i = 0; i < USERS; i++) {
+        snprintf(user, sizeof(user), "u%d", i);
+        block(&rig, rig_slot(room), user);
+    }
+    for (int i = 0; i < USERS; i++) {
+        snprintf(user, sizeof(user), "u%d", i);
+        const struct message_body message = message_from("hi", user, NULL);
+        const struct command_part part = {.channel = room, .messages = &message, .messages_count = 1};
+        ck_assert_int_eq(rig_append_part(&rig, &part).err, ERR_USER_BLOCKED);
+        struct blob *encoded = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
+        ck_assert_msg(msg_is_blocked(rig.msg, rig_slot(room), blob_bytes(encoded)), "%s", user);
+        blob_unref(encoded);
+    }
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_dedup(void)
 {
     return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, twins_in_one_batch,
-                      a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole,
-                      found_by_client_msg_no);
+                      a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole, found_by_client_msg_no,
+                      retries_are_found_with_and_without_ids_in_memory,
+                      a_batch_has_the_same_results_without_its_retries, a_blocked_user_is_logged_once_at_most);
 }

@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "msg/jobs.h"
 #include "unit.h"
 
 Suite *suite_delete(void);
@@ -15,8 +16,8 @@ static void assert_ranges(const struct range *got, uint32_t got_count, const cha
 {
     char text[512] = "";
     for (uint32_t i = 0; i < got_count; i++) {
-        snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s%lu-%lu", i > 0 ? " " : "",
-                 got[i].start, got[i].end);
+        snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s%lu-%lu", i > 0 ? " " : "", got[i].start,
+                 got[i].end);
     }
     ck_assert_str_eq(text, want);
 }
@@ -147,15 +148,14 @@ START_TEST(several_ranges_are_one_delete)
     struct msg_delete_record record;
     ck_assert_ok(msg_get_delete(rig.msg, slot, rig.index[slot], &rig.arena, &record, why));
     assert_ranges(record.ranges, record.ranges_count, "3-4 7-8 11-12 19-19 21-22 25-25");
-    ck_assert(bytes_is_equal(record.operator_name, bytes_of_string("alice")));
+    ck_assert(bytes_is_equal(record.origin.operator_name, bytes_of_string("alice")));
     rig_check(&rig, slot);
     rig_close(&rig);
 }
 END_TEST
 
 /* Deletes the ranges with as many commands as that takes. Returns how many. */
-static uint32_t delete_in_parts(struct rig *rig, struct range *ranges, uint32_t count,
-                                uint64_t *ret_deleted)
+static uint32_t delete_in_parts(struct rig *rig, struct range *ranges, uint32_t count, uint64_t *ret_deleted)
 {
     uint32_t parts = 0;
     for (*ret_deleted = 0; count > 0; parts++) {
@@ -165,12 +165,10 @@ static uint32_t delete_in_parts(struct rig *rig, struct range *ranges, uint32_t 
         ck_assert_uint_ge(result.end_seq, ranges->start);
         *ret_deleted += result.deleted_count;
         (void)rig_check(rig, rig_slot(channel_of("room")));
-        for (; count > 0 && ranges->end <= result.end_seq; count--) {
+        for (; count > 0 && ranges->end <= result.end_seq; count--)
             ranges++;
-        }
-        if (count > 0 && ranges->start <= result.end_seq) {
+        if (count > 0 && ranges->start <= result.end_seq)
             ranges->start = result.end_seq + 1;
-        }
     }
     return parts;
 }
@@ -184,9 +182,8 @@ START_TEST(long_deletes_take_several_commands)
     rig_open_memory(&rig);
     rig_fill(&rig, "room", 2 * RANGES);
     struct range ranges[RANGES], again[RANGES];
-    for (uint64_t i = 0; i < RANGES; i++) {
+    for (uint64_t i = 0; i < RANGES; i++)
         ranges[i] = again[i] = (struct range){2 * i + 1, 2 * i + 1};
-    }
     ck_assert_uint_eq(delete_in_parts(&rig, ranges, RANGES, &deleted), 10);
     ck_assert_uint_eq(deleted, RANGES);
     ck_assert_uint_eq(delete_in_parts(&rig, again, RANGES, &deleted), 1);
@@ -218,9 +215,8 @@ START_TEST(a_wide_delete_writes_what_it_changes)
     rig_open_memory(&rig);
     rig_fill(&rig, "room", 2 * COUNT);
     struct range ranges[COUNT];
-    for (uint64_t i = 0; i < COUNT; i++) {
+    for (uint64_t i = 0; i < COUNT; i++)
         ranges[i] = (struct range){2 * i + 1, 2 * i + 1};
-    }
     uint64_t before = written_bytes(&rig);
     ck_assert_uint_eq(rig_delete_ranges(&rig, "room", ranges, COUNT, 0).deleted_count, COUNT);
     uint64_t first = written_bytes(&rig) - before;
@@ -252,21 +248,20 @@ START_TEST(a_deleted_seq_names_its_delete)
     rig_flush(&rig);
     struct msg_message message;
     uint64_t delete_index = 99, applied = 0;
-    ck_assert_int_eq(msg_get_message(rig.msg, channel_of("room"), 3, &rig.arena, &message,
-                                     &delete_index, &applied, NULL),
-                     ERR_SEQ_DELETED);
+    ck_assert_int_eq(
+        msg_get_message(rig.msg, channel_of("room"), 3, &rig.arena, &message, &delete_index, &applied, NULL),
+        ERR_SEQ_DELETED);
     ck_assert_uint_eq(delete_index, first);
     ck_assert_uint_eq(applied, second);
-    ck_assert_int_eq(msg_get_message(rig.msg, channel_of("room"), 5, &rig.arena, &message,
-                                     &delete_index, &applied, NULL),
-                     ERR_SEQ_DELETED);
+    ck_assert_int_eq(
+        msg_get_message(rig.msg, channel_of("room"), 5, &rig.arena, &message, &delete_index, &applied, NULL),
+        ERR_SEQ_DELETED);
     ck_assert_uint_eq(delete_index, second);
-    ck_assert_int_eq(msg_get_message(rig.msg, channel_of("room"), 11, &rig.arena, &message,
-                                     &delete_index, &applied, NULL),
-                     ERR_SEQ_NOT_FOUND);
-    ck_assert_int_eq(msg_get_message(rig.msg, channel_of("room"), 7, &rig.arena, &message,
-                                     &delete_index, &applied, NULL),
-                     OK);
+    ck_assert_int_eq(
+        msg_get_message(rig.msg, channel_of("room"), 11, &rig.arena, &message, &delete_index, &applied, NULL),
+        ERR_SEQ_NOT_FOUND);
+    ck_assert_int_eq(
+        msg_get_message(rig.msg, channel_of("room"), 7, &rig.arena, &message, &delete_index, &applied, NULL), OK);
     ck_assert_uint_eq(message.seq, 7);
     /* After its record was removed, the range is still deleted, but the delete is no longer
      * known. */
@@ -276,15 +271,13 @@ START_TEST(a_deleted_seq_names_its_delete)
     ck_assert_uint_eq(result->floor, first);
     msg_result_free(result);
     rig_check(&rig, slot);
-    ck_assert_int_eq(msg_get_message(rig.msg, channel_of("room"), 3, &rig.arena, &message,
-                                     &delete_index, &applied, NULL),
-                     ERR_SEQ_DELETED);
+    ck_assert_int_eq(
+        msg_get_message(rig.msg, channel_of("room"), 3, &rig.arena, &message, &delete_index, &applied, NULL),
+        ERR_SEQ_DELETED);
     ck_assert_uint_eq(delete_index, second);
     struct msg_delete_record record;
-    ck_assert_int_eq(msg_get_delete(rig.msg, slot, first, &rig.arena, &record, NULL),
-                     ERR_COLLECTED);
-    ck_assert_int_eq(msg_get_delete(rig.msg, slot, second + 5, &rig.arena, &record, NULL),
-                     ERR_NOT_FOUND);
+    ck_assert_int_eq(msg_get_delete(rig.msg, slot, first, &rig.arena, &record, NULL), ERR_COLLECTED);
+    ck_assert_int_eq(msg_get_delete(rig.msg, slot, second + 5, &rig.arena, &record, NULL), ERR_NOT_FOUND);
     rig_close(&rig);
 }
 END_TEST
@@ -322,23 +315,18 @@ START_TEST(previews_resolve_every_form)
     assert_ranges(result.ranges, result.ranges_count, "3-8");
     ck_assert_uint_eq(result.first_seq, 9);
     ck_assert_uint_eq(result.already_deleted, 2);
-    ck_assert(
-        !preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6}).logged);
+    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 6}).logged);
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_KEEP, .keep = 0});
     assert_ranges(result.ranges, result.ranges_count, "3-10");
-    result =
-        preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 5000});
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 5000});
     assert_ranges(result.ranges, result.ranges_count, "3-4");
-    ck_assert(
-        !preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000})
-             .logged);
-    result =
-        preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_THROUGH, .through_seq = 4});
+    ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000}).logged);
+    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_THROUGH, .through_seq = 4});
     assert_ranges(result.ranges, result.ranges_count, "1-4");
     ck_assert_uint_eq(result.deleted_count, 2);
     struct range ranges[] = {{1, 3}, {4, 6}, {9, 12}};
-    request = (struct msg_delete_request){
-        .form = MSG_DELETE_RANGES, .ranges = ranges, .ranges_count = 3, .clamp = true};
+    request =
+        (struct msg_delete_request){.form = MSG_DELETE_RANGES, .ranges = ranges, .ranges_count = 3, .clamp = true};
     result = preview(&rig, request);
     assert_ranges(result.ranges, result.ranges_count, "1-6 9-10");
     ck_assert_uint_eq(result.first_seq, 0);
@@ -403,14 +391,12 @@ START_TEST(each_record_names_the_previous_one)
     ck_assert_uint_eq(all.count, 5);
     ck_assert_uint_eq(all.records[0].after_index, 0);
     ck_assert_uint_eq(all.last_index, all.records[4].log_index);
-    for (uint32_t i = 1; i < all.count; i++) {
+    for (uint32_t i = 1; i < all.count; i++)
         ck_assert_uint_eq(all.records[i].after_index, all.records[i - 1].log_index);
-    }
     /* The same with other starting points and filters. */
-    struct msg_deletes_query queries[] = {
-        {.slot = slot, .since_index = all.records[2].log_index},
-        {.slot = slot, .since_ms = 4000},
-        {.slot = slot, .channel = &channel, .since_index = all.records[2].log_index}};
+    struct msg_deletes_query queries[] = {{.slot = slot, .since_index = all.records[2].log_index},
+                                          {.slot = slot, .since_ms = 4000},
+                                          {.slot = slot, .channel = &channel, .since_index = all.records[2].log_index}};
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         ck_assert_ok(msg_list_deletes(rig.msg, &queries[i], &rig.arena, &some, why));
         ck_assert_uint_eq(some.count, 2);
@@ -418,8 +404,7 @@ START_TEST(each_record_names_the_previous_one)
         ck_assert_uint_eq(some.records[1].after_index, all.records[3].log_index);
     }
     /* Removed records are no longer known. The floor shows up to which index. */
-    struct command command = {.kind = COMMAND_RAISE_FLOOR,
-                              .raise_floor = {.floor = all.records[1].log_index + 0}};
+    struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {.floor = all.records[1].log_index + 0}};
     msg_result_free(rig_apply(&rig, slot, &command));
     rig_flush(&rig);
     ck_assert_ok(msg_list_deletes(rig.msg, &query, &rig.arena, &some, why));
@@ -431,14 +416,12 @@ END_TEST
 
 static void assert_deleted(struct rig *rig, bool descending, const char *expected)
 {
-    const struct msg_page_query query = {
-        .channel = channel_of("room"), .limit = 100, .descending = descending};
+    const struct msg_page_query query = {.channel = channel_of("room"), .limit = 100, .descending = descending};
     struct msg_page page;
     struct buf text = BUF_INIT;
     ck_assert_ok(msg_get_page(rig->msg, &query, &rig->arena, &page, why));
-    for (uint32_t i = 0; i < page.deleted_count; i++) {
+    for (uint32_t i = 0; i < page.deleted_count; i++)
         buf_printf(&text, "%" PRIu64 "-%" PRIu64 " ", page.deleted[i].start, page.deleted[i].end);
-    }
     ck_assert_str_eq(buf_string(&text), expected);
     buf_done(&text);
 }
@@ -464,10 +447,8 @@ START_TEST(skipped_seqs_are_not_deleted_messages)
     ck_assert_ok(msg_skip_seqs(rig.msg, slot, ++rig.index[slot], 1, room, 200, 9000, why));
     rig_flush(&rig);
     assert_deleted(&rig, false, "4-5 ");
-    ck_assert_int_eq(msg_get_message(rig.msg, room, 50, &rig.arena, &message, NULL, NULL, NULL),
-                     ERR_SEQ_NOT_FOUND);
-    ck_assert_int_eq(msg_get_message(rig.msg, room, 5, &rig.arena, &message, NULL, NULL, NULL),
-                     ERR_SEQ_DELETED);
+    ck_assert_int_eq(msg_get_message(rig.msg, room, 50, &rig.arena, &message, NULL, NULL, NULL), ERR_SEQ_NOT_FOUND);
+    ck_assert_int_eq(msg_get_message(rig.msg, room, 5, &rig.arena, &message, NULL, NULL, NULL), ERR_SEQ_DELETED);
     ck_assert_ok(msg_get_channel(rig.msg, room, &rig.arena, &found, why));
     ck_assert_uint_eq(found.last_seq, 200);
     ck_assert_uint_eq(found.message_count, 4);
@@ -513,9 +494,7 @@ START_TEST(replayed_deletes_leave_a_short_list)
     for (uint64_t i = 1; i <= 1000; i++) {
         const struct range range = {i * 10, i * 10};
         const struct command command = {
-            .kind = COMMAND_DELETE,
-            .time_ms = 9000,
-            .delete_ = {.channel = room, .ranges = &range, .ranges_count = 1}};
+            .kind = COMMAND_DELETE, .time_ms = 9000, .delete_ = {.channel = room, .ranges = &range, .ranges_count = 1}};
         ck_assert_ok(msg_replay_delete(rig.msg, slot, ++rig.index[slot], 1, &command, 5, why));
     }
     rig_flush(&rig);
@@ -573,8 +552,7 @@ START_TEST(retention_is_kept_in_the_row)
     struct rig rig = {0};
     rig_open_memory(&rig);
     uint32_t slot = rig_slot(channel_of("room"));
-    struct command command = {.kind = COMMAND_SET_RETENTION,
-                              .set_retention = {channel_of("room"), 1000, 20, 300}};
+    struct command command = {.kind = COMMAND_SET_RETENTION, .set_retention = {channel_of("room"), 1000, 20, 300}};
     msg_result_free(rig_apply(&rig, slot, &command));
     rig_fill(&rig, "room", 3);
     rig_delete(&rig, "room", 3, 3);
@@ -598,14 +576,81 @@ START_TEST(retention_is_kept_in_the_row)
 }
 END_TEST
 
+/* Certificates leave out the backups from before this index. A message during a job writes the user's row again. */
+START_TEST(a_job_knows_the_index_of_a_deleted_message)
+{
+    struct rig rig = {0};
+    struct msg_user found;
+    const struct msg_user_query query = {
+        .slot = rig_slot(channel_of("room")), .selection.from_uid = bytes_of_string("ann"), .wants = MSG_USER_RANGES};
+    const struct command begin = {
+        .kind = COMMAND_USER_DELETION,
+        .user_deletion = {.step = USER_DELETION_BEGIN, .job = bytes_of_string("job"), .selection = query.selection}};
+    rig_open_memory(&rig);
+    rig_fill(&rig, "room", 2);
+    uint64_t index = rig_append(&rig, "room", message_from("first", "ann", "1")).log_index;
+    (void)rig_delete(&rig, "room", 3, 3);
+    msg_result_free(rig_apply(&rig, query.slot, &begin));
+    (void)rig_append(&rig, "room", message_from("second", "ann", "2"));
+    (void)rig_check(&rig, query.slot);
+    ck_assert_ok(msg_get_user(rig.msg, &query, &rig.arena, &found, why));
+    ck_assert_uint_eq(found.first_index, index);
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_job_covers_its_collected_deletes)
+{
+    struct rig rig = {0};
+    struct msg_user_deletion job;
+    uint32_t slot = rig_slot(channel_of("room"));
+    const struct command begin = {.kind = COMMAND_USER_DELETION,
+                                  .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                    .job = bytes_of_string("job"),
+                                                    .selection.from_uid = bytes_of_string("ann")}};
+    rig_open_memory(&rig);
+    uint64_t began = rig_append(&rig, "room", message_from("first", "ann", "1")).log_index + 1;
+    msg_result_free(rig_apply(&rig, slot, &begin));
+    (void)rig_delete(&rig, "room", 1, 1);
+    msg_result_free(rig_apply(&rig, slot, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor = {began + 1}}));
+    rig_flush(&rig);
+    ck_assert_ok(msg_get_running_job(rig.msg, slot, began, true, &rig.arena, &job, why));
+    ck_assert_uint_eq(job.origin.first_index, 0);
+    ck_assert_uint_eq(job.last_index, began + 1);
+    rig_close(&rig);
+}
+END_TEST
+
+/* A consumer that has not confirmed the other delete still has a message that the job selects. */
+START_TEST(a_job_covers_the_deletes_of_others)
+{
+    struct rig rig = {0};
+    struct msg_user_deletion job;
+    uint32_t slot = rig_slot(channel_of("room"));
+    const struct command begin = {.kind = COMMAND_USER_DELETION,
+                                  .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                    .job = bytes_of_string("job"),
+                                                    .selection.from_uid = bytes_of_string("ann")}};
+    rig_open_memory(&rig);
+    uint64_t began = rig_append(&rig, "room", message_from("first", "ann", "1")).log_index + 1;
+    msg_result_free(rig_apply(&rig, slot, &begin));
+    (void)rig_delete(&rig, "room", 1, 1);
+    rig_flush(&rig);
+    ck_assert_ok(msg_get_running_job(rig.msg, slot, began, true, &rig.arena, &job, why));
+    ck_assert_uint_eq(job.deletes + job.messages, 0);
+    ck_assert_uint_eq(job.last_index, began + 1);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained,
-                      last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
-                      beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
+    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
+                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
                       long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
-                      a_deleted_seq_names_its_delete, previews_resolve_every_form,
-                      the_delete_log_lists_and_filters, each_record_names_the_previous_one,
-                      skipped_seqs_are_not_deleted_messages, replayed_deletes_leave_a_short_list,
-                      deletes_above_an_index_are_counted, retention_is_kept_in_the_row);
+                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
+                      each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
+                      replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted,
+                      retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message,
+                      a_job_covers_its_collected_deletes, a_job_covers_the_deletes_of_others);
 }

@@ -57,9 +57,8 @@ static void run_disturbed(struct transfer *transfer, struct rng *rng, bool crash
             met->repeated++;
         }
         if (crashes && rng_below(rng, 6) == 0) {
-            if (rng_below(rng, 2) == 0) {
+            if (rng_below(rng, 2) == 0)
                 rig_sync(transfer->to);
-            }
             uint32_t unsynced = memdisk_unsynced_batches(transfer->to->disk);
             transfer_crash(transfer, (int64_t)rng_below(rng, unsynced + 1));
             met->crashes++;
@@ -89,9 +88,8 @@ static void random_delta(struct pair *pair, uint32_t slot, struct rng *rng, stru
         /* The session ends early. The next one has another snapshot and starts from the
          * beginning. */
         uint64_t steps = rng_below(rng, 40);
-        while (steps-- > 0 && !transfer.done) {
+        while (steps-- > 0 && !transfer.done)
             transfer_step(&transfer);
-        }
         transfer_drop(&transfer);
         pair_run(pair, (uint32_t)rng_below(rng, 60), false);
         if (first_base_of(&pair->leader, slot) > base) {
@@ -117,14 +115,12 @@ static void run_seed(uint64_t seed, bool rocks, struct met *met)
     for (int round = 0; round < 2; round++) {
         rig_sync(&pair.follower);
         pair_run(&pair, (uint32_t)rng_between(&rng, 1, 150), false);
-        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
             random_delta(&pair, slot, &rng, met);
-        }
         /* While a delta was restarted, the leader has continued beyond the state of the other
          * slot. */
-        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
             pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
-        }
         /* The caches include the copied data: the same commands still have the same results. */
         pair_run(&pair, 60, true);
         pair_compare(&pair, 0);
@@ -137,11 +133,10 @@ START_TEST(delta_makes_equal_in_memory)
 {
     struct met met = {0};
     uint64_t seeds = unit_rounds(60);
-    for (uint64_t seed = 1; seed <= seeds; seed++) {
+    for (uint64_t seed = 1; seed <= seeds; seed++)
         run_seed(seed, false, &met);
-    }
-    printf("delta: %u deltas, %u went full, %u crashes, %u restarted, %u from behind\n", met.deltas,
-           met.refused, met.crashes, met.restarted, met.behind);
+    printf("delta: %u deltas, %u went full, %u crashes, %u restarted, %u from behind\n", met.deltas, met.refused,
+           met.crashes, met.restarted, met.behind);
     ck_assert_uint_gt(met.deltas, seeds);
     ck_assert_uint_gt(met.refused, seeds / 8);
     ck_assert_uint_gt(met.crashes, seeds * 4);
@@ -155,14 +150,62 @@ START_TEST(delta_makes_equal_on_rocksdb)
 {
     struct met met = {0};
     uint64_t seeds = unit_rounds(4);
-    for (uint64_t seed = 101; seed <= 100 + seeds; seed++) {
+    for (uint64_t seed = 101; seed <= 100 + seeds; seed++)
         run_seed(seed, true, &met);
-    }
     ck_assert_uint_ge(met.deltas, seeds);
+}
+END_TEST
+
+static void assert_seqs(struct rig *rig, const char *name, uint64_t first, uint64_t last)
+{
+    struct msg_channel found;
+    rig_flush(rig);
+    ck_assert_ok(msg_get_channel(rig->msg, channel_of(name), &rig->arena, &found, why));
+    ck_assert_uint_eq(found.first_seq, first);
+    ck_assert_uint_eq(found.last_seq, last);
+    ck_assert_uint_eq(found.message_count, last - first + 1);
+    ck_assert_uint_eq(found.deleted_count, first - 1001);
+}
+
+/* Channels begin while the follower is away. No delete record has the seqs that they skip. */
+START_TEST(channels_begin_above_the_seq_base)
+{
+    struct pair pair;
+    pair_open(&pair, 1, false);
+    uint64_t bases[RIG_SLOTS];
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+        ck_assert_ok(msg_raise_seq_base(pair.leader.msg, slot, ++pair.leader.index[slot], 1, 1000, why));
+        rig_flush(&pair.leader);
+        pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
+        bases[slot] = pair.leader.index[slot];
+    }
+    struct command limits = {.kind = COMMAND_SET_RETENTION,
+                             .set_retention = {.channel = channel_of("limited"), .max_messages = 9}};
+    pair_apply(&pair, rig_slot(channel_of("limited")), &limits, false);
+    pair_fill(&pair, "limited", 2, false);
+    pair_fill(&pair, "cut", 3, false);
+    pair_delete_one(&pair, "cut", 2, 1001, false);
+    struct message_body message = message_of("first", NULL);
+    struct command_part part = {.channel = channel_of("if-empty"),
+                                .messages = &message,
+                                .messages_count = 1,
+                                .has_expected_last_seq = true,
+                                .expected_last_seq = 0};
+    pair_apply(&pair, rig_slot(part.channel), &(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}}, false);
+    rig_flush(&pair.leader);
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
+        pair_transfer(&pair, slot, MSG_INSTALL_DELTA, bases[slot], 1);
+    pair_fill(&pair, "later", 1, true);
+    assert_seqs(&pair.follower, "limited", 1001, 1002);
+    assert_seqs(&pair.follower, "cut", 1002, 1003);
+    assert_seqs(&pair.follower, "if-empty", 1001, 1001);
+    assert_seqs(&pair.follower, "later", 1001, 1001);
+    pair_close(&pair);
 }
 END_TEST
 
 Suite *suite_delta(void)
 {
-    return UNIT_SUITE("delta", 600, delta_makes_equal_in_memory, delta_makes_equal_on_rocksdb);
+    return UNIT_SUITE("delta", 600, delta_makes_equal_in_memory, delta_makes_equal_on_rocksdb,
+                      channels_begin_above_the_seq_base);
 }

@@ -41,13 +41,12 @@ START_TEST(missed_delete_of_100_to_200_leaves_899)
     uint64_t index, applied;
     struct why fault = {0};
     struct arena *arena = &pair.follower.arena;
-    ck_assert_int_eq(msg_get_channel(pair.follower.msg, channel_of(ROOM), arena, &channel, &fault),
-                     OK);
+    ck_assert_int_eq(msg_get_channel(pair.follower.msg, channel_of(ROOM), arena, &channel, &fault), OK);
     ck_assert_uint_eq(channel.message_count, 899);
     ck_assert_uint_eq(channel.last_seq, 1000);
     for (uint64_t seq = 99; seq <= 201; seq++) {
-        enum err err = msg_get_message(pair.follower.msg, channel_of(ROOM), seq, arena, &message,
-                                       &index, &applied, &fault);
+        enum err err =
+            msg_get_message(pair.follower.msg, channel_of(ROOM), seq, arena, &message, &index, &applied, &fault);
         ck_assert_int_eq(err, seq >= 100 && seq <= 200 ? ERR_SEQ_DELETED : OK);
     }
     pair_close(&pair);
@@ -80,13 +79,11 @@ START_TEST(the_table_of_nodes_comes_along)
     struct store_value value;
     store_value_init(&value);
     struct bytes bytes;
-    ck_assert_int_eq(
-        store_get_slot_value(pair.follower.store, NULL, 0, STORE_SLOT_MEMBERS, &value, &bytes), OK);
+    ck_assert_int_eq(store_get_slot_value(pair.follower.store, NULL, 0, STORE_SLOT_MEMBERS, &value, &bytes), OK);
     struct reader reader = reader_of(bytes);
     ck_assert_uint_eq(reader_le64(&reader), 2);
     struct members members;
-    ck_assert_int_eq(members_decode(reader_bytes(&reader, reader_left(&reader)), &members, NULL),
-                     OK);
+    ck_assert_int_eq(members_decode(reader_bytes(&reader, reader_left(&reader)), &members, NULL), OK);
     ck_assert_ptr_nonnull(members_find(&members, 2));
     members_done(&members);
     store_value_done(&value);
@@ -111,11 +108,8 @@ START_TEST(a_table_made_from_another_one_is_refused)
         uint64_t expected;
         enum err err;
         uint64_t revision;
-    } rows[] = {{0, 1, ERR_CONFLICT, 0},
-                {0, 0, OK, 1},
-                {0, 0, ERR_CONFLICT, 1},
-                {0, 1, OK, 2},
-                {1, 0, ERR_CONFLICT, 0}};
+    } rows[] = {
+        {0, 1, ERR_CONFLICT, 0}, {0, 0, OK, 1}, {0, 0, ERR_CONFLICT, 1}, {0, 1, OK, 2}, {1, 0, ERR_CONFLICT, 0}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         command.members.expected_revision = rows[i].expected;
         struct msg_result *result = rig_apply(&rig, rows[i].slot, &command);
@@ -161,13 +155,11 @@ START_TEST(sparse_deletes_with_equal_counts_are_told_apart)
     pair_open(&pair, 1, false);
     pair_fill(&pair, ROOM, 100, true);
     struct range ones[20];
-    for (uint64_t i = 0; i < 20; i++) {
+    for (uint64_t i = 0; i < 20; i++)
         ones[i] = (struct range){11 + 4 * i, 11 + 4 * i};
-    }
     pair_delete(&pair, ROOM, ones, 20, false);
-    for (uint64_t i = 1; i < 19; i++) {
+    for (uint64_t i = 1; i < 19; i++)
         ones[i].start = ones[i].end = ones[i].start + 1;
-    }
     /* The follower deletes other seqs at the same index, with the same first seq, last seq and
      * count. */
     struct command command = {.kind = COMMAND_DELETE,
@@ -175,10 +167,9 @@ START_TEST(sparse_deletes_with_equal_counts_are_told_apart)
                               .delete_ = {.channel = channel_of(ROOM),
                                           .ranges = ones,
                                           .ranges_count = 20,
-                                          .operator_name = bytes_of_string("op")}};
+                                          .origin.operator_name = bytes_of_string("op")}};
     msg_result_free(rig_apply(&pair.follower, room_slot(), &command));
-    ck_assert(!hash128_is_equal(rig_check(&pair.leader, room_slot()),
-                                rig_check(&pair.follower, room_slot())));
+    ck_assert(!hash128_is_equal(rig_check(&pair.leader, room_slot()), rig_check(&pair.follower, room_slot())));
     pair_fill(&pair, ROOM, 1, false);
 
     struct transfer transfer;
@@ -221,8 +212,7 @@ START_TEST(dedup_rows_of_deleted_messages_come_along)
     pair_append(&pair, ROOM, message_of("one", "n1"), true);
     pair_append(&pair, ROOM, message_of("two", "n2"), false);
     pair_append(&pair, ROOM, message_of("three", "n3"), false);
-    struct command generation = {.kind = COMMAND_DEDUP_GENERATION,
-                                 .dedup_generation = {1000 * 1000}};
+    struct command generation = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {1000 * 1000}};
     pair_apply(&pair, room_slot(), &generation, false);
     pair_append(&pair, ROOM, message_of("four", "n4"), false);
     pair_delete_one(&pair, ROOM, 2, 4, false);
@@ -231,8 +221,7 @@ START_TEST(dedup_rows_of_deleted_messages_come_along)
     static const char *const retries[][2] = {
         {"one", "n1"}, {"two", "n2"}, {"three", "n3"}, {"four", "n4"}, {"five", "n5"}};
     for (uint32_t i = 0; i < 5; i++) {
-        struct msg_append_result result =
-            rig_append(&pair.follower, ROOM, message_of(retries[i][0], retries[i][1]));
+        struct msg_append_result result = rig_append(&pair.follower, ROOM, message_of(retries[i][0], retries[i][1]));
         ck_assert(result.duplicate);
         ck_assert_uint_eq(result.seq, i + 1);
         ck_assert_int_eq(result.deleted, i >= 1 && i <= 3);
@@ -253,8 +242,7 @@ START_TEST(dropped_generations_and_collected_records_go)
     pair_delete_one(&pair, ROOM, 3, 4, true);
     pair_delete_one(&pair, ROOM, 8, 9, true);
     uint32_t slot = room_slot();
-    struct command floor = {.kind = COMMAND_RAISE_FLOOR,
-                            .raise_floor = {pair.leader.index[slot] - 1}};
+    struct command floor = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {pair.leader.index[slot] - 1}};
     struct command generation = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {5}};
     pair_apply(&pair, slot, &generation, false);
     pair_apply(&pair, slot, &generation, false);
@@ -316,9 +304,8 @@ START_TEST(full_replaces_all_that_was_there)
     other.leader = pair.follower;
     pair.follower = foreign;
     rig_flush(&pair.follower);
-    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
+    for (uint32_t slot = 0; slot < RIG_SLOTS; slot++)
         pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
-    }
     pair_run(&pair, 100, true);
     pair_compare(&pair, 0);
     pair_compare(&pair, 1);
@@ -415,8 +402,7 @@ START_TEST(end_counts_only_with_target_counts_and_digest)
             msg_sink_info(transfer.sink, &info);
             struct msg_source_info source;
             msg_source_info(transfer.source, &source);
-            end = (struct chunk_end){
-                .number = info.next_number, .target = info.target, .digest = source.digest};
+            end = (struct chunk_end){.number = info.next_number, .target = info.target, .digest = source.digest};
             end.counts_count = STORE_FAMILIES;
             ck_assert_int_eq(msg_sink_finish(transfer.sink, &end, batch, &fault), ERR_CORRUPT);
             transfer_step(&transfer);
@@ -534,11 +520,9 @@ START_TEST(rows_of_another_slot_are_refused)
     msg_source_close(own);
     ck_assert_int_eq(msg_source_open(pair.leader.msg, 1, &own, &fault), OK);
     ck_assert_int_eq(msg_source_start(own, MSG_INSTALL_FULL, 0, &fault), OK);
-    ck_assert_int_eq(msg_source_next(own, buf_bytes(&cursor), 0, 0, &out, &next, &done, &fault),
+    ck_assert_int_eq(msg_source_next(own, buf_bytes(&cursor), 0, 0, &out, &next, &done, &fault), ERR_BAD_FORMAT);
+    ck_assert_int_eq(msg_source_next(own, bytes_of_string("nonsense"), 0, 0, &out, &next, &done, &fault),
                      ERR_BAD_FORMAT);
-    ck_assert_int_eq(
-        msg_source_next(own, bytes_of_string("nonsense"), 0, 0, &out, &next, &done, &fault),
-        ERR_BAD_FORMAT);
     chunk_out_done(&out);
     buf_done(&cursor);
     buf_done(&next);
@@ -548,8 +532,8 @@ START_TEST(rows_of_another_slot_are_refused)
 }
 END_TEST
 
-static enum err try_begin(struct pair *pair, enum msg_install_kind kind, uint64_t base,
-                          uint64_t target, struct msg_sink **ret)
+static enum err try_begin(struct pair *pair, enum msg_install_kind kind, uint64_t base, uint64_t target,
+                          struct msg_sink **ret)
 {
     struct why fault = {0};
     struct msg_sink_options options = {.slot = room_slot(),
@@ -559,9 +543,8 @@ static enum err try_begin(struct pair *pair, enum msg_install_kind kind, uint64_
                                        .marker = bytes_of_string("m")};
     struct store_batch *batch = store_batch_new(pair->follower.store);
     enum err err = msg_sink_begin(pair->follower.msg, &options, batch, ret, &fault);
-    if (err == OK) {
+    if (err == OK)
         ck_assert_ok(store_write(pair->follower.store, batch, true, why));
-    }
     store_batch_free(batch);
     return err;
 }
@@ -571,13 +554,11 @@ START_TEST(what_may_begin_over_what)
     struct pair pair;
     pair_open(&pair, 1, false);
     pair_fill(&pair, ROOM, 50, true);
-    for (int i = 0; i < 9; i++) {
+    for (int i = 0; i < 9; i++)
         pair_append(&pair, ROOM, message_of("more", NULL), true);
-    }
     uint64_t applied = pair.follower.index[room_slot()];
     struct msg_sink *sink;
-    ck_assert_int_eq(try_begin(&pair, MSG_INSTALL_DELTA, applied + 1, applied + 5, &sink),
-                     ERR_CONFLICT);
+    ck_assert_int_eq(try_begin(&pair, MSG_INSTALL_DELTA, applied + 1, applied + 5, &sink), ERR_CONFLICT);
     ck_assert_int_eq(try_begin(&pair, MSG_INSTALL_DELTA, 2, applied - 1, &sink), ERR_CONFLICT);
     ck_assert_int_eq(try_begin(&pair, MSG_INSTALL_DELTA, applied, applied + 5, &sink), OK);
     msg_sink_free(sink);
@@ -662,16 +643,14 @@ START_TEST(many_intervals_go_in_steps)
     rig_sync(&pair.follower);
     for (uint64_t first = 2; first < MESSAGES; first += 2 * (uint64_t)RANGES) {
         uint32_t count = 0;
-        for (uint64_t seq = first; seq <= MESSAGES && count < RANGES; seq += 2) {
+        for (uint64_t seq = first; seq <= MESSAGES && count < RANGES; seq += 2)
             ones[count++] = (struct range){seq, seq};
-        }
         pair_delete(&pair, ROOM, ones, count, false);
     }
     uint32_t slot = room_slot();
     pair_transfer(&pair, slot, MSG_INSTALL_DELTA, pair.follower.index[slot], 5000);
-    for (uint64_t end = STEP; end < MESSAGES; end += STEP) {
+    for (uint64_t end = STEP; end < MESSAGES; end += STEP)
         pair_delete_one(&pair, ROOM, end + 5 - STEP, end + 4, false);
-    }
     struct transfer transfer;
     transfer_begin(&transfer, &pair, slot, MSG_INSTALL_DELTA, pair.follower.index[slot], 0);
     transfer_step(&transfer);
@@ -703,17 +682,15 @@ START_TEST(failed_reads_are_reported)
         memdisk_fail_read(pair.follower.disk, n);
         enum err err = msg_sink_rows(transfer.sink, &chunk.rows, &fault);
         memdisk_fail_read(pair.follower.disk, 0);
-        if (n < 20) {
+        if (n < 20)
             ck_assert_int_eq(err, ERR_DISK_FAILED);
-        }
         memdisk_fail_read(pair.leader.disk, n);
         struct chunk_out out;
         struct buf cursor = BUF_INIT;
         bool done;
         chunk_out_init(&out, slot, 7, 1, 0);
-        ck_assert_int_eq(
-            msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault),
-            ERR_DISK_FAILED);
+        ck_assert_int_eq(msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault),
+                         ERR_DISK_FAILED);
         memdisk_fail_read(pair.leader.disk, 0);
         chunk_out_done(&out);
         buf_done(&cursor);
@@ -742,8 +719,7 @@ START_TEST(damaged_rows_are_not_sent)
         options.cluster_id = "test";
         options.node_id = 1;
         options.slot_count = RIG_SLOTS;
-        ck_assert_int_eq(memdisk_open_store(pair.leader.disk, &options, &pair.leader.store, &fault),
-                         OK);
+        ck_assert_int_eq(memdisk_open_store(pair.leader.disk, &options, &pair.leader.store, &fault), OK);
         struct msg_options msg_options = {.store = pair.leader.store, .slot_count = RIG_SLOTS};
         pair.leader.msg = msg_new(&msg_options);
         uint32_t failed = 0;
@@ -755,8 +731,7 @@ START_TEST(damaged_rows_are_not_sent)
                 struct chunk_out out;
                 struct buf cursor = BUF_INIT;
                 chunk_out_init(&out, slot, 7, 1, 0);
-                err = msg_source_next(transfer.source, buf_bytes(&transfer.cursor), 0, 0, &out,
-                                      &cursor, &done, &fault);
+                err = msg_source_next(transfer.source, buf_bytes(&transfer.cursor), 0, 0, &out, &cursor, &done, &fault);
                 buf_done(&transfer.cursor);
                 transfer.cursor = cursor;
                 chunk_out_done(&out);
@@ -807,17 +782,16 @@ END_TEST
 /* Some tests run with both engines: _i 1 is RocksDB. */
 Suite *suite_install(void)
 {
-    Suite *suite = UNIT_SUITE(
-        "install", 300, delta_contains_every_form_of_delete,
-        sparse_deletes_with_equal_counts_are_told_apart, newest_deleted_and_seqs_go_on,
-        dedup_rows_of_deleted_messages_come_along, dropped_generations_and_collected_records_go,
-        the_table_of_nodes_comes_along, a_table_made_from_another_one_is_refused,
-        delta_below_the_floor_is_refused, full_of_an_empty_slot_empties,
-        crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
-        end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
-        bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
-        what_may_begin_over_what, messages_larger_than_a_chunk, many_intervals_go_in_steps,
-        failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
+    Suite *suite = UNIT_SUITE("install", 300, delta_contains_every_form_of_delete,
+                              sparse_deletes_with_equal_counts_are_told_apart, newest_deleted_and_seqs_go_on,
+                              dedup_rows_of_deleted_messages_come_along, dropped_generations_and_collected_records_go,
+                              the_table_of_nodes_comes_along, a_table_made_from_another_one_is_refused,
+                              delta_below_the_floor_is_refused, full_of_an_empty_slot_empties,
+                              crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
+                              end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
+                              bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
+                              what_may_begin_over_what, messages_larger_than_a_chunk, many_intervals_go_in_steps,
+                              failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
     TCase *both = tcase_create("both engines");
     tcase_set_timeout(both, 300);
     tcase_add_loop_test(both, missed_delete_of_100_to_200_leaves_899, 0, 2);

@@ -37,27 +37,24 @@ static void fill(struct pair *pair, uint32_t from, uint32_t count, bool both)
     static uint64_t names[CHANNELS]; /* numbers whose channels belong to slot 0 */
     char *payload = alloc_zero(PAYLOAD_BYTES + 1);
     struct rng rng = rng_of(from + 1);
-    for (size_t i = 0; i < PAYLOAD_BYTES; i++) {
+    for (size_t i = 0; i < PAYLOAD_BYTES; i++)
         payload[i] = (char)('a' + rng_below(&rng, 26));
-    }
     char name[24];
     for (uint64_t number = 0, found = 0; names[CHANNELS - 1] == 0 && found < CHANNELS; number++) {
         snprintf(name, sizeof(name), "channel-%" PRIu64, number);
-        if (rig_slot(channel_of(name)) == 0) {
+        if (rig_slot(channel_of(name)) == 0)
             names[found++] = number;
-        }
     }
     for (uint32_t i = from; i < from + count; i += BATCH) {
         char numbers[BATCH][16];
-        struct command_message messages[BATCH];
+        struct message_body messages[BATCH];
         for (uint32_t j = 0; j < BATCH; j++) {
             snprintf(numbers[j], sizeof(numbers[j]), "n%u", i + j);
             memcpy(payload, numbers[j], strlen(numbers[j]));
             messages[j] = message_of(payload, numbers[j]);
         }
         snprintf(name, sizeof(name), "channel-%" PRIu64, names[i / BATCH * 7 % CHANNELS]);
-        struct command_part part = {
-            .channel = channel_of(name), .messages = messages, .messages_count = BATCH};
+        struct command_part part = {.channel = channel_of(name), .messages = messages, .messages_count = BATCH};
         struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
         pair_apply(pair, 0, &command, both);
         if (i % 10000 == 0) {
@@ -70,8 +67,7 @@ static void fill(struct pair *pair, uint32_t from, uint32_t count, bool both)
     rig_sync(&pair->follower);
 }
 
-static double timed(struct pair *pair, enum msg_install_kind kind, uint64_t base,
-                    uint64_t *ret_bytes)
+static double timed(struct pair *pair, enum msg_install_kind kind, uint64_t base, uint64_t *ret_bytes)
 {
     struct transfer transfer;
     double begin = now_s(), making = 0;
@@ -87,9 +83,8 @@ static double timed(struct pair *pair, enum msg_install_kind kind, uint64_t base
     transfer_finish(&transfer);
     double took = now_s() - begin;
     printf("install: %s %s: %.1f MB in %.3f s: %.0f MB/s; source %.3f s, sink %.3f s\n",
-           pair->rocks ? "rocksdb" : "memory", kind == MSG_INSTALL_FULL ? "full" : "delta",
-           (double)*ret_bytes * 1e-6, took, (double)*ret_bytes * 1e-6 / took, making,
-           took - making);
+           pair->rocks ? "rocksdb" : "memory", kind == MSG_INSTALL_FULL ? "full" : "delta", (double)*ret_bytes * 1e-6,
+           took, (double)*ret_bytes * 1e-6 / took, making, took - making);
     fflush(stdout);
     return took;
 }
@@ -104,9 +99,8 @@ static void compare(struct pair *pair)
 START_TEST(delta_costs_what_was_missed)
 {
     uint32_t count = messages_wanted() / BATCH * BATCH;
-    if (_i == 0 && count > MEMORY_MESSAGES_MAX) {
+    if (_i == 0 && count > MEMORY_MESSAGES_MAX)
         count = MEMORY_MESSAGES_MAX;
-    }
     uint32_t missed = count / 100 / BATCH * BATCH;
     struct pair pair;
     uint64_t delta_bytes, full_bytes;

@@ -39,9 +39,8 @@ START_TEST(a_page_ends_at_its_bytes_with_one_message_at_least)
     rig_open_memory(&rig);
     char *text = alloc_zero(3001);
     memset(text, 'x', 3000);
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 10; i++)
         rig_append(&rig, "room", message_of(text, NULL));
-    }
     rig_flush(&rig);
     struct msg_page_query query = {.channel = channel_of("room"), .limit = 100, .max_bytes = 7000};
     struct msg_page page;
@@ -54,8 +53,7 @@ START_TEST(a_page_ends_at_its_bytes_with_one_message_at_least)
         query.from_seq = page.next_seq;
     } while (page.more);
     ck_assert_uint_eq(seen, 10);
-    query = (struct msg_page_query){
-        .channel = channel_of("room"), .limit = 100, .max_bytes = 1, .descending = true};
+    query = (struct msg_page_query){.channel = channel_of("room"), .limit = 100, .max_bytes = 1, .descending = true};
     ck_assert_ok(msg_get_page(rig.msg, &query, &rig.arena, &page, why));
     ck_assert_uint_eq(page.messages_count, 1);
     ck_assert_uint_eq(page.messages[0].seq, 10);
@@ -71,9 +69,8 @@ START_TEST(a_page_ends_at_its_intervals)
     struct rig rig = {0};
     rig_open_memory(&rig);
     rig_fill(&rig, "room", 2 * COUNT);
-    for (uint64_t seq = 1; seq < 2 * COUNT; seq += 2) {
+    for (uint64_t seq = 1; seq < 2 * COUNT; seq += 2)
         rig_delete(&rig, "room", seq, seq);
-    }
     /* Every second message is deleted. Two pages contain the others and all deleted ranges. */
     uint64_t from = 0, visible = 0, deleted = 0;
     int pages = 0;
@@ -102,8 +99,7 @@ START_TEST(times_choose_the_window)
     }
     rig_delete(&rig, "room", 4, 5);
     rig_flush(&rig);
-    struct msg_page_query query = {
-        .channel = channel_of("room"), .limit = 100, .since_ms = 6000, .until_ms = 8000};
+    struct msg_page_query query = {.channel = channel_of("room"), .limit = 100, .since_ms = 6000, .until_ms = 8000};
     struct msg_page page;
     ck_assert_ok(msg_get_page(rig.msg, &query, &rig.arena, &page, why));
     ck_assert_uint_eq(page.messages_count, 3);
@@ -151,8 +147,7 @@ static void lose_last(struct store_batch *batch, uint32_t slot)
     store_remove_messages(batch, slot, channel_of("room"), 10, 10);
 }
 
-static void assert_found(void (*change)(struct store_batch *batch, uint32_t slot),
-                         const char *misfit)
+static void assert_found(void (*change)(struct store_batch *batch, uint32_t slot), const char *inconsistency)
 {
     struct rig rig = {0};
     rig_open_memory(&rig);
@@ -164,8 +159,8 @@ static void assert_found(void (*change)(struct store_batch *batch, uint32_t slot
     struct msg_check check;
     ck_assert_ok(msg_recompute(rig.msg, slot, &check, why));
     ck_assert(!hash128_is_equal(check.stored, check.recomputed));
-    ck_assert(!check.counts_fit);
-    ck_assert_ptr_nonnull(strstr(check.misfit, misfit));
+    ck_assert(!check.is_consistent);
+    ck_assert_ptr_nonnull(strstr(check.inconsistency, inconsistency));
     rig_close(&rig);
 }
 
@@ -192,9 +187,8 @@ START_TEST(a_hole_without_an_interval_is_never_shown)
     query.descending = true;
     ck_assert_int_eq(msg_get_page(rig.msg, &query, &rig.arena, &page, &why), ERR_CORRUPT);
     struct msg_message message;
-    ck_assert_int_eq(
-        msg_get_message(rig.msg, channel_of("room"), 4, &rig.arena, &message, NULL, NULL, &why),
-        ERR_CORRUPT);
+    ck_assert_int_eq(msg_get_message(rig.msg, channel_of("room"), 4, &rig.arena, &message, NULL, NULL, &why),
+                     ERR_CORRUPT);
     rig_close(&rig);
 }
 END_TEST
@@ -224,8 +218,7 @@ START_TEST(a_check_can_be_paced_and_ended)
     ck_assert_uint_ge(pace.calls, 7);
     ck_assert(hash128_is_equal(check.stored, check.recomputed));
     pace = (struct pace){.calls_max = 3};
-    ck_assert_int_eq(msg_recompute_paced(rig.msg, slot, NULL, on_progress, &pace, &check, NULL),
-                     ERR_CONFLICT);
+    ck_assert_int_eq(msg_recompute_paced(rig.msg, slot, NULL, on_progress, &pace, &check, NULL), ERR_CONFLICT);
     ck_assert_uint_eq(pace.calls, 3);
     rig_close(&rig);
 }
@@ -248,8 +241,7 @@ START_TEST(flipped_bits_are_found)
         struct msg_check check;
         struct why why = {0};
         enum err err = msg_recompute(rig.msg, rig_slot(channel_of("room")), &check, &why);
-        bool found =
-            err == ERR_CORRUPT || (err == OK && !hash128_is_equal(check.stored, check.recomputed));
+        bool found = err == ERR_CORRUPT || (err == OK && !hash128_is_equal(check.stored, check.recomputed));
         ck_assert_msg(found, "family %d: %s", family, err_slug(err));
         rig_close(&rig);
     }
@@ -322,10 +314,8 @@ END_TEST
 
 Suite *suite_page(void)
 {
-    return UNIT_SUITE("page", 60, an_unknown_channel_reads_as_empty,
-                      a_page_ends_at_its_bytes_with_one_message_at_least,
-                      a_page_ends_at_its_intervals, times_choose_the_window,
-                      checks_find_planted_damage, a_hole_without_an_interval_is_never_shown,
-                      a_check_can_be_paced_and_ended, flipped_bits_are_found,
+    return UNIT_SUITE("page", 60, an_unknown_channel_reads_as_empty, a_page_ends_at_its_bytes_with_one_message_at_least,
+                      a_page_ends_at_its_intervals, times_choose_the_window, checks_find_planted_damage,
+                      a_hole_without_an_interval_is_never_shown, a_check_can_be_paced_and_ended, flipped_bits_are_found,
                       a_page_ends_at_a_damaged_last_message, a_failed_read_or_write_is_an_error);
 }

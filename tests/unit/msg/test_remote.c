@@ -26,6 +26,8 @@ static const struct channel named = {.type = 9, .id = {(const uint8_t *)"room", 
 
 static const struct bytes names[] = {{(const uint8_t *)"number", 6}, {(const uint8_t *)"n", 1}};
 
+static const struct msg_reader readers[] = {{{9, {(const uint8_t *)"room", 4}}, {MANY, 2, 3, 4, 5, 6}, true, 7}};
+
 static const struct msg_query queries[] = {
     {.kind = MSG_QUERY_PAGE,
      .page = {.channel = {.type = 2, .id = {(const uint8_t *)"a", 1}},
@@ -76,23 +78,32 @@ static const struct msg_query queries[] = {
                  .clamp = true}},
     {.kind = MSG_QUERY_USER,
      .user = {.slot = 5,
-              .from_uid = {(const uint8_t *)"who", 3},
+              .selection.from_uid = {(const uint8_t *)"who", 3},
               .wants = MSG_USER_RANGES,
               .rows_max = 6,
               .limit = 5,
               .max_bytes = 7,
-              .before_ms = 8,
+              .selection.before_ms = 8,
               .below_index = MANY,
-              .channel_types = 256,
-              .channel_prefix = {(const uint8_t *)"ro", 2},
+              .selection.channel_types = 256,
+              .selection.channel_prefix = {(const uint8_t *)"ro", 2},
               .next = {.type = 9, .id = {(const uint8_t *)"room", 4}},
               .next_seq = 9}},
     {.kind = MSG_QUERY_USER_DELETIONS, .slot = 17, .names = names, .names_count = 1},
+    {.kind = MSG_QUERY_CHANGES,
+     .changes = {.slot = 3,
+                 .readers = readers,
+                 .readers_count = 1,
+                 .limit = 4,
+                 .newest = true,
+                 .wants_records = true,
+                 .max_bytes = 5,
+                 .through_index = 6}},
+    {.kind = MSG_QUERY_CONSUMERS, .slot = 18, .number = 1},
 };
 enum { QUERIES = sizeof(queries) / sizeof(queries[0]) };
 
-static void same_ranges(const struct range *a, uint32_t a_count, const struct range *b,
-                        uint32_t b_count)
+static void same_ranges(const struct range *a, uint32_t a_count, const struct range *b, uint32_t b_count)
 {
     ck_assert_uint_eq(a_count, b_count);
     for (uint32_t i = 0; i < a_count; i++) {
@@ -114,8 +125,7 @@ static void same_page_query(const struct msg_page_query *got, const struct msg_p
     SAME(max_bytes);
 }
 
-static void same_deletes_query(const struct msg_deletes_query *got,
-                               const struct msg_deletes_query *want)
+static void same_deletes_query(const struct msg_deletes_query *got, const struct msg_deletes_query *want)
 {
     SAME(slot);
     ck_assert_int_eq(got->channel != NULL, want->channel != NULL);
@@ -140,8 +150,7 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
     } else if (want->kind == MSG_QUERY_PREVIEW) {
         SAME_CHANNEL(preview.channel);
         SAME(preview.form);
-        same_ranges(got->preview.ranges, got->preview.ranges_count, want->preview.ranges,
-                    want->preview.ranges_count);
+        same_ranges(got->preview.ranges, got->preview.ranges_count, want->preview.ranges, want->preview.ranges_count);
         SAME(preview.through_seq);
         SAME(preview.keep);
         SAME(preview.before_ms);
@@ -150,17 +159,29 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
         same_deletes_query(&got->deletes, &want->deletes);
     } else if (want->kind == MSG_QUERY_PAGE) {
         same_page_query(&got->page, &want->page);
+    } else if (want->kind == MSG_QUERY_CHANGES) {
+        SAME(changes.slot);
+        SAME(changes.readers_count);
+        SAME_CHANNEL(changes.readers[0].channel);
+        ck_assert_mem_eq(&got->changes.readers[0].position, &readers[0].position, sizeof(readers[0].position));
+        SAME(changes.readers[0].is_by_index);
+        SAME(changes.readers[0].read_seq);
+        SAME(changes.limit);
+        SAME(changes.newest);
+        SAME(changes.wants_records);
+        SAME(changes.max_bytes);
+        SAME(changes.through_index);
     } else if (want->kind == MSG_QUERY_USER) {
         SAME(user.slot);
-        SAME_BYTES(user.from_uid);
+        SAME_BYTES(user.selection.from_uid);
         SAME(user.wants);
         SAME(user.rows_max);
         SAME(user.limit);
         SAME(user.max_bytes);
-        SAME(user.before_ms);
+        SAME(user.selection.before_ms);
         SAME(user.below_index);
-        SAME(user.channel_types);
-        SAME_BYTES(user.channel_prefix);
+        SAME(user.selection.channel_types);
+        SAME_BYTES(user.selection.channel_prefix);
         SAME_CHANNEL(user.next);
         SAME(user.next_seq);
     }
@@ -204,14 +225,14 @@ static const struct msg_message messages[] = {
     {.seq = 1,
      .message_id = MANY,
      .timestamp_ms = 3,
-     .from_uid = {(const uint8_t *)"u", 1},
-     .client_msg_no = {(const uint8_t *)"no", 2},
-     .payload = {(const uint8_t *)"pay\0load", 8},
-     .topic = {(const uint8_t *)"top", 3},
-     .payload_encoding = 2,
-     .setting = 255,
-     .header = {1, 2, 3},
-     .expire_s = UINT32_MAX},
+     .body.from_uid = {(const uint8_t *)"u", 1},
+     .body.client_msg_no = {(const uint8_t *)"no", 2},
+     .body.payload = {(const uint8_t *)"pay\0load", 8},
+     .body.topic = {(const uint8_t *)"top", 3},
+     .body.payload_encoding = 2,
+     .body.setting = 255,
+     .body.header = {1, 2, 3},
+     .body.expire_s = UINT32_MAX},
     {.seq = 2},
 };
 static const struct msg_channel channels[] = {
@@ -241,15 +262,12 @@ static const struct msg_delete_record records[] = {
      .ranges_count = 3,
      .deleted_count = 4,
      .already_deleted = 5,
-     .operator_name = {(const uint8_t *)"op", 2},
-     .reason = {(const uint8_t *)"why", 3},
-     .request_id = {(const uint8_t *)"id", 2}},
+     .origin.operator_name = {(const uint8_t *)"op", 2},
+     .origin.reason = {(const uint8_t *)"why", 3},
+     .origin.request_id = {(const uint8_t *)"id", 2}},
 };
 static const struct msg_user_channel user_channels[] = {
-    {.channel = {.type = 9, .id = {(const uint8_t *)"room", 4}},
-     .count = 2,
-     .bytes = 3,
-     .messages = messages},
+    {.channel = {.type = 9, .id = {(const uint8_t *)"room", 4}}, .count = 2, .bytes = 3, .messages = messages},
     {.channel = {.type = 1, .id = {(const uint8_t *)"other", 5}},
      .count = MANY,
      .bytes = 4,
@@ -261,13 +279,13 @@ static const struct msg_user_deletion user_deletions[] = {
      .log_index = 2,
      .state = 2,
      .job = {(const uint8_t *)"job", 3},
-     .from_uid = {(const uint8_t *)"who", 3},
+     .selection.from_uid = {(const uint8_t *)"who", 3},
      .blocks = true,
-     .operator_name = {(const uint8_t *)"op", 2},
-     .reason = {(const uint8_t *)"why", 3},
-     .before_ms = 3,
-     .channel_types = 256,
-     .channel_prefix = {(const uint8_t *)"ro", 2},
+     .origin.operator_name = {(const uint8_t *)"op", 2},
+     .origin.reason = {(const uint8_t *)"why", 3},
+     .selection.before_ms = 3,
+     .selection.channel_types = 256,
+     .selection.channel_prefix = {(const uint8_t *)"ro", 2},
      .began_ms = 4,
      .ended_ms = 5,
      .deletes = 6,
@@ -289,14 +307,9 @@ static const struct msg_answer whole = {
              .more = true,
              .next_seq = 3,
              .applied_index = 21},
-    .message = {.seq = 5, .payload = {(const uint8_t *)"x", 1}},
+    .message = {.seq = 5, .body.payload = {(const uint8_t *)"x", 1}},
     .channels = {.channels = channels, .count = 2, .more = true},
-    .deletes = {.records = records,
-                .count = 1,
-                .more = true,
-                .floor = 6,
-                .last_index = 7,
-                .applied_index = 21},
+    .deletes = {.records = records, .count = 1, .more = true, .floor = 6, .last_index = 7, .applied_index = 21},
     .preview = {.err = ERR_BAD_RANGE,
                 .logged = true,
                 .ranges = ranges,
@@ -323,14 +336,14 @@ static void same_message(const struct msg_message *got, const struct msg_message
     SAME(seq);
     SAME(message_id);
     SAME(timestamp_ms);
-    SAME_BYTES(from_uid);
-    SAME_BYTES(client_msg_no);
-    SAME_BYTES(payload);
-    SAME_BYTES(topic);
-    SAME(payload_encoding);
-    SAME(setting);
-    ck_assert_mem_eq(got->header, want->header, sizeof(got->header));
-    SAME(expire_s);
+    SAME_BYTES(body.from_uid);
+    SAME_BYTES(body.client_msg_no);
+    SAME_BYTES(body.payload);
+    SAME_BYTES(body.topic);
+    SAME(body.payload_encoding);
+    SAME(body.setting);
+    ck_assert_mem_eq(got->body.header, want->body.header, sizeof(got->body.header));
+    SAME(body.expire_s);
 }
 
 static void same_page(const struct msg_page *got, const struct msg_page *want)
@@ -374,9 +387,9 @@ static void same_record(const struct msg_delete_record *got, const struct msg_de
     same_ranges(got->ranges, got->ranges_count, want->ranges, want->ranges_count);
     SAME(deleted_count);
     SAME(already_deleted);
-    SAME_BYTES(operator_name);
-    SAME_BYTES(reason);
-    SAME_BYTES(request_id);
+    SAME_BYTES(origin.operator_name);
+    SAME_BYTES(origin.reason);
+    SAME_BYTES(origin.request_id);
 }
 
 static void same_preview(const struct msg_delete_result *got, const struct msg_delete_result *want)
@@ -413,26 +426,44 @@ static void same_user(const struct msg_user *got, const struct msg_user *want)
     }
 }
 
-static void same_user_deletion(const struct msg_user_deletion *got,
-                               const struct msg_user_deletion *want)
+static void same_user_deletion(const struct msg_user_deletion *got, const struct msg_user_deletion *want)
 {
     SAME(slot);
     SAME(log_index);
     SAME(state);
     SAME_BYTES(job);
-    SAME_BYTES(from_uid);
+    SAME_BYTES(selection.from_uid);
     SAME(blocks);
     SAME(erases);
-    SAME_BYTES(operator_name);
-    SAME_BYTES(reason);
-    SAME(before_ms);
-    SAME(channel_types);
-    SAME_BYTES(channel_prefix);
+    SAME_BYTES(origin.operator_name);
+    SAME_BYTES(origin.reason);
+    SAME(selection.before_ms);
+    SAME(selection.channel_types);
+    SAME_BYTES(selection.channel_prefix);
     SAME(began_ms);
     SAME(ended_ms);
     SAME(deletes);
     SAME(messages);
     SAME(last_index);
+}
+
+static void same_change(const struct msg_change *got, const struct msg_change *want)
+{
+    SAME(is_behind);
+    SAME(is_changed);
+    SAME(more);
+    same_ranges(got->deleted, got->deleted_count, want->deleted, want->deleted_count);
+    SAME(records_count);
+    same_record(&got->records[0], &want->records[0]);
+    SAME(messages_count);
+    same_message(&got->messages[0], &want->messages[0]);
+    SAME(gap.start);
+    SAME(gap.end);
+    SAME(first_seq);
+    SAME(last_seq);
+    SAME(unread);
+    ck_assert_mem_eq(&got->start, &want->start, sizeof(got->start));
+    ck_assert_mem_eq(&got->next, &want->next, sizeof(got->next));
 }
 
 static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struct msg_answer *want)
@@ -457,6 +488,16 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         same_record(&got->deletes.records[0], &want->deletes.records[0]);
     } else if (kind == MSG_QUERY_DELETE) {
         same_record(&got->record, &want->record);
+    } else if (kind == MSG_QUERY_CHANGES) {
+        SAME(changes.count);
+        SAME(changes.bytes);
+        SAME(changes.applied_index);
+        same_change(&got->changes.items[0], &want->changes.items[0]);
+    } else if (kind == MSG_QUERY_FEED) { /* test_feed.c sends every step through the codec */
+        SAME(feed.count);
+        SAME_CHANNEL(feed.events[0].channel);
+        SAME(feed.events[0].deleted_at_ms);
+        SAME(feed.needs_scan);
     } else if (kind == MSG_QUERY_USER) {
         same_user(&got->user, &want->user);
     } else if (kind == MSG_QUERY_USER_DELETIONS) {
@@ -464,6 +505,13 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(user_deletions.applied_index);
         for (uint32_t i = 0; i < want->user_deletions.count; i++)
             same_user_deletion(&got->user_deletions.items[i], &want->user_deletions.items[i]);
+    } else if (kind == MSG_QUERY_CONSUMERS) {
+        SAME(consumers.count);
+        SAME(consumers.applied_index);
+        SAME_BYTES(consumers.items[0].state.stated.name);
+        SAME(consumers.items[0].state.stated.index);
+        SAME(consumers.items[0].state.is_restored);
+        SAME(consumers.items[0].pending_since_ms);
     } else {
         same_preview(&got->preview, &want->preview);
     }
@@ -471,9 +519,31 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
 
 static struct msg_answer whole_answer(void)
 {
+    static struct msg_change change;
+    change = (struct msg_change){.is_changed = true,
+                                 .more = true,
+                                 .deleted = ranges,
+                                 .deleted_count = 3,
+                                 .records = records,
+                                 .records_count = 1,
+                                 .messages = whole.page.messages,
+                                 .messages_count = 1,
+                                 .gap = {1, 2},
+                                 .first_seq = 3,
+                                 .last_seq = 4,
+                                 .unread = 5,
+                                 .start = {MANY, 2, 3, 4, 5, 6},
+                                 .next = {7, 8, 9, 10, 11, 12}};
     struct msg_answer answer = whole;
+    answer.changes = (struct msg_changes){&change, 1, 13, 14};
+    static const struct feed_event event = {FEED_DELETE, {9, {(const uint8_t *)"room", 4}}, 1, NULL, ranges, 3, 2};
+    answer.feed = (struct feed_step){.events = &event, .count = 1, .needs_scan = true};
     answer.channel = channels[0];
     answer.record = records[0];
+    static const struct msg_consumer consumer = {
+        .state = {.stated = {.name = {(const uint8_t *)"search", 6}, .index = 7}, .is_restored = true},
+        .pending_since_ms = 8};
+    answer.consumers = (struct msg_consumers){&consumer, 1, 9};
     return answer;
 }
 
@@ -494,8 +564,7 @@ START_TEST(every_field_of_answers)
         same_of_kind(kind, got, want);
         ck_assert(probe_answer(kind, buf_bytes(&buf)));
         for (size_t len = 0; len < buf.len; len++)
-            ck_assert_msg(!probe_answer(kind, bytes_of(buf.data, len)), "kind %d cut at %zu", kind,
-                          len);
+            ck_assert_msg(!probe_answer(kind, bytes_of(buf.data, len)), "kind %d cut at %zu", kind, len);
         buf_done(&buf);
         arena_done(&arena);
     }
@@ -552,16 +621,14 @@ START_TEST(largest_result_fits_a_call)
     static struct msg_append_result appends[ENTRY_MESSAGES_MAX];
     struct buf buf = BUF_INIT;
     for (uint32_t i = 0; i < ENTRY_MESSAGES_MAX; i++)
-        appends[i] = (struct msg_append_result){
-            ERR_CLIENT_MSG_NO_REUSED, MANY, MANY, MANY, MANY, true, true, MANY};
+        appends[i] = (struct msg_append_result){ERR_CLIENT_MSG_NO_REUSED, MANY, MANY, MANY, MANY, true, true, MANY};
     struct range *many = calloc(DELETE_RANGES_MAX, sizeof(*many));
     ck_assert_ptr_nonnull(many);
     for (uint64_t i = 0; i < DELETE_RANGES_MAX; i++)
         many[i] = (struct range){(i + 1) << 48, ((i + 1) << 48) + (1ULL << 47)};
-    msg_encode_result(
-        &buf, &(struct msg_result){.appends = appends,
-                                   .appends_count = ENTRY_MESSAGES_MAX,
-                                   .deleted = {.ranges = many, .ranges_count = DELETE_RANGES_MAX}});
+    msg_encode_result(&buf, &(struct msg_result){.appends = appends,
+                                                 .appends_count = ENTRY_MESSAGES_MAX,
+                                                 .deleted = {.ranges = many, .ranges_count = DELETE_RANGES_MAX}});
     ck_assert(probe_result(buf_bytes(&buf)));
     ck_assert_uint_le(buf.len, call_max_body_bytes());
     free(many);
@@ -624,9 +691,8 @@ START_TEST(refused)
     ck_assert_int_eq(DECODE("\xff\x0f\x06\x02\x01"), ERR_BAD_FORMAT); /* a wrong count */
     ck_assert_int_eq(DECODE("\x01\x06\x02\x01"
                             "a\x00\x00\x00\x00"),
-                     OK); /* a channel */
-    ck_assert_int_eq(DECODE("\x01\x06\x02\x00\x00\x00\x00\x00"),
-                     ERR_BAD_FORMAT); /* without a name */
+                     OK);                                                         /* a channel */
+    ck_assert_int_eq(DECODE("\x01\x06\x02\x00\x00\x00\x00\x00"), ERR_BAD_FORMAT); /* without a name */
     ck_assert_int_eq(DECODE("\x01\x06\x02\x01\x00\x00\x00\x00\x00"), ERR_BAD_FORMAT);
     ck_assert_int_eq(DECODE("\x01\x63\x02\x01"
                             "a"),
@@ -691,7 +757,6 @@ END_TEST
 
 Suite *suite_remote(void)
 {
-    return UNIT_SUITE("remote", 30, every_field_of_queries, every_field_of_answers, damaged,
-                      every_field_of_results, largest_result_fits_a_call, refused, smallest,
-                      ranges_ascend);
+    return UNIT_SUITE("remote", 30, every_field_of_queries, every_field_of_answers, damaged, every_field_of_results,
+                      largest_result_fits_a_call, refused, smallest, ranges_ascend);
 }

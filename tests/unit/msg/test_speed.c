@@ -34,9 +34,8 @@ static struct blob *encode_one(uint32_t i, bool named, const char *payload)
     char name[16], number[16];
     snprintf(name, sizeof(name), "channel-%u", i % CHANNELS);
     snprintf(number, sizeof(number), "n%u", i);
-    struct command_message message = message_of(payload, named ? number : NULL);
-    struct command_part part = {
-        .channel = channel_of(name), .messages = &message, .messages_count = 1};
+    struct message_body message = message_of(payload, named ? number : NULL);
+    struct command_part part = {.channel = channel_of(name), .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .time_ms = 1000 + i, .append = {&part, 1}};
     return command_encode(&command);
 }
@@ -56,17 +55,14 @@ static double apply_appends(struct rig *rig, uint32_t count, bool named)
     }
     double begin = now_s();
     for (uint32_t i = 0; i < count; i++) {
-        ck_assert_ok(msg_apply(rig->msg, slots[i], ++rig->index[slots[i]], 1, blob_bytes(blobs[i]),
-                               NULL, why));
-        if (i % FLUSH_EVERY == FLUSH_EVERY - 1) {
+        ck_assert_ok(msg_apply(rig->msg, slots[i], ++rig->index[slots[i]], 1, blob_bytes(blobs[i]), NULL, why));
+        if (i % FLUSH_EVERY == FLUSH_EVERY - 1)
             rig_flush(rig);
-        }
     }
     rig_flush(rig);
     double took = now_s() - begin;
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         blob_unref(blobs[i]);
-    }
     free(blobs);
     free(slots);
     return took;
@@ -79,8 +75,8 @@ START_TEST(appends)
         struct rig rig = {0};
         rig_open_rocks(&rig);
         double took = apply_appends(&rig, count, named == 1);
-        printf("speed: %u single appends %s client_msg_no: %.0f/s\n", count,
-               named == 1 ? "with" : "without", count / took);
+        printf("speed: %u single appends %s client_msg_no: %.0f/s\n", count, named == 1 ? "with" : "without",
+               count / took);
         ck_assert_uint_eq(rig.index[0] + rig.index[1], count);
         rig_close(&rig);
     }
@@ -94,25 +90,21 @@ START_TEST(pages)
     rig_open_rocks(&rig);
     rig_fill(&rig, "room", 20000);
     for (int deleted = 0; deleted < 2; deleted++) {
-        if (deleted == 1) {
-            for (uint64_t seq = 100; seq < 19000; seq += 50) {
+        if (deleted == 1)
+            for (uint64_t seq = 100; seq < 19000; seq += 50)
                 rig_delete(&rig, "room", seq, seq + 9);
-            }
-        }
         rig_flush(&rig);
         struct rng rng = rng_of(3);
         for (int down = 0; down < 2; down++) {
             double begin = now_s();
             for (int i = 0; i < ROUNDS; i++) {
                 rig_clear(&rig);
-                struct msg_page page =
-                    rig_page(&rig, "room", down == 0 ? rng_between(&rng, 1, 18000) : 0,
-                             down == 1 ? rng_between(&rng, 1000, 18000) : 0, 100, down == 1);
+                struct msg_page page = rig_page(&rig, "room", down == 0 ? rng_between(&rng, 1, 18000) : 0,
+                                                down == 1 ? rng_between(&rng, 1000, 18000) : 0, 100, down == 1);
                 ck_assert_uint_eq(page.messages_count, 100);
             }
             printf("speed: a page of 100, %s, %s: %.1f us\n", down == 1 ? "down" : "up",
-                   deleted == 1 ? "with deletes" : "nothing deleted",
-                   (now_s() - begin) / ROUNDS * 1e6);
+                   deleted == 1 ? "with deletes" : "nothing deleted", (now_s() - begin) / ROUNDS * 1e6);
         }
     }
     rig_close(&rig);
@@ -174,8 +166,7 @@ START_TEST(a_deleted_channel_does_not_cost_by_the_number_of_others)
     rig_flush(&rig);
     ck_assert_ok(store_flush(rig.store, why));
     double whole = read_channel(&rig, "a"), deleted = read_channel(&rig, name);
-    printf("speed: a channel: %.1f us, a deleted one behind %d others: %.1f us\n", whole * 1e6,
-           DELETED, deleted * 1e6);
+    printf("speed: a channel: %.1f us, a deleted one behind %d others: %.1f us\n", whole * 1e6, DELETED, deleted * 1e6);
     ck_assert_double_lt(deleted, whole * 15);
     rig_close(&rig);
 }

@@ -69,26 +69,22 @@ START_TEST(pages_are_consistent_during_writes)
     rig_open_memory(&rig);
     struct shared shared = {.msg = rig.msg};
     pthread_t threads[READERS];
-    for (int i = 0; i < READERS; i++) {
+    for (int i = 0; i < READERS; i++)
         ck_assert_int_eq(pthread_create(&threads[i], NULL, read_pages, &shared), 0);
-    }
     struct rng rng = rng_of(5);
     for (uint64_t round = 0; round < ROUNDS; round++) {
         rig_fill(&rig, "room", BLOCK);
         uint64_t block = rng_below(&rng, round + 1);
         rig_delete(&rig, "room", block * BLOCK + 1, (block + 1) * BLOCK);
-        if (rng_below(&rng, 3) == 0) {
+        if (rng_below(&rng, 3) == 0)
             rig_flush(&rig);
-        }
     }
     rig_flush(&rig);
-    while (atomic_load(&shared.pages) < 10) {
+    while (atomic_load(&shared.pages) < 10)
         sched_yield();
-    }
     atomic_store(&shared.stop, true);
-    for (int i = 0; i < READERS; i++) {
+    for (int i = 0; i < READERS; i++)
         pthread_join(threads[i], NULL);
-    }
     rig_check(&rig, rig_slot(channel_of("room")));
     rig_close(&rig);
 }
@@ -98,8 +94,8 @@ END_TEST
 static struct rig *racing; /* NULL: no entry is applied */
 static const struct engine_ops *memory_ops;
 
-static enum err delete_then_get(struct engine *engine, const struct engine_snapshot *snapshot,
-                                enum store_family family, struct bytes key, struct buf *ret)
+static enum err delete_then_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
+                                struct bytes key, struct buf *ret)
 {
     struct rig *rig = racing;
     if (rig != NULL && family == STORE_MESSAGES) {
@@ -120,10 +116,9 @@ START_TEST(a_command_is_checked_in_a_single_state)
     rig_fill(&rig, "room", 100);
     rig_flush(&rig);
     struct range ranges[] = {{10, 10}, {20, 20}, {30, 30}, {40, 40}};
-    struct command command = {.kind = COMMAND_DELETE,
-                              .delete_ = {.channel = channel_of("room"),
-                                          .ranges = ranges,
-                                          .ranges_count = ARRAY_LEN(ranges)}};
+    struct command command = {
+        .kind = COMMAND_DELETE,
+        .delete_ = {.channel = channel_of("room"), .ranges = ranges, .ranges_count = ARRAY_LEN(ranges)}};
     struct blob *blob = command_encode(&command);
     struct engine *engine = rig.store->engine;
     struct engine_ops ops = *engine->ops;
@@ -141,6 +136,5 @@ END_TEST
 
 Suite *suite_threads(void)
 {
-    return UNIT_SUITE("threads", 120, pages_are_consistent_during_writes,
-                      a_command_is_checked_in_a_single_state);
+    return UNIT_SUITE("threads", 120, pages_are_consistent_during_writes, a_command_is_checked_in_a_single_state);
 }

@@ -34,8 +34,7 @@ void pair_close(struct pair *pair)
     arena_done(&pair->history.arena);
 }
 
-static struct msg_result *apply_both(struct pair *pair, uint32_t slot,
-                                     const struct command *command, bool both)
+static struct msg_result *apply_both(struct pair *pair, uint32_t slot, const struct command *command, bool both)
 {
     pair->leader.time_ms = pair->follower.time_ms = command->time_ms;
     struct msg_result *result = rig_apply(&pair->leader, slot, command);
@@ -54,9 +53,8 @@ void pair_run(struct pair *pair, uint32_t operations, bool both)
         struct msg_result *result = apply_both(pair, slot, &command, both);
         model_apply(&pair->model, slot, pair->leader.index[slot], &command, result);
         msg_result_free(result);
-        if (rng_below(&pair->history.rng, 10) == 0) {
+        if (rng_below(&pair->history.rng, 10) == 0)
             rig_flush(&pair->leader);
-        }
     }
     rig_flush(&pair->leader);
     rig_flush(&pair->follower);
@@ -69,10 +67,9 @@ void pair_apply(struct pair *pair, uint32_t slot, const struct command *command,
     msg_result_free(apply_both(pair, slot, &timed, both));
 }
 
-void pair_append(struct pair *pair, const char *channel, struct command_message message, bool both)
+void pair_append(struct pair *pair, const char *channel, struct message_body message, bool both)
 {
-    struct command_part part = {
-        .channel = channel_of(channel), .messages = &message, .messages_count = 1};
+    struct command_part part = {.channel = channel_of(channel), .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
     pair_apply(pair, rig_slot(part.channel), &command, both);
 }
@@ -80,14 +77,12 @@ void pair_append(struct pair *pair, const char *channel, struct command_message 
 void pair_fill(struct pair *pair, const char *channel, uint32_t n, bool both)
 {
     enum { BATCH = 1000 };
-    struct command_message *messages = alloc_array(BATCH, sizeof(*messages));
+    struct message_body *messages = alloc_array(BATCH, sizeof(*messages));
     while (n > 0) {
         uint32_t count = n < BATCH ? n : BATCH;
-        for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t i = 0; i < count; i++)
             messages[i] = message_of("payload", NULL);
-        }
-        struct command_part part = {
-            .channel = channel_of(channel), .messages = messages, .messages_count = count};
+        struct command_part part = {.channel = channel_of(channel), .messages = messages, .messages_count = count};
         struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
         pair_apply(pair, rig_slot(part.channel), &command, both);
         n -= count;
@@ -95,19 +90,17 @@ void pair_fill(struct pair *pair, const char *channel, uint32_t n, bool both)
     free(messages);
 }
 
-void pair_delete(struct pair *pair, const char *channel, const struct range *ranges, uint32_t count,
-                 bool both)
+void pair_delete(struct pair *pair, const char *channel, const struct range *ranges, uint32_t count, bool both)
 {
     struct command command = {.kind = COMMAND_DELETE,
                               .delete_ = {.channel = channel_of(channel),
                                           .ranges = ranges,
                                           .ranges_count = count,
-                                          .operator_name = bytes_of_string("op")}};
+                                          .origin.operator_name = bytes_of_string("op")}};
     pair_apply(pair, rig_slot(command.delete_.channel), &command, both);
 }
 
-void pair_delete_one(struct pair *pair, const char *channel, uint64_t start, uint64_t end,
-                     bool both)
+void pair_delete_one(struct pair *pair, const char *channel, uint64_t start, uint64_t end, bool both)
 {
     struct range range = {start, end};
     pair_delete(pair, channel, &range, 1, both);
@@ -117,24 +110,21 @@ void pair_delete_one(struct pair *pair, const char *channel, uint64_t start, uin
 static void dump_bytes(struct buf *ret, struct bytes bytes)
 {
     static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < bytes.len && i < 40; i++) {
+    for (size_t i = 0; i < bytes.len && i < 40; i++)
         buf_append(ret, (char[]){digits[bytes.data[i] >> 4], digits[bytes.data[i] & 15]}, 2);
-    }
     struct hash128 hash = hash128_of(bytes, 1);
     buf_printf(ret, "/%zu/%016" PRIx64 " ", bytes.len, hash.low);
 }
 
 static void dump_index(struct rig *rig, uint32_t slot, struct buf *ret)
 {
-    struct store_iter *channels =
-        store_iter_channels(rig->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
+    struct store_iter *channels = store_iter_channels(rig->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
     while (store_iter_next(channels)) {
         struct channel channel = store_iter_channel(channels);
-        struct store_iter *records =
-            store_iter_delete_log(rig->store, NULL, slot, &channel, 0, UINT64_MAX);
+        struct store_iter *records = store_iter_delete_log(rig->store, NULL, slot, &channel, 0, UINT64_MAX);
         while (store_iter_next(records)) {
-            buf_printf(ret, "index %.*s %" PRIu64 "\n", (int)channel.id.len,
-                       (const char *)channel.id.data, store_iter_seq(records));
+            buf_printf(ret, "index %.*s %" PRIu64 "\n", (int)channel.id.len, (const char *)channel.id.data,
+                       store_iter_seq(records));
         }
         ck_assert_int_eq(store_iter_done(records), OK);
     }
@@ -145,9 +135,9 @@ void state_dump(struct rig *rig, uint32_t slot, struct buf *ret)
 {
     static const enum store_family families[] = {STORE_MESSAGES,   STORE_CHANNELS, STORE_DELETED,
                                                  STORE_DELETE_LOG, STORE_DEDUP,    STORE_USERS};
-    static const enum store_slot_key keys[] = {STORE_SLOT_FLOOR, STORE_SLOT_GENERATIONS,
-                                               STORE_SLOT_STATE, STORE_SLOT_MEMBERS,
-                                               STORE_SLOT_ERASE};
+    static const enum store_slot_key keys[] = {STORE_SLOT_FLOOR,     STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,
+                                               STORE_SLOT_MEMBERS,   STORE_SLOT_ERASE,       STORE_SLOT_SEQ_BASE,
+                                               STORE_SLOT_FORGOTTEN, STORE_SLOT_ANCESTORS,   STORE_SLOT_CONSUMERS};
     rig_flush(rig);
     rig_dump(rig, slot, ret);
     for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
@@ -207,22 +197,20 @@ bool rig_has_value(struct rig *rig, uint32_t slot, enum store_slot_key key)
 }
 
 /* ---- catch-ups -------------------------------------------------------------------------------------- */
-void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot,
-                    enum msg_install_kind kind, uint64_t base, uint32_t max_rows)
+void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot, enum msg_install_kind kind,
+                    uint64_t base, uint32_t max_rows)
 {
-    *transfer = (struct transfer){
-        .from = &pair->leader, .to = &pair->follower, .slot = slot, .max_rows = max_rows};
+    *transfer = (struct transfer){.from = &pair->leader, .to = &pair->follower, .slot = slot, .max_rows = max_rows};
     rig_flush(transfer->from);
     ck_assert_ok(msg_source_open(transfer->from->msg, slot, &transfer->source, why));
     ck_assert_ok(msg_source_start(transfer->source, kind, base, why));
     struct msg_source_info info;
     msg_source_info(transfer->source, &info);
-    struct msg_sink_options options = {
-        .slot = slot,
-        .kind = kind,
-        .base = base,
-        .target = {.term = info.applied_term, .index = info.applied_index},
-        .marker = bytes_of_string(marker)};
+    struct msg_sink_options options = {.slot = slot,
+                                       .kind = kind,
+                                       .base = base,
+                                       .target = {.term = info.applied_term, .index = info.applied_index},
+                                       .marker = bytes_of_string(marker)};
     struct store_batch *batch = store_batch_new(transfer->to->store);
     if (kind == MSG_INSTALL_DELTA) /* it needs the rows up to its base */
         ck_assert_ok(store_flush(transfer->to->store, why));
@@ -237,18 +225,16 @@ void transfer_make(struct transfer *transfer, struct chunk *ret)
     struct chunk_out out;
     msg_sink_info(transfer->sink, &info);
     chunk_out_init(&out, transfer->slot, 7, 1, info.next_number);
-    ck_assert_ok(msg_source_next(transfer->source, info.cursor, transfer->max_rows,
-                                 transfer->max_bytes, &out, &transfer->cursor, &transfer->done,
-                                 why));
+    ck_assert_ok(msg_source_next(transfer->source, info.cursor, transfer->max_rows, transfer->max_bytes, &out,
+                                 &transfer->cursor, &transfer->done, why));
     ck_assert(transfer->done || !chunk_out_is_empty(&out));
     buf_clear(&transfer->frame);
     chunk_out_end(&out, buf_bytes(&transfer->cursor), &transfer->frame);
     chunk_out_done(&out);
     transfer->chunks++;
     transfer->bytes += transfer->frame.len;
-    ck_assert_ok(chunk_decode(bytes_of(transfer->frame.data + FRAME_HEADER_BYTES,
-                                       transfer->frame.len - FRAME_HEADER_BYTES),
-                              ret, why));
+    ck_assert_ok(chunk_decode(
+        bytes_of(transfer->frame.data + FRAME_HEADER_BYTES, transfer->frame.len - FRAME_HEADER_BYTES), ret, why));
     ck_assert_uint_le(ret->rows.count, transfer->max_rows != 0 ? transfer->max_rows : UINT32_MAX);
 }
 
@@ -261,9 +247,8 @@ void transfer_step(struct transfer *transfer)
 
 void transfer_run(struct transfer *transfer)
 {
-    while (!transfer->done) {
+    while (!transfer->done)
         transfer_step(transfer);
-    }
 }
 
 void transfer_end_of(struct transfer *transfer, struct chunk_end *ret)
@@ -308,8 +293,7 @@ void transfer_crash(struct transfer *transfer, int64_t keep)
     ck_assert_ok(msg_sink_resume(transfer->to->msg, transfer->slot, &transfer->sink, why));
 }
 
-void pair_transfer(struct pair *pair, uint32_t slot, enum msg_install_kind kind, uint64_t base,
-                   uint32_t max_rows)
+void pair_transfer(struct pair *pair, uint32_t slot, enum msg_install_kind kind, uint64_t base, uint32_t max_rows)
 {
     struct transfer transfer;
     transfer_begin(&transfer, pair, slot, kind, base, max_rows);

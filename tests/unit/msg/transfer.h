@@ -24,11 +24,9 @@ void pair_run(struct pair *pair, uint32_t operations, bool both);
 /* Applies the same entry to both. Index and time are the leader's. */
 void pair_apply(struct pair *pair, uint32_t slot, const struct command *command, bool both);
 void pair_fill(struct pair *pair, const char *channel, uint32_t n, bool both);
-void pair_append(struct pair *pair, const char *channel, struct command_message message, bool both);
-void pair_delete(struct pair *pair, const char *channel, const struct range *ranges, uint32_t count,
-                 bool both);
-void pair_delete_one(struct pair *pair, const char *channel, uint64_t start, uint64_t end,
-                     bool both);
+void pair_append(struct pair *pair, const char *channel, struct message_body message, bool both);
+void pair_delete(struct pair *pair, const char *channel, const struct range *ranges, uint32_t count, bool both);
+void pair_delete_one(struct pair *pair, const char *channel, uint64_t start, uint64_t end, bool both);
 
 /* All stored rows of the slot, with keys and values, including the index of the delete log and
  * the small values. */
@@ -50,8 +48,8 @@ struct transfer {
 };
 
 /* Opens and starts the source, begins the sink and syncs its first batch. */
-void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot,
-                    enum msg_install_kind kind, uint64_t base, uint32_t max_rows);
+void transfer_begin(struct transfer *transfer, struct pair *pair, uint32_t slot, enum msg_install_kind kind,
+                    uint64_t base, uint32_t max_rows);
 /* Gets the chunk that the sink needs next from the source. Slices in ret are valid until the
  * next call. */
 void transfer_make(struct transfer *transfer, struct chunk *ret);
@@ -68,8 +66,7 @@ void transfer_finish(struct transfer *transfer);
 void transfer_crash(struct transfer *transfer, int64_t keep);
 void transfer_drop(struct transfer *transfer); /* frees both without completing them */
 /* Runs a whole catch-up and compares the results. */
-void pair_transfer(struct pair *pair, uint32_t slot, enum msg_install_kind kind, uint64_t base,
-                   uint32_t max_rows);
+void pair_transfer(struct pair *pair, uint32_t slot, enum msg_install_kind kind, uint64_t base, uint32_t max_rows);
 
 void rig_sync(struct rig *rig);
 bool rig_has_value(struct rig *rig, uint32_t slot, enum store_slot_key key);

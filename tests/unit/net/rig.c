@@ -29,13 +29,12 @@ static void fill_payload(uint8_t *to, uint32_t len, uint64_t number)
         uint64_t word = rng_next(&rng);
         memcpy(to + i, &word, 8);
     }
-    for (uint32_t i = len & ~7u; i < len; i++) {
+    for (uint32_t i = len & ~7u; i < len; i++)
         to[i] = (uint8_t)i;
-    }
 }
 
-void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane lane,
-                uint64_t number, uint32_t entries, uint32_t payload_len)
+void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane lane, uint64_t number,
+                uint32_t entries, uint32_t payload_len)
 {
     *ret = (struct raft_packet){
         .slot = (slot_id)(number % RIG_SLOTS),
@@ -48,17 +47,14 @@ void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane
         .commit = number,
         .number = number,
     };
-    if (lane == NET_URGENT || entries == 0) {
+    if (lane == NET_URGENT || entries == 0)
         return;
-    }
     struct raft_entry *array = alloc_array(entries, sizeof(*array));
     for (uint32_t i = 0; i < entries; i++) {
         struct blob *payload = blob_new(payload_len);
         fill_payload(payload->data, payload_len, number + i);
-        array[i] = (struct raft_entry){.pos = {3, 1001 + number + i},
-                                       .kind = RAFT_ENTRY_DATA,
-                                       .size_bytes = payload_len,
-                                       .payload = payload};
+        array[i] = (struct raft_entry){
+            .pos = {3, 1001 + number + i}, .kind = RAFT_ENTRY_DATA, .size_bytes = payload_len, .payload = payload};
     }
     ret->entries = array;
     ret->entries_count = entries;
@@ -66,9 +62,8 @@ void rig_packet(struct raft_packet *ret, node_id from, node_id to, enum net_lane
 
 void rig_packet_done(struct raft_packet *packet)
 {
-    for (uint32_t i = 0; i < packet->entries_count; i++) {
+    for (uint32_t i = 0; i < packet->entries_count; i++)
         blob_unref(packet->entries[i].payload);
-    }
     free((void *)packet->entries);
     *packet = (struct raft_packet){0};
 }
@@ -76,8 +71,8 @@ void rig_packet_done(struct raft_packet *packet)
 static bool is_entry_right(const struct raft_packet *packet, uint32_t i)
 {
     const struct raft_entry *entry = &packet->entries[i];
-    if (entry->kind != RAFT_ENTRY_DATA || entry->pos.index != 1001 + packet->number + i ||
-        entry->payload == NULL || entry->size_bytes != entry->payload->len) {
+    if (entry->kind != RAFT_ENTRY_DATA || entry->pos.index != 1001 + packet->number + i || entry->payload == NULL ||
+        entry->size_bytes != entry->payload->len) {
         return false;
     }
     uint8_t *wanted = alloc(entry->size_bytes);
@@ -91,18 +86,15 @@ static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct rig *rig = arg;
     enum net_lane lane = packet->kind == RAFT_HEARTBEAT ? NET_URGENT : NET_BULK;
-    bool is_right = packet->to == rig->id && packet->from <= RIG_NODES_MAX &&
-                    packet->term == 3 + packet->number && packet->commit == packet->number &&
-                    packet->slot == packet->number % RIG_SLOTS;
-    for (uint32_t i = 0; i < packet->entries_count && is_right; i++) {
+    bool is_right = packet->to == rig->id && packet->from <= RIG_NODES_MAX && packet->term == 3 + packet->number &&
+                    packet->commit == packet->number && packet->slot == packet->number % RIG_SLOTS;
+    for (uint32_t i = 0; i < packet->entries_count && is_right; i++)
         is_right = is_entry_right(packet, i);
-    }
     mutex_lock(&rig->lock);
     uint64_t *next = &rig->from[packet->from].next[lane];
     /* After a broken connection numbers may be missing, but are never repeated or out of order. */
-    if (!is_right || packet->number < *next) {
+    if (!is_right || packet->number < *next)
         rig->faults++;
-    }
     *next = packet->number + 1;
     rig->from[packet->from].entries += packet->entries_count;
     mutex_unlock(&rig->lock);
@@ -112,13 +104,11 @@ static void on_packet(const struct raft_packet *packet, void *arg)
 static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct why *why, void *arg)
 {
     struct rig *rig = arg;
-    if (bytes_is_equal(body, bytes_of_string(RIG_NONSENSE))) {
+    if (bytes_is_equal(body, bytes_of_string(RIG_NONSENSE)))
         return why_set(why, ERR_BAD_FORMAT, "nonsense in a frame of kind %u", kind);
-    }
     mutex_lock(&rig->lock);
-    if (kind < FRAME_REQUEST || kind > FRAME_DIGESTS) {
+    if (kind < FRAME_REQUEST || kind > FRAME_DIGESTS)
         rig->faults++;
-    }
     rig->from[from].frames++;
     rig->from[from].frame_bytes += body.len;
     mutex_unlock(&rig->lock);
@@ -200,9 +190,8 @@ bool raw_begin_tls(struct raw *raw, const char *dir, node_id id)
 
 static void begin_default_tls(struct raw *raw)
 {
-    if (certificates != NULL && raw->session == NULL) {
+    if (certificates != NULL && raw->session == NULL)
         (void)raw_begin_tls(raw, certificates, 2); /* errors are noticed by later calls */
-    }
 }
 
 /* ---- rigs ---------------------------------------------------------------------------------------- */
@@ -279,9 +268,8 @@ void rig_do(struct rig *rig, void (*fn)(void *arg), void *arg)
     struct waiting waiting = {fn, arg, rig, false};
     net_post(rig->loop, do_it, &waiting);
     mutex_lock(&rig->lock);
-    while (!waiting.is_done) {
+    while (!waiting.is_done)
         cond_wait(&rig->changed, &rig->lock);
-    }
     mutex_unlock(&rig->lock);
 }
 
@@ -314,8 +302,7 @@ void rig_member(struct rig *rig, node_id id, const char *address)
     struct setting setting = {.rig = rig, .count = id != 0 ? 1 : 0};
     setting.members[0].id = id;
     setting.members[0].is_removed = address == NULL;
-    snprintf(setting.members[0].address, NET_ADDRESS_MAX_BYTES, "%s",
-             address != NULL ? address : "");
+    snprintf(setting.members[0].address, NET_ADDRESS_MAX_BYTES, "%s", address != NULL ? address : "");
     rig_do(rig, set_members, &setting);
 }
 
@@ -344,39 +331,33 @@ void rig_cluster(struct rig *rigs, unsigned count)
     }
     rig_join(rigs, count);
     for (unsigned i = 0; i < count; i++) {
-        for (unsigned k = 0; k < count; k++) {
-            if (i != k) {
+        for (unsigned k = 0; k < count; k++)
+            if (i != k)
                 rig_wait_up(&rigs[i], k + 1, true);
-            }
-        }
     }
 }
 
 void rig_stop_all(struct rig *rigs, unsigned count)
 {
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < count; i++)
         rig_stop(&rigs[i]);
-    }
 }
 
 bool rig_wait_change(struct rig *rig, uint64_t deadline_ms)
 {
-    struct timespec until = {.tv_sec = (time_t)(deadline_ms / 1000),
-                             .tv_nsec = (long)(deadline_ms % 1000) * 1000000};
+    struct timespec until = {.tv_sec = (time_t)(deadline_ms / 1000), .tv_nsec = (long)(deadline_ms % 1000) * 1000000};
     return pthread_cond_clockwait(&rig->changed.raw, &rig->lock.raw, CLOCK_MONOTONIC, &until) == 0;
 }
 
-void rig_wait(struct rig *rig, bool (*check)(struct rig *rig, uint64_t arg), uint64_t arg,
-              uint64_t timeout_ms)
+void rig_wait(struct rig *rig, bool (*check)(struct rig *rig, uint64_t arg), uint64_t arg, uint64_t timeout_ms)
 {
     const char *factor = getenv("CK_TIMEOUT_MULTIPLIER"); /* as for the tests themselves */
     timeout_ms = (uint64_t)((double)timeout_ms * (factor != NULL ? strtod(factor, NULL) : 1));
     uint64_t deadline_ms = clock_mono_ms() + timeout_ms;
     mutex_lock(&rig->lock);
     bool is_in_time = true;
-    while (!check(rig, arg) && is_in_time) {
+    while (!check(rig, arg) && is_in_time)
         is_in_time = rig_wait_change(rig, deadline_ms);
-    }
     bool holds = check(rig, arg);
     mutex_unlock(&rig->lock);
     ck_assert_msg(holds, "node %llu: timeout after %llu ms", (unsigned long long)rig->id,
@@ -421,19 +402,18 @@ static void send_it(void *arg)
     struct sending *sending = arg;
     for (uint64_t i = 0; i < sending->count; i++) {
         struct raft_packet packet;
-        rig_packet(&packet, sending->rig->id, sending->to, sending->lane, sending->number + i,
-                   sending->entries, sending->payload_len);
+        rig_packet(&packet, sending->rig->id, sending->to, sending->lane, sending->number + i, sending->entries,
+                   sending->payload_len);
         sending->taken += net_send_packet(sending->rig->net, sending->to, sending->lane, &packet);
         rig_packet_done(&packet);
-        if ((i + 1) % sending->flush_every == 0) {
+        if ((i + 1) % sending->flush_every == 0)
             net_flush(sending->rig->net);
-        }
     }
     net_flush(sending->rig->net);
 }
 
-uint64_t rig_send(struct rig *rig, node_id to, enum net_lane lane, uint64_t number, uint64_t count,
-                  uint32_t entries, uint32_t payload_len, uint32_t flush_every)
+uint64_t rig_send(struct rig *rig, node_id to, enum net_lane lane, uint64_t number, uint64_t count, uint32_t entries,
+                  uint32_t payload_len, uint32_t flush_every)
 {
     struct sending sending = {rig, to, lane, number, count, 0, entries, payload_len, flush_every};
     rig_do(rig, send_it, &sending);
@@ -461,10 +441,8 @@ int raw_listen(char ret_address[64], int rcvbuf_bytes)
 {
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ck_assert_int_ge(fd, 0);
-    if (rcvbuf_bytes > 0) {
-        ck_assert_int_eq(setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &rcvbuf_bytes, sizeof(rcvbuf_bytes)),
-                         0);
-    }
+    if (rcvbuf_bytes > 0)
+        ck_assert_int_eq(setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &rcvbuf_bytes, sizeof(rcvbuf_bytes)), 0);
     struct sockaddr_in own = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     ck_assert_int_eq(bind(fd, (struct sockaddr *)&own, sizeof(own)), 0);
     ck_assert_int_eq(listen(fd, 16), 0);
@@ -497,8 +475,7 @@ void raw_connect(struct raw *raw, uint16_t port)
 {
     *raw = (struct raw){.is_ours = true};
     raw->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    struct sockaddr_in to = {
-        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     ck_assert_int_eq(connect(raw->fd, (struct sockaddr *)&to, sizeof(to)), 0);
     frame_reader_init(&raw->reader);
 }
@@ -516,9 +493,8 @@ void raw_send(struct raw *raw, struct bytes bytes)
     while (bytes.len > 0) {
         ssize_t put = raw->session != NULL ? SSL_write(raw->session, bytes.data, (int)bytes.len)
                                            : write(raw->fd, bytes.data, bytes.len);
-        if (put <= 0) {
+        if (put <= 0)
             return; /* closed by the other side; the test notices when it reads */
-        }
         bytes = bytes_of(bytes.data + put, bytes.len - (size_t)put);
     }
 }
@@ -531,18 +507,15 @@ bool raw_frame(struct raw *raw, struct frame *ret)
         struct why why = {0};
         enum err err = frame_reader_next(&raw->reader, ret, &has_frame, &why);
         ck_assert_msg(err == OK, "%s", why.text);
-        if (has_frame) {
+        if (has_frame)
             return true;
-        }
-        if (raw->session == NULL || SSL_pending(raw->session) == 0) {
+        if (raw->session == NULL || SSL_pending(raw->session) == 0)
             wait_readable(raw->fd, 10000);
-        }
         uint8_t bytes[65536];
-        ssize_t got = raw->session != NULL ? SSL_read(raw->session, bytes, sizeof(bytes))
-                                           : read(raw->fd, bytes, sizeof(bytes));
-        if (got <= 0) {
+        ssize_t got =
+            raw->session != NULL ? SSL_read(raw->session, bytes, sizeof(bytes)) : read(raw->fd, bytes, sizeof(bytes));
+        if (got <= 0)
             return false;
-        }
         frame_reader_feed(&raw->reader, bytes_of(bytes, (size_t)got));
     }
 }
@@ -554,9 +527,8 @@ bool raw_is_closed_within(struct raw *raw, uint64_t ms)
         struct pollfd poll_fd = {.fd = raw->fd, .events = POLLIN};
         if (poll(&poll_fd, 1, (int)(deadline_ms - now_ms)) == 1) {
             uint8_t bytes[65536];
-            if (read(raw->fd, bytes, sizeof(bytes)) <= 0) {
+            if (read(raw->fd, bytes, sizeof(bytes)) <= 0)
                 return true;
-            }
         }
     }
     return false;

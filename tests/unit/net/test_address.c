@@ -40,8 +40,7 @@ START_TEST(invalid_addresses_are_refused)
         struct net_addresses found;
         enum err err = OK;
         struct why why = {0};
-        struct net_lookup *lookup =
-            net_address_resolve(NULL, texts[i], never, NULL, &found, &err, &why);
+        struct net_lookup *lookup = net_address_resolve(NULL, texts[i], never, NULL, &found, &err, &why);
         ck_assert_msg(lookup == NULL && err == ERR_BAD_PARAMETER, "'%s'", texts[i]);
         ck_assert_int_ne(why.text[0], '\0');
     }
@@ -63,8 +62,7 @@ START_TEST(listeners)
     ck_assert_int_eq(net_address_of_listener("127.0.0.1:0", &address, &why), OK);
     ck_assert_int_eq(address.raw.ss_family, AF_INET);
     ck_assert_int_eq(net_address_of_listener("127.0.0.1", &address, &why), ERR_BAD_PARAMETER);
-    ck_assert_int_eq(net_address_of_listener("no.such.host.invalid:1", &address, &why),
-                     ERR_BAD_PARAMETER);
+    ck_assert_int_eq(net_address_of_listener("no.such.host.invalid:1", &address, &why), ERR_BAD_PARAMETER);
     ck_assert_ptr_nonnull(strstr(why.text, "no.such.host.invalid"));
 }
 END_TEST
@@ -80,11 +78,10 @@ static void on_answer(const struct net_addresses *found, const struct why *why, 
 {
     struct asking *asking = arg;
     ck_assert((found == NULL) != (why == NULL));
-    if (found != NULL) {
+    if (found != NULL)
         asking->found = *found;
-    } else {
+    else
         asking->why = *why;
-    }
     asking->answers++;
     net_loop_stop(asking->loop);
 }
@@ -94,8 +91,7 @@ static void ask(struct asking *asking, const char *text)
     enum err err = OK;
     ck_assert_int_eq(net_loop_new(NULL, NULL, &asking->loop, NULL), OK);
     struct net_addresses unused;
-    ck_assert_ptr_nonnull(
-        net_address_resolve(asking->loop, text, on_answer, asking, &unused, &err, NULL));
+    ck_assert_ptr_nonnull(net_address_resolve(asking->loop, text, on_answer, asking, &unused, &err, NULL));
     net_loop_run(asking->loop);
     ck_assert_uint_eq(asking->answers, 1);
     net_loop_free(asking->loop);
@@ -121,8 +117,7 @@ START_TEST(a_cancelled_lookup_has_no_result)
         enum err err = OK;
         struct net_addresses unused;
         ck_assert_int_eq(net_loop_new(NULL, NULL, &asking.loop, NULL), OK);
-        net_address_cancel(net_address_resolve(asking.loop, "localhost:7101", on_answer, &asking,
-                                               &unused, &err, NULL));
+        net_address_cancel(net_address_resolve(asking.loop, "localhost:7101", on_answer, &asking, &unused, &err, NULL));
         net_loop_free(asking.loop);
         ck_assert_uint_eq(asking.answers, 0);
     }
@@ -132,6 +127,6 @@ END_TEST
 
 Suite *suite_address(void)
 {
-    return UNIT_SUITE("address", 60, numeric_hosts_need_no_lookup, invalid_addresses_are_refused,
-                      listeners, host_names_are_resolved, a_cancelled_lookup_has_no_result);
+    return UNIT_SUITE("address", 60, numeric_hosts_need_no_lookup, invalid_addresses_are_refused, listeners,
+                      host_names_are_resolved, a_cancelled_lookup_has_no_result);
 }

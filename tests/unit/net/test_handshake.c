@@ -89,14 +89,12 @@ static void change_nonce(struct hello *hello)
 static const struct refusal refusals[] = {
     {NET_REFUSAL_VERSION, ERR_WRONG_FORMAT, "upgrade one version", change_version},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "belongs to cluster 'another'", change_cluster},
-    {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "has data of the cluster 0700000000010000, since",
-     change_identity},
+    {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "has data of the cluster 0700000000010000, since", change_identity},
     {NET_REFUSAL_SELF, ERR_WRONG_IDENTITY, "two processes have the node id", change_to_self},
     {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 1 is at the address", change_to},
     {NET_REFUSAL_SLOT_COUNT, ERR_WRONG_IDENTITY, "has 32 slots", change_slots},
     {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "is not a member", change_member},
-    {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "'lethectl node replace 2 4@127.0.0.1:9'",
-     change_to_new},
+    {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "'lethectl node replace 2 4@127.0.0.1:9'", change_to_new},
     {NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY, "new data directory", change_incarnation},
     {NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY, "is an old copy", change_boot},
     {NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY, "directory is a copy", change_nonce},
@@ -248,8 +246,7 @@ struct known {
 static void set_known(void *arg)
 {
     const struct known *known = arg;
-    struct net_member member = {
-        .id = 2, .address = "127.0.0.1:9", .incarnation = known->incarnation};
+    struct net_member member = {.id = 2, .address = "127.0.0.1:9", .incarnation = known->incarnation};
     net_set_members(known->rig->net, &member, 1);
 }
 
@@ -366,11 +363,8 @@ START_TEST(a_stored_nonce_is_checked)
     raw_hello_fill(&hello, 2, 1);
     memory = (struct memory){.answer = OK};
     rig.options.events.on_peer_learn = on_peer_learn;
-    struct net_member member = {.id = 2,
-                                .address = "127.0.0.1:9",
-                                .incarnation = hello.incarnation,
-                                .boot = hello.boot,
-                                .has_nonce = true};
+    struct net_member member = {
+        .id = 2, .address = "127.0.0.1:9", .incarnation = hello.incarnation, .boot = hello.boot, .has_nonce = true};
     memcpy(member.nonce, hello.nonce, sizeof(member.nonce));
     rig.options.members = &member;
     rig.options.members_count = 1;
@@ -454,8 +448,7 @@ START_TEST(a_node_does_not_connect_to_itself)
     rig_start(&rig);
     rig_member(&rig, 2, rig.address);
     uint64_t deadline_ms = clock_mono_ms() + 5000;
-    while (rig_status(&rig).refused_here[NET_REFUSAL_SELF] == 0 ||
-           rig_status(&rig).refused_there == 0) {
+    while (rig_status(&rig).refused_here[NET_REFUSAL_SELF] == 0 || rig_status(&rig).refused_there == 0) {
         ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
         usleep(1000);
     }
@@ -579,15 +572,13 @@ END_TEST
 struct probing {
     struct rig *rig;
     const char *address;
-    node_id to;
     atomic_bool is_done;
     bool is_answered;
     struct net_answer answer;
     struct why why;
 };
 
-static void on_probed(uint64_t number, const struct net_answer *answer, const struct why *why,
-                      void *arg)
+static void on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg)
 {
     struct probing *probing = arg;
     ck_assert_uint_eq(number, 77);
@@ -601,12 +592,12 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
 static void begin_probe(void *arg)
 {
     struct probing *probing = arg;
-    net_probe(probing->rig->net, probing->address, probing->to, 77, 1500, on_probed, probing);
+    net_probe(probing->rig->net, probing->address, 77, 1500, on_probed, probing);
 }
 
-static struct probing probe(struct rig *rig, const char *address, node_id to)
+static struct probing probe(struct rig *rig, const char *address)
 {
-    struct probing probing = {.rig = rig, .address = address, .to = to};
+    struct probing probing = {.rig = rig, .address = address};
     rig_do(rig, begin_probe, &probing);
     for (int i = 0; i < 1000 && !atomic_load(&probing.is_done); i++)
         usleep(5000);
@@ -623,22 +614,20 @@ START_TEST(a_probe_finds_out_who_listens)
             rigs[2].options.cluster_id = "another";
         rig_start(&rigs[id - 1]);
     }
-    struct probing found = probe(&rigs[0], rigs[1].address, 2);
+    struct probing found = probe(&rigs[0], rigs[1].address);
     ck_assert(found.is_answered && found.answer.speaks && found.answer.identity.id[0] == 7);
     ck_assert_uint_eq(found.answer.node, 2);
     ck_assert_str_eq(found.answer.cluster_id, "test-cluster");
     ck_assert_uint_eq(found.answer.slot_count, RIG_SLOTS);
     ck_assert_uint_eq(found.answer.incarnation, rigs[1].options.incarnation);
-    found = probe(&rigs[0], rigs[1].address, 4);
-    ck_assert(found.is_answered && found.answer.node == 2);
-    found = probe(&rigs[0], rigs[2].address, 3);
+    found = probe(&rigs[0], rigs[2].address);
     ck_assert(found.is_answered);
     ck_assert_str_eq(found.answer.cluster_id, "another");
     ck_assert_uint_eq(rig_status(&rigs[0]).peers_count, 0);
     rig_stop(&rigs[1]);
-    found = probe(&rigs[0], rigs[1].address, 2);
+    found = probe(&rigs[0], rigs[1].address);
     ck_assert(!found.is_answered && found.why.text[0] != '\0');
-    found = probe(&rigs[0], "no-such-host.invalid:1", 2);
+    found = probe(&rigs[0], "no-such-host.invalid:1");
     ck_assert(!found.is_answered && found.why.text[0] != '\0');
     rig_stop(&rigs[2]);
     rig_stop(&rigs[0]);
@@ -647,14 +636,12 @@ END_TEST
 
 Suite *suite_handshake(void)
 {
-    return UNIT_SUITE("handshake", 60, two_nodes_connect, handshakes_are_refused_with_a_reason,
-                      an_empty_node_accepts_any_cluster, known_incarnation_and_boot_are_checked,
-                      the_recorded_data_directory_replaces_the_one_that_was_met,
-                      an_accepted_peer_is_stored_before_the_reply,
-                      a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked,
-                      an_old_copy_with_more_starts_is_refused, the_connecting_side_checks_the_reply,
-                      a_node_does_not_connect_to_itself, a_restarted_node_connects_again,
-                      a_copied_data_directory_is_refused, removed_members_are_disconnected,
-                      a_newer_member_is_accepted, start_reports_invalid_options,
-                      a_probe_finds_out_who_listens);
+    return UNIT_SUITE(
+        "handshake", 60, two_nodes_connect, handshakes_are_refused_with_a_reason, an_empty_node_accepts_any_cluster,
+        known_incarnation_and_boot_are_checked, the_recorded_data_directory_replaces_the_one_that_was_met,
+        an_accepted_peer_is_stored_before_the_reply, a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked,
+        an_old_copy_with_more_starts_is_refused, the_connecting_side_checks_the_reply,
+        a_node_does_not_connect_to_itself, a_restarted_node_connects_again, a_copied_data_directory_is_refused,
+        removed_members_are_disconnected, a_newer_member_is_accepted, start_reports_invalid_options,
+        a_probe_finds_out_who_listens);
 }

@@ -57,15 +57,12 @@ START_TEST(posts_of_several_threads_keep_their_order)
         posters[i] = (struct poster){.loop = loop};
         ck_assert_int_eq(thread_start(&posters[i].thread, "poster", post_many, &posters[i]), OK);
     }
-    for (unsigned i = 0; i < THREADS; i++) {
+    for (unsigned i = 0; i < THREADS; i++)
         thread_join(&posters[i].thread);
-    }
     uint64_t deadline_ms = clock_mono_ms() + 10000;
-    for (unsigned i = 0; i < THREADS; i++) {
-        while (atomic_load(&posters[i].seen) < POSTS) {
+    for (unsigned i = 0; i < THREADS; i++)
+        while (atomic_load(&posters[i].seen) < POSTS)
             ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
-        }
-    }
     net_loop_stop(loop);
     net_loop_join(loop);
     for (unsigned i = 0; i < THREADS; i++) {
@@ -98,9 +95,8 @@ START_TEST(no_wake_up_is_lost)
         atomic_store(&pingpong.asked, i);
         net_loop_wake(pingpong.loop);
         uint64_t deadline_ms = clock_mono_ms() + 5000;
-        while (atomic_load(&pingpong.answered) != i) {
+        while (atomic_load(&pingpong.answered) != i)
             ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
-        }
     }
     net_loop_stop(pingpong.loop);
     net_loop_join(pingpong.loop);
@@ -117,12 +113,10 @@ static uint64_t tick_turn(void *arg)
 {
     struct ticking *ticking = arg;
     uint64_t now_ms = clock_mono_ms();
-    if (ticking->next_ms != 0 && now_ms < ticking->next_ms) {
+    if (ticking->next_ms != 0 && now_ms < ticking->next_ms)
         return ticking->next_ms; /* called because of another event */
-    }
-    if (ticking->next_ms != 0 && now_ms - ticking->next_ms > ticking->late_ms) {
+    if (ticking->next_ms != 0 && now_ms - ticking->next_ms > ticking->late_ms)
         ticking->late_ms = now_ms - ticking->next_ms;
-    }
     ticking->next_ms = now_ms + 10;
     return ++ticking->turns == 20 ? 0 : ticking->next_ms;
 }
@@ -151,11 +145,10 @@ struct timing {
 static void on_time(void *arg)
 {
     struct timing *timing = arg;
-    if (++timing->fired == 3) {
+    if (++timing->fired == 3)
         net_loop_stop(timing->loop);
-    } else {
+    else
         net_timer_set(&timing->timer, 5);
-    }
 }
 
 static void on_never(void *arg)
@@ -238,8 +231,7 @@ START_TEST(endless_input_does_not_prevent_turns)
     struct flood flood = {0};
     ck_assert_int_eq(net_loop_new(on_flood_turn, &flood, &flood.loop, NULL), OK);
     int fd = eventfd(1, EFD_CLOEXEC);
-    struct event *event =
-        event_new(net_loop_base(flood.loop), fd, EV_READ | EV_PERSIST, on_flood, &flood);
+    struct event *event = event_new(net_loop_base(flood.loop), fd, EV_READ | EV_PERSIST, on_flood, &flood);
     ck_assert_int_eq(event_add(event, NULL), 0);
     net_loop_run(flood.loop);
     ck_assert_uint_gt(flood.reads, flood.turns);

@@ -8,8 +8,7 @@
 #include "net/sendq.h"
 #include "rig.h"
 
-static bool add(struct net_sendq *sendq, enum net_lane lane, uint64_t number, uint32_t entries,
-                uint32_t payload_len)
+static bool add(struct net_sendq *sendq, enum net_lane lane, uint64_t number, uint32_t entries, uint32_t payload_len)
 {
     struct raft_packet packet;
     rig_packet(&packet, 1, 2, lane, number, entries, payload_len);
@@ -40,9 +39,8 @@ static void drain(struct net_sendq *sendq, size_t ahead_bytes, struct seen *ret)
     bool has_frame = true;
     while (has_frame) {
         ck_assert_int_eq(frame_reader_next(&reader, &frame, &has_frame, NULL), OK);
-        if (!has_frame) {
+        if (!has_frame)
             break;
-        }
         ret->kinds[ret->count] = frame.kind;
         ret->lens[ret->count++] = frame.body.len;
         if (frame.kind == FRAME_PACKETS || frame.kind == FRAME_HEARTBEATS) {
@@ -99,9 +97,8 @@ START_TEST(urgent_frames_overtake_bulk_frames)
 {
     struct net_sendq sendq;
     net_sendq_init(&sendq, 1 << 20, 64 << 20);
-    for (unsigned i = 0; i < 64; i++) {
+    for (unsigned i = 0; i < 64; i++)
         ck_assert(add(&sendq, NET_BULK, i, 1, 65536));
-    }
     ck_assert(net_sendq_has_sealed(&sendq)); /* the first frames, before any call of seal */
     ck_assert(add(&sendq, NET_URGENT, 0, 0, 0));
     net_sendq_seal(&sendq);
@@ -121,17 +118,14 @@ START_TEST(each_lane_has_its_own_limit)
     struct net_sendq sendq;
     net_sendq_init(&sendq, 10000, 100000);
     unsigned taken = 0;
-    while (add(&sendq, NET_BULK, taken, 1, 1000)) {
+    while (add(&sendq, NET_BULK, taken, 1, 1000))
         taken++;
-    }
     ck_assert_uint_ge(taken, 70);
     ck_assert_uint_le(net_sendq_bytes(&sendq, NET_BULK), 100000);
-    ck_assert(!net_sendq_add_frame(&sendq, NET_BULK, FRAME_REQUEST,
-                                   bytes_of(sendq.lanes[0].buf.data, 0), 100000));
+    ck_assert(!net_sendq_add_frame(&sendq, NET_BULK, FRAME_REQUEST, bytes_of(sendq.lanes[0].buf.data, 0), 100000));
     unsigned urgent = 0;
-    while (add(&sendq, NET_URGENT, urgent, 0, 0)) {
+    while (add(&sendq, NET_URGENT, urgent, 0, 0))
         urgent++;
-    }
     ck_assert_uint_ge(urgent, 100);
     ck_assert_uint_le(net_sendq_bytes(&sendq, NET_URGENT), 10000);
     net_sendq_seal(&sendq);
@@ -160,8 +154,7 @@ END_TEST
 
 Suite *suite_sendq(void)
 {
-    return UNIT_SUITE("sendq", 60, packets_of_a_turn_share_a_frame,
-                      packets_and_frames_keep_their_order, urgent_frames_overtake_bulk_frames,
-                      each_lane_has_its_own_limit,
+    return UNIT_SUITE("sendq", 60, packets_of_a_turn_share_a_frame, packets_and_frames_keep_their_order,
+                      urgent_frames_overtake_bulk_frames, each_lane_has_its_own_limit,
                       the_largest_packet_fits_and_a_larger_one_is_refused);
 }

@@ -40,9 +40,8 @@ static uint64_t refused(struct rig *rig)
 static void wait_refused(struct rig *rig, uint64_t count)
 {
     uint64_t end_ms = clock_mono_ms() + 10000;
-    while (refused(rig) < count && clock_mono_ms() < end_ms) {
+    while (refused(rig) < count && clock_mono_ms() < end_ms)
         usleep(5000);
-    }
     ck_assert_uint_ge(refused(rig), count);
 }
 
@@ -73,8 +72,8 @@ START_TEST(strangers_are_refused)
 {
     static struct rig rig;
     char *other_authority = foreign("test-cluster"), *other_cluster = unit_temp_dir();
-    run("cp %s/ca.* %s && scripts/make-certs %s elsewhere 2 >/dev/null", rig_certificates(),
-        other_cluster, other_cluster);
+    run("cp %s/ca.* %s && scripts/make-certs %s elsewhere 2 >/dev/null", rig_certificates(), other_cluster,
+        other_cluster);
     struct {
         const char *dir;
         node_id id;
@@ -164,9 +163,8 @@ START_TEST(the_connecting_side_checks_the_certificate)
     raw_accept(listen_fd, &raw);
     raw_welcome(&raw, 2);
     uint64_t end_ms = clock_mono_ms() + 5000;
-    while (!rig_status(&rig).peers[0].can_send && clock_mono_ms() < end_ms) {
+    while (!rig_status(&rig).peers[0].can_send && clock_mono_ms() < end_ms)
         usleep(5000);
-    }
     ck_assert(rig_status(&rig).peers[0].can_send);
     raw_close(&raw);
     rig_stop(&rig);
@@ -213,8 +211,8 @@ START_TEST(certificates_can_be_reloaded)
     run("mv %s.kept %s", file, file);
     /* A new authority on both nodes: open connections stay, new ones use it. */
     uint64_t expiry_s = rig_status(&rigs[0]).certificate_expiry_s;
-    run("rm %s/ca.* && scripts/make-certs --days 2 %s test-cluster 1 2 >/dev/null",
-        rig_certificates(), rig_certificates());
+    run("rm %s/ca.* && scripts/make-certs --days 2 %s test-cluster 1 2 >/dev/null", rig_certificates(),
+        rig_certificates());
     ck_assert_int_eq(net_reload(rigs[0].net, &why), OK);
     ck_assert_uint_lt(rig_status(&rigs[0]).certificate_expiry_s, expiry_s);
     rig_send(&rigs[0], 2, NET_BULK, 0, 10, 1, 100, 5);
@@ -237,9 +235,8 @@ START_TEST(revoked_certificates_are_disconnected)
     static struct rig rigs[3];
     static char revoked[300];
     struct why why = {0};
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 3; i++)
         rig_init(&rigs[i], (node_id)i + 1);
-    }
     snprintf(revoked, sizeof(revoked), "%s/revoked.crl", rig_certificates());
     run("scripts/make-certs --revoke %s >/dev/null", rig_certificates()); /* an empty list */
     for (int i = 0; i < 3; i++) {
@@ -247,9 +244,8 @@ START_TEST(revoked_certificates_are_disconnected)
         rig_start(&rigs[i]);
     }
     rig_join(rigs, 3);
-    for (node_id id = 2; id <= 3; id++) {
+    for (node_id id = 2; id <= 3; id++)
         rig_wait_up(&rigs[0], id, true);
-    }
     run("scripts/make-certs --revoke --days 0 %s 3 >/dev/null", rig_certificates());
     ck_assert_int_eq(net_reload(rigs[0].net, &why), OK);
     rig_wait_up(&rigs[0], 3, false);
@@ -263,8 +259,7 @@ START_TEST(revoked_certificates_are_disconnected)
     ck_assert_msg(strstr(why.text, "revoked") != NULL, "%s", why.text);
     ck_assert_int_eq(file_write_atomic(revoked, bytes_of_string("nonsense"), 0600, NULL), OK);
     ck_assert_int_eq(net_reload(rigs[0].net, &why), ERR_BAD_CONFIG);
-    ck_assert_msg(strstr(why.text, "revoked.crl: not a certificate revocation list") != NULL, "%s",
-                  why.text);
+    ck_assert_msg(strstr(why.text, "revoked.crl: not a certificate revocation list") != NULL, "%s", why.text);
     rig_stop_all(rigs, 3);
 }
 END_TEST
@@ -292,9 +287,8 @@ START_TEST(start_reports_invalid_options)
         struct why why = {0};
         const char *const names[] = {rows[i].authority, rows[i].certificate, rows[i].key};
         rig_init(&rig, 1);
-        for (int k = 0; k < 3; k++) {
+        for (int k = 0; k < 3; k++)
             snprintf(texts[k], sizeof(texts[k]), "%s/%s", rig_certificates(), names[k]);
-        }
         rig.tls = (struct net_tls_files){texts[0], texts[1], texts[2], NULL};
         ck_assert_int_eq(net_loop_new(NULL, NULL, &rig.loop, &why), OK);
         rig.options.loop = rig.loop;
@@ -308,10 +302,9 @@ END_TEST
 
 Suite *suite_tls(void)
 {
-    const TTest *const tests[] = {
-        nodes_connect_with_certificates,       strangers_are_refused,
-        a_certificate_is_valid_for_one_node,   the_connecting_side_checks_the_certificate,
-        a_slow_tls_handshake_times_out,        certificates_can_be_reloaded,
-        revoked_certificates_are_disconnected, start_reports_invalid_options};
+    const TTest *const tests[] = {nodes_connect_with_certificates,       strangers_are_refused,
+                                  a_certificate_is_valid_for_one_node,   the_connecting_side_checks_the_certificate,
+                                  a_slow_tls_handshake_times_out,        certificates_can_be_reloaded,
+                                  revoked_certificates_are_disconnected, start_reports_invalid_options};
     return unit_suite_with("tls", 60, rig_use_tls, tests, sizeof(tests) / sizeof(tests[0]));
 }

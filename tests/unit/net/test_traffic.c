@@ -42,9 +42,8 @@ START_TEST(large_packets)
     rig_cluster(rigs, 2);
     static const uint32_t lens[] = {8 << 20, 1 << 20, 3, 65536, (8 << 20) - 1, 262144, 0, 100000};
     for (unsigned i = 0; i < sizeof(lens) / sizeof(lens[0]); i++) {
-        if (lens[i] != 0) {
+        if (lens[i] != 0)
             ck_assert_uint_eq(rig_send(&rigs[0], 2, NET_BULK, i, 1, 1, lens[i], 1), 1);
-        }
         ck_assert_uint_eq(rig_send(&rigs[1], 1, NET_BULK, i, 1, 4, lens[i] / 8 + 1, 1), 1);
     }
     rig_wait_packets(&rigs[1], 1, NET_BULK, 8);
@@ -77,8 +76,7 @@ START_TEST(calls_and_installs)
     static struct rig rigs[2];
     rig_cluster(rigs, 2);
     static uint8_t body[100000];
-    static const uint8_t kinds[] = {FRAME_REQUEST, FRAME_RESPONSE, FRAME_DIGESTS, FRAME_INSTALL,
-                                    FRAME_INSTALL};
+    static const uint8_t kinds[] = {FRAME_REQUEST, FRAME_RESPONSE, FRAME_DIGESTS, FRAME_INSTALL, FRAME_INSTALL};
     for (unsigned i = 0; i < sizeof(kinds); i++) {
         struct framing framing = {&rigs[0], kinds[i], bytes_of(body, sizeof(body)), false};
         rig_do(&rigs[0], send_frame, &framing);
@@ -133,9 +131,9 @@ START_TEST(idle_connections_stay_open)
 }
 END_TEST
 
-#define TESTS                                                                                      \
-    packets_in_both_directions, large_packets, calls_and_installs,                                 \
-        sending_without_a_connection_fails, idle_connections_stay_open
+#define TESTS                                                                                                          \
+    packets_in_both_directions, large_packets, calls_and_installs, sending_without_a_connection_fails,                 \
+        idle_connections_stay_open
 
 Suite *suite_traffic(void)
 {

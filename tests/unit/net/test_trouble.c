@@ -80,7 +80,9 @@ START_TEST(connections_that_break_repeatedly)
     for (unsigned i = 0; i < 5; i++) {
         ck_assert_uint_eq(rig_send(&duo.rig, 2, NET_BULK, i, 1, 1, 100, 1), 1);
         struct frame frame;
-        ck_assert(raw_frame(&duo.out, &frame));
+        do
+            ck_assert(raw_frame(&duo.out, &frame));
+        while (frame.kind == FRAME_PING);
         ck_assert_uint_eq(frame.kind, FRAME_PACKETS);
         raw_close(&duo.out);
         rig_wait_up(&duo.rig, 2, false);
@@ -238,9 +240,8 @@ START_TEST(connections_without_hello_get_few_resources)
         struct raw raw;
         raw_connect(&raw, net_port(rig.net));
         uint8_t noise[3000];
-        for (size_t k = 0; k < sizeof(noise); k++) {
+        for (size_t k = 0; k < sizeof(noise); k++)
             noise[k] = (uint8_t)rng_next(&rng);
-        }
         raw_send(&raw, bytes_of(noise, sizeof(noise)));
         ck_assert(raw_is_closed_within(&raw, 3000));
         raw_close(&raw);
@@ -267,9 +268,8 @@ START_TEST(idle_connections_do_not_keep_a_peer_out)
     rig_init(&rigs[0], 1);
     rigs[0].options.handshake_ms = 60000;
     rig_start(&rigs[0]);
-    for (unsigned i = 0; i < COUNT; i++) {
+    for (unsigned i = 0; i < COUNT; i++)
         raw_connect(&many[i], net_port(rigs[0].net));
-    }
     ck_assert(raw_is_closed_within(&many[9], 3000)); /* the oldest */
     rig_init(&rigs[1], 2);
     rig_start(&rigs[1]);
@@ -277,9 +277,8 @@ START_TEST(idle_connections_do_not_keep_a_peer_out)
     rig_wait_up(&rigs[0], 2, true);
     rig_wait_up(&rigs[1], 1, true);
     ck_assert_uint_gt(rig_status(&rigs[0]).accept_refused, 10);
-    for (unsigned i = 0; i < COUNT; i++) {
+    for (unsigned i = 0; i < COUNT; i++)
         raw_close(&many[i]);
-    }
     rig_stop_all(rigs, 2);
 }
 END_TEST
@@ -312,9 +311,8 @@ START_TEST(buffers_for_a_slow_reader_are_limited)
     while (bulk < taken || urgent < 1000) {
         struct frame frame;
         ck_assert(raw_frame(&duo.out, &frame));
-        if (frame.kind != FRAME_PACKETS && frame.kind != FRAME_HEARTBEATS) {
+        if (frame.kind != FRAME_PACKETS && frame.kind != FRAME_HEARTBEATS)
             continue;
-        }
         struct packet_in in;
         ck_assert_int_eq(packet_in_decode(frame.body, &in, NULL), OK);
         *(frame.kind == FRAME_PACKETS ? &bulk : &urgent) += in.packets_count;
@@ -341,9 +339,8 @@ START_TEST(heartbeats_overtake_appends)
     for (;;) {
         struct frame frame;
         ck_assert(raw_frame(&duo.out, &frame));
-        if (frame.kind == FRAME_HEARTBEATS) {
+        if (frame.kind == FRAME_HEARTBEATS)
             break;
-        }
         before += frame.body.len;
     }
     ck_assert_msg(before < (4 << 20), "%zu bytes of appends before the heartbeats", before);
@@ -380,9 +377,8 @@ START_TEST(installs_to_a_slow_reader_count_as_being_sent)
     rig_do(&duo.rig, look_at_install, &installing);
     ck_assert(!installing.is_sending);
     enum { CHUNKS = 4 };
-    for (unsigned i = 0; i < CHUNKS; i++) {
+    for (unsigned i = 0; i < CHUNKS; i++)
         rig_do(&duo.rig, send_install, &installing);
-    }
     struct raw lane;
     raw_accept(duo.listen_fd, &lane);
     raw_welcome(&lane, 2);
@@ -423,9 +419,8 @@ START_TEST(a_callback_may_remove_the_peer)
     duo.rig.options.events.on_packet = send_then_remove;
     duo_start(&duo, 0);
     struct buf buf = BUF_INIT;
-    for (unsigned i = 0; i < 10; i++) {
+    for (unsigned i = 0; i < 10; i++)
         put_packet(&buf, 2, 1);
-    }
     raw_send(&duo.in, buf_bytes(&buf));
     buf_done(&buf);
     ck_assert(raw_is_closed_within(&duo.in, 3000));
@@ -436,13 +431,12 @@ START_TEST(a_callback_may_remove_the_peer)
 }
 END_TEST
 
-#define TESTS                                                                                      \
-    a_closed_connection_is_reported_at_once, connections_that_break_repeatedly,                    \
-        a_new_connection_replaces_the_old_one, a_silent_peer_times_out, half_open_connections,     \
-        invalid_data_closes_the_connection, connections_without_hello_get_few_resources,           \
-        idle_connections_do_not_keep_a_peer_out, buffers_for_a_slow_reader_are_limited,            \
-        heartbeats_overtake_appends, installs_to_a_slow_reader_count_as_being_sent,                \
-        a_callback_may_remove_the_peer
+#define TESTS                                                                                                          \
+    a_closed_connection_is_reported_at_once, connections_that_break_repeatedly, a_new_connection_replaces_the_old_one, \
+        a_silent_peer_times_out, half_open_connections, invalid_data_closes_the_connection,                            \
+        connections_without_hello_get_few_resources, idle_connections_do_not_keep_a_peer_out,                          \
+        buffers_for_a_slow_reader_are_limited, heartbeats_overtake_appends,                                            \
+        installs_to_a_slow_reader_count_as_being_sent, a_callback_may_remove_the_peer
 
 Suite *suite_trouble(void)
 {

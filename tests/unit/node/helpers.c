@@ -10,14 +10,11 @@ struct channel test_channel(const char *id)
 
 struct blob *test_append(const char *channel, const char *payload, const char *client_msg_no)
 {
-    struct command_message message = {.from_uid = bytes_of_string("u1"),
-                                      .payload = bytes_of_string(payload),
-                                      .payload_encoding = PAYLOAD_UTF8};
-    if (client_msg_no != NULL) {
+    struct message_body message = {
+        .from_uid = bytes_of_string("u1"), .payload = bytes_of_string(payload), .payload_encoding = PAYLOAD_UTF8};
+    if (client_msg_no != NULL)
         message.client_msg_no = bytes_of_string(client_msg_no);
-    }
-    struct command_part part = {
-        .channel = test_channel(channel), .messages = &message, .messages_count = 1};
+    struct command_part part = {.channel = test_channel(channel), .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     return command_encode(&command);
 }
@@ -29,7 +26,7 @@ struct blob *test_delete(const char *channel, uint64_t start, uint64_t end)
                               .delete_ = {.channel = test_channel(channel),
                                           .ranges = &range,
                                           .ranges_count = 1,
-                                          .operator_name = bytes_of_string("tester")}};
+                                          .origin.operator_name = bytes_of_string("tester")}};
     return command_encode(&command);
 }
 
@@ -67,8 +64,7 @@ static void on_done(struct node_call *call, void *arg)
     test->is_done = true;
 }
 
-static enum err test_call_start(struct world *world, node_id id, struct test_call *call,
-                                uint64_t timeout_ms)
+enum err test_call_start(struct world *world, node_id id, struct test_call *call, uint64_t timeout_ms)
 {
     call->call.deadline_ms = machine_now_ms(&world->machines[id]) + timeout_ms;
     call->call.on_done = on_done;
@@ -76,49 +72,55 @@ static enum err test_call_start(struct world *world, node_id id, struct test_cal
     return node_call_start(world_node(world, id), &call->call, NULL);
 }
 
-enum err test_call_command(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                           struct blob *command, uint64_t timeout_ms)
+enum err test_call_command(struct world *world, node_id id, struct test_call *call, slot_id slot, struct blob *command,
+                           uint64_t timeout_ms)
 {
-    *call =
-        (struct test_call){.call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = command}};
+    *call = (struct test_call){.call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = command}};
     return test_call_start(world, id, call, timeout_ms);
 }
 
 enum err test_call_read(struct world *world, node_id id, struct test_call *call, slot_id slot,
                         enum node_consistency consistency, uint64_t min_index, uint64_t timeout_ms)
 {
-    *call = (struct test_call){.call = {.kind = NODE_CALL_READ,
-                                        .slot = slot,
-                                        .consistency = consistency,
-                                        .min_index = min_index}};
+    *call = (struct test_call){
+        .call = {.kind = NODE_CALL_READ, .slot = slot, .read.consistency = consistency, .read.min_index = min_index}};
     return test_call_start(world, id, call, timeout_ms);
 }
 
 enum err test_call_query(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                         enum node_consistency consistency, const struct msg_query *query,
-                         uint64_t timeout_ms)
+                         enum node_consistency consistency, const struct msg_query *query, uint64_t timeout_ms)
 {
     *call = (struct test_call){.call = {.kind = NODE_CALL_READ,
                                         .slot = slot,
-                                        .consistency = consistency,
-                                        .queries = query,
-                                        .queries_count = 1}};
+                                        .read.consistency = consistency,
+                                        .read.queries = query,
+                                        .read.queries_count = 1}};
     return test_call_start(world, id, call, timeout_ms);
 }
 
-enum err test_call_transfer(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                            node_id to, uint64_t timeout_ms)
+enum err test_call_transfer(struct world *world, node_id id, struct test_call *call, slot_id slot, node_id to,
+                            uint64_t timeout_ms)
 {
-    *call = (struct test_call){.call = {.kind = NODE_CALL_TRANSFER, .slot = slot, .to = to}};
+    *call = (struct test_call){.call = {.kind = NODE_CALL_TRANSFER, .slot = slot, .transfer.to = to}};
     return test_call_start(world, id, call, timeout_ms);
+}
+
+struct node_call test_admin(enum node_call_kind kind, slot_id slot, node_id to, bool force_floor)
+{
+    struct node_call call = {.kind = kind, .slot = slot};
+    if (kind == NODE_CALL_TRANSFER)
+        call.transfer.to = to;
+    else if (kind == NODE_CALL_FULL_SYNC)
+        call.full_sync.node = to;
+    else if (kind == NODE_CALL_COLLECT)
+        call.collect.force_floor = force_floor;
+    return call;
 }
 
 enum err test_call_admin(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                         enum node_call_kind kind, node_id to, bool force_floor,
-                         uint64_t timeout_ms)
+                         enum node_call_kind kind, node_id to, bool force_floor, uint64_t timeout_ms)
 {
-    *call = (struct test_call){
-        .call = {.kind = kind, .slot = slot, .to = to, .force_floor = force_floor}};
+    *call = (struct test_call){.call = test_admin(kind, slot, to, force_floor)};
     return test_call_start(world, id, call, timeout_ms);
 }
 
@@ -126,28 +128,23 @@ enum err test_call_member(struct world *world, node_id id, struct test_call *cal
                           const struct node_member_change *change, uint64_t timeout_ms)
 {
     bool is_question = change->what == NODE_MEMBER_WHATS;
-    *call =
-        (struct test_call){.call = {.kind = is_question ? NODE_CALL_PLACEMENT : NODE_CALL_MEMBER,
-                                    .command = is_question ? NULL : node_member_encode(change)}};
+    *call = (struct test_call){.call = {.kind = is_question ? NODE_CALL_PLACEMENT : NODE_CALL_MEMBER,
+                                        .command = is_question ? NULL : node_member_encode(change)}};
     return test_call_start(world, id, call, timeout_ms);
 }
 
-enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to,
-                       enum node_job_ask what, const char *text, uint64_t timeout_ms)
+enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to, enum node_job_ask what,
+                       const char *text, uint64_t timeout_ms)
 {
-    *call =
-        (struct test_call){.call = {.kind = NODE_CALL_JOB,
-                                    .to = to,
-                                    .command = node_job_ask_encode(what, bytes_of_string(text))}};
+    *call = (struct test_call){
+        .call = {.kind = NODE_CALL_JOB, .job.node = to, .command = node_job_ask_encode(what, bytes_of_string(text))}};
     return test_call_start(world, id, call, timeout_ms);
 }
 
 void test_call_done(struct test_call *call)
 {
     assert(call->is_done);
-    free(call->call.admin);
-    blob_unref(call->call.answer);
-    msg_result_free(call->call.result);
+    node_call_free_result(&call->call);
     *call = (struct test_call){0};
 }
 
@@ -165,8 +162,7 @@ void test_wait(struct world *world, struct test_call *call, uint64_t ms)
 uint64_t test_send(struct world *world, node_id id, const char *payload)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_append("c", payload, NULL), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_append("c", payload, NULL), 5000), OK);
     test_wait(world, &call, 1000);
     ck_assert_msg(call.call.err == OK, "%s: %s", err_slug(call.call.err), call.call.why.text);
     ck_assert_ptr_nonnull(call.call.result);
@@ -177,8 +173,7 @@ uint64_t test_send(struct world *world, node_id id, const char *payload)
     return seq;
 }
 
-enum err test_page(struct node *node, const struct msg_page_query *query, struct arena *arena,
-                   struct msg_page *ret)
+enum err test_page(struct node *node, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret)
 {
     struct msg_query asked = {.kind = MSG_QUERY_PAGE, .page = *query};
     struct msg_answer answer;
@@ -222,4 +217,16 @@ bool test_alarm(struct world *world, node_id id, enum node_alarm_kind kind, stru
         }
     }
     return false;
+}
+
+bool test_is_safe_to_stop(struct world *world, node_id id)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        struct node_slot view;
+        ck_assert(node_get_slot(world_node(world, world_leader(world, slot)), slot, &view));
+        for (uint32_t i = 0; i < view.replicas_count; i++)
+            if (view.replicas[i].node == id && view.replicas[i].is_needed)
+                return false;
+    }
+    return true;
 }

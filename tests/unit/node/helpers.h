@@ -27,26 +27,28 @@ struct test_call {
 };
 
 /* These functions start a call. Its result is valid until test_call_done. */
-enum err test_call_command(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                           struct blob *command, uint64_t timeout_ms);
+enum err test_call_command(struct world *world, node_id id, struct test_call *call, slot_id slot, struct blob *command,
+                           uint64_t timeout_ms);
 enum err test_call_read(struct world *world, node_id id, struct test_call *call, slot_id slot,
                         enum node_consistency consistency, uint64_t min_index, uint64_t timeout_ms);
 /* A read that another node may serve. query is borrowed until the call is done. */
 enum err test_call_query(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                         enum node_consistency consistency, const struct msg_query *query,
-                         uint64_t timeout_ms);
-enum err test_call_transfer(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                            node_id to, uint64_t timeout_ms);
+                         enum node_consistency consistency, const struct msg_query *query, uint64_t timeout_ms);
+enum err test_call_transfer(struct world *world, node_id id, struct test_call *call, slot_id slot, node_id to,
+                            uint64_t timeout_ms);
+/* An operator's call. `to` is for TRANSFER and FULL_SYNC, force_floor for COLLECT. */
+struct node_call test_admin(enum node_call_kind kind, slot_id slot, node_id to, bool force_floor);
 /* An admin request (NODE_CALL_COMPACT and below). */
 enum err test_call_admin(struct world *world, node_id id, struct test_call *call, slot_id slot,
-                         enum node_call_kind kind, node_id to, bool force_floor,
-                         uint64_t timeout_ms);
+                         enum node_call_kind kind, node_id to, bool force_floor, uint64_t timeout_ms);
 /* A change of the cluster's nodes, or with NODE_MEMBER_WHATS a query of the placement. */
 enum err test_call_member(struct world *world, node_id id, struct test_call *call,
                           const struct node_member_change *change, uint64_t timeout_ms);
 /* A request about a job of node `to`. */
-enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to,
-                       enum node_job_ask what, const char *text, uint64_t timeout_ms);
+enum err test_call_job(struct world *world, node_id id, struct test_call *call, node_id to, enum node_job_ask what,
+                       const char *text, uint64_t timeout_ms);
+/* Starts call->call, which the caller has filled. */
+enum err test_call_start(struct world *world, node_id id, struct test_call *call, uint64_t timeout_ms);
 void test_call_done(struct test_call *call); /* frees the result; the call must be done */
 
 /* Appends a message, which must succeed without time passing. Returns its seq. */
@@ -55,9 +57,10 @@ uint64_t test_send(struct world *world, node_id id, const char *payload);
 void test_wait(struct world *world, struct test_call *call, uint64_t ms);
 /* Returns whether this alarm is active. *ret receives it. */
 bool test_alarm(struct world *world, node_id id, enum node_alarm_kind kind, struct node_alarm *ret);
+/* No leader of a slot needs node `id`. */
+bool test_is_safe_to_stop(struct world *world, node_id id);
 /* Reads the node's own store. */
-enum err test_page(struct node *node, const struct msg_page_query *query, struct arena *arena,
-                   struct msg_page *ret);
+enum err test_page(struct node *node, const struct msg_page_query *query, struct arena *arena, struct msg_page *ret);
 /* Number of visible messages of channel "c" in the store of node `id`. */
 uint32_t test_count(struct world *world, node_id id);
 struct msg_slot_state test_state(struct world *world, node_id id);

@@ -5,6 +5,10 @@
 
 #include "certificate/certificate.h"
 #include "helpers.h"
+#include "node/engine/limits.h"
+#include "node/erasure/purge_times.h"
+#include "node/jobs/backup.h"
+#include "store/backup.h"
 
 Suite *suite_attest(void);
 
@@ -14,12 +18,13 @@ struct rig {
     struct world *world;
     struct certificate_key *key;
     char *folder;
+    const char *job;
     node_id leader; /* of slot 0 */
 };
 
 static struct rig rig_new(void)
 {
-    struct rig rig = {.folder = unit_temp_dir()};
+    struct rig rig = {.folder = unit_temp_dir(), .job = "user-1"};
     char path[4096];
     struct world_options options;
     snprintf(path, sizeof(path), "%s/key", rig.folder);
@@ -42,18 +47,15 @@ static void rig_free(struct rig *rig)
 /* Begins the job in a slot, or cancels it. */
 static void step_in(struct rig *rig, slot_id slot, enum user_deletion_step step, bool erases)
 {
-    struct command command = {
-        .kind = COMMAND_USER_DELETION,
-        .user_deletion = {.step = (uint8_t)step, .job = bytes_of_string("user-1")}};
+    struct command command = {.kind = COMMAND_USER_DELETION,
+                              .user_deletion = {.step = (uint8_t)step, .job = bytes_of_string(rig->job)}};
     if (step == USER_DELETION_BEGIN) {
-        command.user_deletion.from_uid = bytes_of_string("u1");
-        command.user_deletion.reason = bytes_of_string("request 17");
+        command.user_deletion.selection.from_uid = bytes_of_string("u1");
+        command.user_deletion.origin.reason = bytes_of_string("request 17");
         command.user_deletion.erases = erases;
     }
     struct test_call call;
-    ck_assert_int_eq(
-        test_call_command(rig->world, rig->leader, &call, slot, command_encode(&command), 9000),
-        OK);
+    ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, slot, command_encode(&command), 9000), OK);
     test_wait(rig->world, &call, 9000);
     ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
     test_call_done(&call);
@@ -66,13 +68,11 @@ static void step_everywhere(struct rig *rig, enum user_deletion_step step, bool 
 }
 
 /* Asks a node for its part. Returns the error, and fills ret_part or ret_why. */
-static enum err ask(struct rig *rig, node_id node, struct arena *arena,
-                    struct certificate_part *ret_part, struct why *ret_why)
+static enum err ask(struct rig *rig, node_id node, struct arena *arena, struct certificate_part *ret_part,
+                    struct why *ret_why)
 {
     struct test_call call;
-    ck_assert_int_eq(
-        test_call_job(rig->world, rig->leader, &call, node, NODE_JOB_ASK_ATTEST, "user-1", 5000),
-        OK);
+    ck_assert_int_eq(test_call_job(rig->world, rig->leader, &call, node, NODE_JOB_ASK_ATTEST, rig->job, 5000), OK);
     test_wait(rig->world, &call, 5000);
     enum err err = call.call.err;
     if (err == OK)
@@ -90,15 +90,31 @@ static void expect_refusal(struct rig *rig, node_id node, enum err err, const ch
     struct arena arena;
     arena_init(&arena);
     ck_assert_int_eq(ask(rig, node, &arena, &part, &why), err);
-    ck_assert_msg(text == NULL || strcmp(why.text, text) == 0, "node %u: %s", (unsigned)node,
-                  why.text);
+    ck_assert_msg(text == NULL || strcmp(why.text, text) == 0, "node %u: %s", (unsigned)node, why.text);
     arena_done(&arena);
+}
+
+static void ask_for_list(struct rig *rig, node_id node, const struct certificate *certificate, struct arena *arena,
+                         struct certificate_list *ret)
+{
+    struct test_call call;
+    struct buf question = BUF_INIT;
+    certificate_append_question(certificate, &question);
+    struct blob *command = node_job_ask_encode(NODE_JOB_ASK_BACKUPS_WITH, buf_bytes(&question));
+    call = (struct test_call){.call = {.kind = NODE_CALL_JOB, .job.node = node, .command = command}};
+    ck_assert_int_eq(test_call_start(rig->world, rig->leader, &call, 5000), OK);
+    test_wait(rig->world, &call, 5000);
+    ck_assert_int_eq(call.call.err, OK);
+    ck_assert(node_listed_decode(blob_bytes(call.call.answer), arena, ret));
+    test_call_done(&call);
+    buf_done(&question);
 }
 
 /* Makes the certificate of all nodes, and verifies it. */
 static enum err certify(struct rig *rig, struct arena *arena, struct certificate *ret)
 {
     struct certificate_part parts[NODES];
+    struct certificate_list lists[NODES];
     struct why why = {.text = ""};
     struct buf document = BUF_INIT;
     for (node_id node = 1; node <= NODES; node++) {
@@ -107,7 +123,9 @@ static enum err certify(struct rig *rig, struct arena *arena, struct certificate
             return err;
     }
     struct certificate certificate = {
-        .parts = parts, .parts_count = NODES, .issuer = 1, .issued_ms = 1750000099999};
+        .parts = parts, .parts_count = NODES, .lists = lists, .lists_count = NODES, .issuer = 1};
+    for (node_id node = 1; node <= NODES; node++)
+        ask_for_list(rig, node, &certificate, arena, &lists[node - 1]);
     certificate_write(&certificate, rig->key, &document);
     struct bytes copy = arena_copy(arena, buf_bytes(&document));
     buf_done(&document);
@@ -140,9 +158,155 @@ START_TEST(nodes_sign_a_job_when_it_has_ended_in_all_slots)
     const struct certificate_statement *statement = &found.parts[1].statement;
     ck_assert_uint_eq(statement->slots_count, SLOTS);
     ck_assert_uint_eq(statement->slots[0].messages, 1);
-    ck_assert_uint_eq(statement->slots[3].replicas, NODES);
-    ck_assert_uint_ge(statement->purged_ms, statement->ended_ms);
-    ck_assert(bytes_is_equal(statement->job->reason, bytes_of_string("request 17")));
+    ck_assert_uint_eq(statement->slots[3].replicas.count, NODES);
+    ck_assert_uint_ge(statement->purged_ms, statement->slots[0].ended_ms);
+    ck_assert(bytes_is_equal(statement->job->origin.reason, bytes_of_string("request 17")));
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+/* The retry has put the message into the Raft logs again. Asking for the certificate begins their purge. */
+START_TEST(nodes_do_not_sign_while_they_have_a_retry)
+{
+    struct rig rig = rig_new();
+    struct certificate found;
+    struct test_call call;
+    struct arena arena;
+    arena_init(&arena);
+    for (int try = 0; try < 2; try++) {
+        ck_assert_int_eq(test_call_command(rig.world, rig.leader, &call, 0, test_append("c", "text", "n1"), 9000), OK);
+        test_wait(rig.world, &call, 9000);
+        ck_assert(call.call.result->appends[0].deleted == (try == 1));
+        test_call_done(&call);
+        if (try == 0) {
+            step_everywhere(&rig, USER_DELETION_BEGIN, true);
+            world_run(rig.world, PURGE_MS);
+            ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+        }
+    }
+    world_run(rig.world, 1000);
+    for (node_id node = 1; node <= NODES; node++)
+        expect_refusal(&rig, node, ERR_CONFLICT, "retry");
+    world_run(rig.world, PURGE_MS);
+    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+static void send_named(struct rig *rig, bool is_retry)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, 0, test_append("c", "text", "n1"), 9000), OK);
+    test_wait(rig->world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    const struct msg_append_result *result = &call.call.result->appends[0];
+    ck_assert(result->seq == 1 && result->last_seq == 1 && result->duplicate == is_retry &&
+              result->deleted == is_retry);
+    test_call_done(&call);
+}
+
+static struct rig rig_with_erased_message(void)
+{
+    struct rig rig = rig_new();
+    send_named(&rig, false);
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    world_run(rig.world, PURGE_MS);
+    rig.leader = world_elect(rig.world, 0);
+    return rig;
+}
+
+/* The leader stops before it has told the followers that the retry is committed. */
+START_TEST(a_follower_does_not_sign_while_it_has_logged_a_retry)
+{
+    struct rig rig = rig_with_erased_message();
+    node_id follower = rig.leader % NODES + 1;
+    uint64_t applied = test_state(rig.world, follower).applied_index;
+    send_named(&rig, true);
+    world_crash(rig.world, rig.leader, MEMDISK_KEEP_ALL);
+    ck_assert_uint_eq(test_state(rig.world, follower).applied_index, applied);
+    ck_assert_uint_gt(store_log_end(rig.world->machines[follower].store, 0), applied);
+    rig.leader = follower;
+    expect_refusal(&rig, follower, ERR_CONFLICT, "retry");
+    rig_free(&rig);
+}
+END_TEST
+
+START_TEST(a_backup_knows_a_retry_that_is_not_applied)
+{
+    struct rig rig = rig_with_erased_message();
+    node_id follower = rig.leader % NODES + 1;
+    struct node *node = world_node(rig.world, follower);
+    struct store *store = rig.world->machines[follower].store;
+    struct backup_slot before = {0}, after = {0};
+    ck_assert_int_eq(backup_read_slot(store, 0, &before, NULL), OK);
+    send_named(&rig, true);
+    ck_assert_int_eq(backup_read_slot(store, 0, &after, NULL), OK);
+    ck_assert_uint_eq(after.applied.index, before.applied.index);
+    ck_assert(!backups_copy_has_retry(node, 0, &before, before.applied.index));
+    ck_assert(backups_copy_has_retry(node, 0, &after, before.applied.index));
+    rig_free(&rig);
+}
+END_TEST
+
+START_TEST(constant_retries_do_not_prevent_a_certificate)
+{
+    struct rig rig = rig_with_erased_message();
+    struct certificate found;
+    struct certificate_part part;
+    struct why why;
+    struct arena arena;
+    arena_init(&arena);
+    for (int i = 0; i < 30; i++) {
+        send_named(&rig, true);
+        world_run(rig.world, 1000);
+        for (node_id node = 1; node <= NODES; node++)
+            (void)ask(&rig, node, &arena, &part, &why);
+    }
+    send_named(&rig, true);
+    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+/* The erased message, and a new one that gets this seq. */
+static void send_mixed(struct rig *rig, uint64_t seq)
+{
+    const struct message_body messages[] = {
+        {.from_uid = bytes_of_string("u1"), .client_msg_no = bytes_of_string("n1"), .payload = bytes_of_string("text")},
+        {.from_uid = bytes_of_string("u2"), .payload = bytes_of_string("new")}};
+    const struct command_part part = {.channel = test_channel("c"), .messages = messages, .messages_count = 2};
+    struct blob *command = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(rig->world, rig->leader % NODES + 1, &call, 0, command, 9000), OK);
+    test_wait(rig->world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    const struct msg_append_result *results = call.call.result->appends;
+    ck_assert_uint_eq(call.call.result->appends_count, 2);
+    ck_assert(results[0].seq == 1 && results[0].deleted && results[0].last_seq == seq);
+    ck_assert(results[1].seq == seq && results[1].log_index == call.call.result->log_index);
+    test_call_done(&call);
+}
+
+/* The second request comes after more than NODE_SCREEN_MS. */
+START_TEST(retries_among_new_messages_do_not_prevent_a_certificate)
+{
+    struct rig rig = rig_with_erased_message();
+    struct certificate found;
+    struct arena arena;
+    uint64_t seq = 2;
+    arena_init(&arena);
+    send_mixed(&rig, seq++);
+    world_run(rig.world, 1000);
+    for (node_id node = 1; node <= NODES; node++)
+        expect_refusal(&rig, node, ERR_CONFLICT, "retry");
+    for (int i = 0; i < 3; i++) {
+        world_run(rig.world, NODE_SCREEN_MS * 2 / 5);
+        send_mixed(&rig, seq++);
+    }
+    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
     arena_done(&arena);
     rig_free(&rig);
 }
@@ -183,9 +347,60 @@ START_TEST(a_cancelled_job_is_not_signed)
 }
 END_TEST
 
+START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
+{
+    struct rig rig = rig_new();
+    struct certificate first, second;
+    struct arena arena;
+    arena_init(&arena);
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    world_run(rig.world, PURGE_MS);
+    ck_assert_int_eq(certify(&rig, &arena, &first), OK);
+    rig.job = "user-2";
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    world_run(rig.world, PURGE_MS);
+    ck_assert_int_eq(certify(&rig, &arena, &second), OK);
+    ck_assert_uint_gt(second.parts[0].statement.purged_ms, first.parts[0].statement.purged_ms);
+    node_id restarted = rig.leader % NODES + 1;
+    world_crash(rig.world, restarted, MEMDISK_KEEP_ALL);
+    test_start(rig.world, restarted);
+    world_run(rig.world, PURGE_MS);
+    rig.job = "user-1";
+    ck_assert_int_eq(certify(&rig, &arena, &second), OK);
+    for (int i = 0; i < NODES; i++) {
+        ck_assert_uint_eq(second.parts[i].statement.purged_ms, first.parts[i].statement.purged_ms);
+        ck_assert(!second.parts[i].statement.is_bound);
+    }
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+/* Purge i reaches the log index 10 * i, at the time 1000 * i. */
+START_TEST(old_purge_times_become_bounds)
+{
+    enum { PURGES = 10000 };
+    struct purge_times times = {.count = 0};
+    for (uint64_t i = 1; i <= PURGES; i++) {
+        purge_times_add(&times, 10 * i, 1000 * i);
+        purge_times_add(&times, 10 * i, 1000 * i + 1); /* it found nothing new */
+    }
+    for (uint64_t i = 1; i <= PURGES; i++) {
+        struct purge_time time = purge_times_find(&times, 10 * i - i % 10);
+        ck_assert(time.is_bound ? time.time_ms >= 1000 * i : time.time_ms == 1000 * i);
+        ck_assert(!time.is_bound || i < PURGES - PURGE_TIMES_LATEST);
+        ck_assert_uint_le(time.time_ms - 1000 * i, 1000 * (PURGES - i) / 2); /* half of its age */
+    }
+    ck_assert_uint_eq(purge_times_find(&times, 10 * PURGES + 1).time_ms, 0);
+}
+END_TEST
+
 Suite *suite_attest(void)
 {
     return UNIT_SUITE("attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots,
-                      nodes_sign_a_job_when_they_have_purged_all_slots,
-                      a_cancelled_job_is_not_signed);
+                      nodes_sign_a_job_when_they_have_purged_all_slots, nodes_do_not_sign_while_they_have_a_retry,
+                      a_follower_does_not_sign_while_it_has_logged_a_retry, a_backup_knows_a_retry_that_is_not_applied,
+                      constant_retries_do_not_prevent_a_certificate,
+                      retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
+                      the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "helpers.h"
+#include "node/checks/state.h"
 #include "wire/chunk.h"
 #include "wire/frame.h"
 
@@ -31,8 +32,7 @@ static node_id follower_of(node_id leader)
 static uint64_t delete_range(struct world *world, node_id id, uint64_t start, uint64_t end)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_delete("c", start, end), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_delete("c", start, end), 5000), OK);
     test_wait(world, &call, 2000);
     ck_assert_msg(call.call.err == OK, "%s: %s", err_slug(call.call.err), call.call.why.text);
     uint64_t index = call.call.result->log_index;
@@ -42,9 +42,8 @@ static uint64_t delete_range(struct world *world, node_id id, uint64_t start, ui
 
 static void send_many(struct world *world, node_id id, int count)
 {
-    for (int i = 0; i < count; i++) {
+    for (int i = 0; i < count; i++)
         (void)test_send(world, id, "some payload that is worth a row of its own");
-    }
 }
 
 static void expect_equal(struct world *world)
@@ -60,7 +59,7 @@ static void expect_equal(struct world *world)
         enum err err = msg_recompute(node_msg(world_node(world, id)), 0, &check, &why);
         ck_assert_msg(err == OK, "%s", why.text);
         ck_assert_msg(hash128_is_equal(check.stored, check.recomputed), "node %d", (int)id);
-        ck_assert_msg(check.counts_fit, "node %d: %s", (int)id, check.misfit);
+        ck_assert_msg(check.is_consistent, "node %d: %s", (int)id, check.inconsistency);
     }
 }
 
@@ -68,14 +67,12 @@ static uint64_t catchups(struct world *world, enum node_catchup_mode mode)
 {
     uint64_t ret = 0;
     for (node_id id = 1; id <= 3; id++) {
-        if (world_node(world, id) == NULL) {
+        if (world_node(world, id) == NULL)
             continue;
-        }
         struct node_metrics metrics;
         node_get_metrics(world_node(world, id), &metrics);
-        for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++) {
+        for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++)
             ret += metrics.catchups[mode][reason];
-        }
     }
     return ret;
 }
@@ -154,9 +151,8 @@ static bool tap_drop(const struct parcel *parcel, void *arg)
         tap->first_to = parcel->to;
     }
     tap->seen += is_rows;
-    if (tap->chunks_left == 0) {
+    if (tap->chunks_left == 0)
         return tap->stops_all || is_rows || body.data[0] == CHUNK_END;
-    }
     tap->chunks_left -= is_rows && tap->chunks_left > 0;
     return false;
 }
@@ -169,17 +165,16 @@ static node_id leave_behind(struct world *world, node_id leader, int before, int
     send_many(world, leader, before);
     world_run(world, 2000);
     world_crash(world, away, MEMDISK_KEEP_ALL);
-    if (before > 10) {
+    if (before > 10)
         (void)delete_range(world, leader, 2, (uint64_t)before / 2);
-    }
     send_many(world, leader, after);
     (void)delete_range(world, leader, (uint64_t)before + 2, (uint64_t)before + 3);
     world_run(world, 5000);
     return away;
 }
 
-static struct test_call order(struct world *world, node_id id, enum node_call_kind kind, node_id to,
-                              bool force, uint64_t ms)
+static struct test_call order(struct world *world, node_id id, enum node_call_kind kind, node_id to, bool force,
+                              uint64_t ms)
 {
     struct test_call call;
     ck_assert_int_eq(test_call_admin(world, id, &call, 0, kind, to, force, 5000), OK);
@@ -285,9 +280,8 @@ START_TEST(too_many_delete_records_raise_the_floor)
     node_id leader;
     struct world *world = test_world_of(&options, &leader);
     node_id away = leave_behind(world, leader, 60, 20);
-    for (uint64_t seq = 40; seq < 50; seq++) {
+    for (uint64_t seq = 40; seq < 50; seq++)
         (void)delete_range(world, leader, seq, seq);
-    }
     world_run(world, 15000);
     ck_assert_uint_eq(test_state(world, leader).delete_log_count, 4);
     ck_assert_uint_gt(test_state(world, leader).floor, 60);
@@ -324,18 +318,16 @@ START_TEST(an_operator_compacts_the_log)
     send_many(world, leader, 20);
     world_run(world, 3000);
     struct node_slot view = view_of(world, leader);
-    ck_assert_int_eq(test_call_admin(world, leader, &call, 0, NODE_CALL_COMPACT, 0, false, 5000),
-                     OK);
-    call.call.keep = 5;
+    ck_assert_int_eq(test_call_admin(world, leader, &call, 0, NODE_CALL_COMPACT, 0, false, 5000), OK);
+    call.call.compact.keep = 5;
     test_wait(world, &call, 5000);
     ck_assert_int_eq(call.call.err, OK);
     for (int i = 0; i < 3; i++) {
         const struct node_admin_item *item = &call.call.admin->items[i];
-        if (item->node == third) {
+        if (item->node == third)
             ck_assert_str_eq(item->skipped_reason, "node_down");
-        } else if (item->node == leader) {
+        else if (item->node == leader)
             ck_assert_uint_eq(item->first_after, view.applied_index - 5 + 1);
-        }
     }
     test_call_done(&call);
     test_start(world, third);
@@ -361,7 +353,7 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     struct store_batch *batch = store_batch_new(machine->store);
     struct buf purged = BUF_INIT;
     buf_put_le64(&purged, LATER_INDEX);
-    buf_put_le64(&purged, 1);
+    buf_put_u8(&purged, 0); /* no times */
     store_put_slot_value(batch, 0, STORE_SLOT_PURGED, buf_bytes(&purged));
     ck_assert_int_eq(store_write(machine->store, batch, true, NULL), OK);
     buf_done(&purged);
@@ -376,10 +368,46 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     world_run(world, 3000);
     expect_equal(world);
     call = order(world, leader, NODE_CALL_REPLICAS, 0, false, 1000);
-    for (uint32_t i = 0; i < call.call.admin->items_count; i++) {
+    for (uint32_t i = 0; i < call.call.admin->items_count; i++)
         ck_assert_uint_lt(call.call.admin->items[i].purged, LATER_INDEX);
-    }
     test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+/* The replica cannot purge before the copy has ended, and must not hide that. */
+START_TEST(a_copy_that_stalls_makes_purge_and_repair_overdue)
+{
+    node_id leader;
+    struct world_options options;
+    world_options_init(&options, 3, 11);
+    options.node.erase_deadline_ms = 600000;
+    struct world *world = test_world_of(&options, &leader);
+    node_id peer = follower_of(leader);
+    struct tap tap = {.chunks_left = 0};
+    struct node_metrics metrics;
+    send_many(world, leader, 40);
+    (void)delete_range(world, leader, 1, 1);
+    world_run(world, 2000);
+    world_drop_if(world, tap_drop, &tap);
+    struct test_call call = order(world, peer, NODE_CALL_FULL_SYNC, peer, false, 2000);
+    test_call_done(&call);
+    world_run(world, 5000);
+    for (node_id id = 1; id <= 3; id++)
+        if (id != peer)
+            world_stop(world, id);
+    world_run(world, 3700000);
+    for (node_id id = 1; id <= 3; id++)
+        if (id != peer)
+            test_start(world, id);
+    node_get_metrics(world_node(world, peer), &metrics);
+    ck_assert_pstr_eq(metrics.overdue[NODE_WORK_PURGE].blocked_by, "installing");
+    ck_assert_uint_gt(metrics.overdue[NODE_WORK_REPAIR].ms, 0);
+    world_drop_if(world, NULL, NULL);
+    world_run(world, 60000);
+    node_get_metrics(world_node(world, peer), &metrics);
+    ck_assert_uint_eq(metrics.overdue[NODE_WORK_PURGE].ms + metrics.overdue[NODE_WORK_REPAIR].ms, 0);
+    buf_done(&tap.first);
     world_free(world);
 }
 END_TEST
@@ -393,7 +421,7 @@ START_TEST(an_operator_requests_a_full_install)
     world_run(world, 2000);
     node_id peer = follower_of(leader);
     struct store_batch *batch = store_batch_new(node_store(world_node(world, peer)));
-    struct row_message row = {.message_id = 1, .timestamp_ms = 1, .payload = bytes_of_string("z")};
+    struct row_message row = {.message_id = 1, .timestamp_ms = 1, .body.payload = bytes_of_string("z")};
     store_put_message(batch, 0, test_channel("foreign"), 1, &row);
     ck_assert_int_eq(store_write(node_store(world_node(world, peer)), batch, false, NULL), OK);
     store_batch_free(batch);
@@ -567,9 +595,8 @@ START_TEST(an_install_survives_a_change_of_leader)
     world_run(world, 1000);
     /* A chunk from the old leader arrives late, with and without another catch-up in progress. */
     uint64_t refused = metrics_of(world, away).refused_chunks_total;
-    ck_assert_int_eq(node_receive_frame(world_node(world, away), tap.first_from, FRAME_INSTALL,
-                                        buf_bytes(&tap.first), NULL),
-                     OK);
+    ck_assert_int_eq(
+        node_receive_frame(world_node(world, away), tap.first_from, FRAME_INSTALL, buf_bytes(&tap.first), NULL), OK);
     ck_assert_uint_eq(metrics_of(world, away).refused_chunks_total, refused + 1);
     world_run(world, 15000);
     expect_equal(world);
@@ -602,12 +629,10 @@ START_TEST(a_chunk_of_an_ended_install_is_refused)
     ck_assert(view_of(world, away).installing);
     uint64_t rows = view_of(world, away).install_rows;
     uint64_t refused = metrics_of(world, away).refused_chunks_total;
-    ck_assert_int_eq(node_receive_frame(world_node(world, away), leader, FRAME_INSTALL,
-                                        buf_bytes(&late_frame), NULL),
+    ck_assert_int_eq(node_receive_frame(world_node(world, away), leader, FRAME_INSTALL, buf_bytes(&late_frame), NULL),
                      OK);
-    ck_assert_int_eq(node_receive_frame(world_node(world, away), tap.first_from, FRAME_INSTALL,
-                                        buf_bytes(&late_frame), NULL),
-                     OK);
+    ck_assert_int_eq(
+        node_receive_frame(world_node(world, away), tap.first_from, FRAME_INSTALL, buf_bytes(&late_frame), NULL), OK);
     world_run(world, 100);
     ck_assert_uint_eq(view_of(world, away).install_rows, rows);
     ck_assert_uint_ge(metrics_of(world, away).refused_chunks_total, refused + 2);
@@ -616,9 +641,8 @@ START_TEST(a_chunk_of_an_ended_install_is_refused)
     buf_append_bytes(&damaged, buf_bytes(&tap.first));
     damaged.data[damaged.len - 1] ^= 1;
     refused = metrics_of(world, away).refused_chunks_total;
-    ck_assert_int_eq(node_receive_frame(world_node(world, away), tap.first_from, FRAME_INSTALL,
-                                        buf_bytes(&damaged), NULL),
-                     OK);
+    ck_assert_int_eq(
+        node_receive_frame(world_node(world, away), tap.first_from, FRAME_INSTALL, buf_bytes(&damaged), NULL), OK);
     ck_assert_uint_eq(metrics_of(world, away).refused_chunks_total, refused + 1);
     tap.chunks_left = -1;
     world_run(world, 15000);
@@ -691,8 +715,7 @@ START_TEST(a_replica_serves_no_reads_during_an_install)
     struct node *node = world_node(world, away);
     ck_assert_int_eq(test_page(node, &query, &arena, &page), ERR_UNREADY);
     /* The node still forwards writes. */
-    ck_assert_int_eq(test_call_command(world, away, &call, 0, test_append("c", "y", NULL), 1000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, away, &call, 0, test_append("c", "y", NULL), 1000), OK);
     test_wait(world, &call, 1100);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
@@ -752,11 +775,9 @@ static void plant_divergence(struct world *world, node_id id)
 
 static const struct node_replica *replica_of(const struct node_slot *view, node_id id)
 {
-    for (uint32_t i = 0; i < view->replicas_count; i++) {
-        if (view->replicas[i].node == id) {
+    for (uint32_t i = 0; i < view->replicas_count; i++)
+        if (view->replicas[i].node == id)
             return &view->replicas[i];
-        }
-    }
     ck_abort_msg("no such replica");
     return NULL;
 }
@@ -772,9 +793,8 @@ START_TEST(a_replica_that_differs_from_the_majority_is_repaired)
         ck_assert_uint_eq(metrics.digests_different_total, 0);
     }
     struct node_slot view = view_of(world, leader);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         ck_assert_int_eq(replica_of(&view, id)->checked, NODE_CHECKED_OK);
-    }
     node_id bad = follower_of(leader);
     world_crash(world, bad, MEMDISK_KEEP_ALL);
     plant_divergence(world, bad);
@@ -793,8 +813,7 @@ START_TEST(a_replica_that_differs_from_the_majority_is_repaired)
     ck_assert(test_alarm(world, bad, NODE_ALARM_DIVERGED, &alarm));
     ck_assert(alarm.active);
     ck_assert_uint_eq(alarm.slots_count, 1);
-    ck_assert_int_eq(node_clear_alarm(world_node(world, bad), NODE_ALARM_DIVERGED, NULL),
-                     ERR_CONFLICT);
+    ck_assert_int_eq(node_clear_alarm(world_node(world, bad), NODE_ALARM_DIVERGED, NULL), ERR_CONFLICT);
     ck_assert(!test_alarm(world, leader, NODE_ALARM_DIVERGED, &alarm));
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, bad, &call, 0, NODE_LOCAL, 0, 500), OK);
@@ -847,6 +866,60 @@ START_TEST(a_leader_that_differs_hands_over)
 }
 END_TEST
 
+static bool drop_take_over(const struct parcel *parcel, void *arg)
+{
+    return parcel->kind == RAFT_TAKE_OVER || tap_drop(parcel, arg);
+}
+
+/* It finds its rows wrong while it sends a copy, and its handover takes long. */
+START_TEST(a_quarantined_leader_sends_no_rows)
+{
+    node_id leader;
+    struct world *world = short_world(25, 3, &leader);
+    node_id away = leave_behind(world, leader, 100, 30);
+    struct tap tap = {.chunks_left = 1};
+    world_drop_if(world, drop_take_over, &tap);
+    test_start(world, away);
+    while (tap.seen == 0)
+        world_run(world, 10);
+    world_run(world, 900); /* the lost chunks are fetched again after a second */
+    digest_quarantine_damaged(node_group(world_node(world, leader), 0), "a test");
+    tap.seen = 0;
+    world_run(world, 400);
+    ck_assert_uint_eq(world_leader(world, 0), leader);
+    ck_assert_int_eq(view_of(world, leader).state, REPLICA_QUARANTINED);
+    ck_assert_int_eq(tap.seen, 0);
+    tap.chunks_left = -1;
+    world_run(world, 20000);
+    ck_assert_int_eq(view_of(world, leader).state, REPLICA_NORMAL);
+    expect_equal(world);
+    buf_done(&tap.first);
+    world_free(world);
+}
+END_TEST
+
+/* A delta keeps the old rows, so it repairs nothing. */
+START_TEST(a_quarantine_outlasts_a_delta)
+{
+    node_id leader;
+    struct world *world = short_world(26, 3, &leader);
+    node_id away = leave_behind(world, leader, 300, 15);
+    struct tap tap = {.chunks_left = 1};
+    world_drop_if(world, tap_drop, &tap);
+    test_start(world, away);
+    world_run(world, 2000);
+    ck_assert_int_eq(view_of(world, away).install_kind, RAFT_DELTA);
+    digest_quarantine_damaged(node_group(world_node(world, away), 0), "a test");
+    tap.chunks_left = -1;
+    world_run(world, 20000);
+    ck_assert_uint_eq(catchups(world, NODE_BY_FULL), 1);
+    ck_assert_int_eq(view_of(world, away).state, REPLICA_NORMAL);
+    expect_equal(world);
+    buf_done(&tap.first);
+    world_free(world);
+}
+END_TEST
+
 /* Asks node id how many of the three replicas have applied index. */
 static uint32_t count_applied(struct world *world, node_id id, uint64_t index)
 {
@@ -854,9 +927,8 @@ static uint32_t count_applied(struct world *world, node_id id, uint64_t index)
     uint32_t applied = 0;
     ck_assert_int_eq(call.call.err, OK);
     ck_assert_uint_eq(call.call.admin->items_count, 3);
-    for (uint32_t i = 0; i < call.call.admin->items_count; i++) {
+    for (uint32_t i = 0; i < call.call.admin->items_count; i++)
         applied += call.call.admin->items[i].applied >= index;
-    }
     test_call_done(&call);
     return applied;
 }
@@ -871,9 +943,8 @@ START_TEST(every_node_knows_at_once_who_has_applied_a_delete)
     uint64_t index = delete_range(world, leader, 1, 3);
     ck_assert_uint_ge(count_applied(world, leader, index), 1);
     world_run(world, 50);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_eq(count_applied(world, id, index), 3);
-    }
     world_free(world);
 }
 END_TEST
@@ -945,22 +1016,18 @@ static void random_call(struct world *world, struct rng *rng, node_id leader)
     enum err err;
     if (what < 3) {
         uint64_t start = 1 + rng_below(rng, 30);
-        err = test_call_command(world, leader, &call, 0,
-                                test_delete(channel, start, start + rng_below(rng, 6)), 2000);
+        err = test_call_command(world, leader, &call, 0, test_delete(channel, start, start + rng_below(rng, 6)), 2000);
     } else if (what == 3) {
         err = test_call_admin(world, leader, &call, 0, NODE_CALL_COMPACT, 0, false, 2000);
     } else if (what == 4) {
-        err = test_call_admin(world, leader, &call, 0, NODE_CALL_COLLECT, 0, rng_below(rng, 4) == 0,
-                              2000);
+        err = test_call_admin(world, leader, &call, 0, NODE_CALL_COLLECT, 0, rng_below(rng, 4) == 0, 2000);
     } else if (what == 5 && rng_below(rng, 4) == 0) {
-        err = test_call_admin(world, leader, &call, 0, NODE_CALL_FULL_SYNC, follower_of(leader),
-                              false, 2000);
+        err = test_call_admin(world, leader, &call, 0, NODE_CALL_FULL_SYNC, follower_of(leader), false, 2000);
     } else {
         char number[24];
         (void)snprintf(number, sizeof(number), "n%u", (unsigned)rng_below(rng, 1000));
         err = test_call_command(world, leader, &call, 0,
-                                test_append(channel, "x", rng_below(rng, 2) == 0 ? number : NULL),
-                                2000);
+                                test_append(channel, "x", rng_below(rng, 2) == 0 ? number : NULL), 2000);
     }
     ck_assert_int_eq(err, OK);
     test_wait(world, &call, 2100);
@@ -979,9 +1046,8 @@ static void random_fault(struct world *world, struct rng *rng)
         break;
     case 1:
     case 2:
-        if (world_node(world, id) == NULL) {
+        if (world_node(world, id) == NULL)
             test_start(world, id);
-        }
         break;
     case 3:
         world_cut(world, id, 1 + rng_below(rng, 3), rng_below(rng, 2) == 0);
@@ -1020,9 +1086,8 @@ START_TEST(replicas_are_equal_after_random_faults)
     options.node.dedup_window_ms = 40000;
     options.node.catchup_chunk_rows = 3;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
-    }
     struct rng drops = rng_of((uint64_t)_i);
     world_drop_if(world, random_drop, &drops);
     for (int step = 0; step < 200; step++) {
@@ -1034,48 +1099,42 @@ START_TEST(replicas_are_equal_after_random_faults)
             }
         }
         node_id leader = world_leader(world, 0);
-        for (int i = 0; leader != 0 && i < 3 && world->machines[leader].fatal == OK; i++) {
+        for (int i = 0; leader != 0 && i < 3 && world->machines[leader].fatal == OK; i++)
             random_call(world, &rng, leader);
-        }
     }
     world_drop_if(world, NULL, NULL);
     world_cut(world, 0, 0, false);
     for (node_id id = 1; id <= 3; id++) {
         world->machines[id].is_disk_stalled = false;
         world->machines[id].is_background_stalled = false;
-        if (world->machines[id].fatal != OK) {
+        if (world->machines[id].fatal != OK)
             world_crash(world, id, MEMDISK_KEEP_ALL);
-        }
-        if (world_node(world, id) == NULL) {
+        if (world_node(world, id) == NULL)
             test_start(world, id);
-        }
     }
     ck_assert_uint_ne(world_elect(world, 0), 0);
     world_run(world, 60000);
     expect_equal(world);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_eq(metrics_of(world, id).digests_different_total, 0);
-    }
     world_free(world);
 }
 END_TEST
 
 Suite *suite_catchup(void)
 {
-    Suite *suite = UNIT_SUITE(
-        "catchup", 60, a_node_that_was_down_shows_no_deleted_message,
-        a_replica_applies_its_log_before_it_gets_rows,
-        a_replica_below_the_floor_gets_a_full_install,
-        delete_records_stay_until_every_member_has_applied_them,
-        too_many_delete_records_raise_the_floor, an_operator_compacts_the_log,
-        a_replica_with_older_rows_purges_them_again, an_operator_requests_a_full_install,
-        lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once,
-        writes_continue_during_an_install, an_install_survives_a_change_of_leader,
-        a_chunk_of_an_ended_install_is_refused, an_install_that_meets_a_limit_fails,
-        a_replica_serves_no_reads_during_an_install, a_replica_catches_up_while_appends_continue,
-        a_replica_that_differs_from_the_majority_is_repaired, a_leader_that_differs_hands_over,
-        every_node_knows_at_once_who_has_applied_a_delete,
-        a_replica_that_is_down_is_reported_as_unchecked);
+    Suite *suite =
+        UNIT_SUITE("catchup", 60, a_node_that_was_down_shows_no_deleted_message,
+                   a_replica_applies_its_log_before_it_gets_rows, a_replica_below_the_floor_gets_a_full_install,
+                   delete_records_stay_until_every_member_has_applied_them, too_many_delete_records_raise_the_floor,
+                   an_operator_compacts_the_log, a_replica_with_older_rows_purges_them_again,
+                   a_copy_that_stalls_makes_purge_and_repair_overdue, an_operator_requests_a_full_install,
+                   lost_chunks_are_sent_again, chunks_on_a_slow_link_are_sent_once, writes_continue_during_an_install,
+                   an_install_survives_a_change_of_leader, a_chunk_of_an_ended_install_is_refused,
+                   an_install_that_meets_a_limit_fails, a_replica_serves_no_reads_during_an_install,
+                   a_replica_catches_up_while_appends_continue, a_replica_that_differs_from_the_majority_is_repaired,
+                   a_leader_that_differs_hands_over, a_quarantined_leader_sends_no_rows, a_quarantine_outlasts_a_delta,
+                   every_node_knows_at_once_who_has_applied_a_delete, a_replica_that_is_down_is_reported_as_unchecked);
     TCase *loops = tcase_create("loops");
     tcase_set_timeout(loops, 120);
     int count = (int)unit_rounds(20);

@@ -1,19 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Limits of channels by number, size and age, also with clocks that jump. */
+#include <stdio.h>
+
 #include "helpers.h"
+#include "msg/retention.h"
 
 Suite *suite_retention(void);
 
 enum { MINUTE_MS = 60000, DAY_MS = 24 * 3600 * 1000 };
 
-static void set_limits(struct world *world, node_id id, uint64_t age_ms, uint64_t messages,
-                       uint64_t bytes)
+static void limit_channel(struct world *world, node_id id, const char *name, uint64_t age_ms, uint64_t messages,
+                          uint64_t bytes)
 {
-    struct command command = {.kind = COMMAND_SET_RETENTION,
-                              .set_retention = {.channel = test_channel("c"),
-                                                .max_age_ms = age_ms,
-                                                .max_messages = messages,
-                                                .max_bytes = bytes}};
+    struct command command = {
+        .kind = COMMAND_SET_RETENTION,
+        .set_retention = {
+            .channel = test_channel(name), .max_age_ms = age_ms, .max_messages = messages, .max_bytes = bytes}};
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, id, &call, 0, command_encode(&command), 1000), OK);
     test_wait(world, &call, 1000);
@@ -21,11 +23,26 @@ static void set_limits(struct world *world, node_id id, uint64_t age_ms, uint64_
     test_call_done(&call);
 }
 
+static void set_limits(struct world *world, node_id id, uint64_t age_ms, uint64_t messages, uint64_t bytes)
+{
+    limit_channel(world, id, "c", age_ms, messages, bytes);
+}
+
+static void send_to(struct world *world, node_id id, const char *name, int count)
+{
+    for (int i = 0; i < count; i++) {
+        struct test_call call;
+        ck_assert_int_eq(test_call_command(world, id, &call, 0, test_append(name, "x", NULL), 1000), OK);
+        test_wait(world, &call, 1000);
+        ck_assert_int_eq(call.call.err, OK);
+        test_call_done(&call);
+    }
+}
+
 static void delete_seqs(struct world *world, node_id id, uint64_t start, uint64_t end)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_delete("c", start, end), 1000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_delete("c", start, end), 1000), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
@@ -45,9 +62,8 @@ START_TEST(a_channel_keeps_its_newest_messages)
     struct arena arena;
     arena_init(&arena);
     set_limits(world, 1, 0, 10, 0);
-    for (int i = 0; i < 25; i++) {
+    for (int i = 0; i < 25; i++)
         (void)test_send(world, 1, "x");
-    }
     delete_seqs(world, 1, 18, 20); /* deleted messages do not count */
     world_run(world, 15000);
     struct msg_channel channel = channel_of(world, 1, &arena);
@@ -56,20 +72,17 @@ START_TEST(a_channel_keeps_its_newest_messages)
     ck_assert_uint_eq(channel.last_seq, 25);
     /* Retention writes one ordinary delete to the log. */
     struct channel name = test_channel("c");
-    struct msg_query query = {.kind = MSG_QUERY_DELETES,
-                              .deletes = {.channel = &name, .limit = 10}};
+    struct msg_query query = {.kind = MSG_QUERY_DELETES, .deletes = {.channel = &name, .limit = 10}};
     struct msg_answer answer;
     world_run(world, 60000);
     ck_assert_int_eq(node_ask(world_node(world, 1), &query, &arena, &answer, NULL), OK);
     ck_assert_uint_eq(answer.deletes.count, 2);
-    ck_assert(
-        bytes_is_equal(answer.deletes.records[1].operator_name, bytes_of_string("retention")));
-    ck_assert(bytes_is_equal(answer.deletes.records[1].reason, bytes_of_string("max_messages")));
+    ck_assert(bytes_is_equal(answer.deletes.records[1].origin.operator_name, bytes_of_string("retention")));
+    ck_assert(bytes_is_equal(answer.deletes.records[1].origin.reason, bytes_of_string("max_messages")));
     ck_assert_uint_eq(answer.deletes.records[1].ranges[0].end, 12);
     set_limits(world, 1, 0, 0, 0);
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 10; i++)
         (void)test_send(world, 1, "x");
-    }
     world_run(world, 30000);
     ck_assert_uint_eq(test_count(world, 1), 20);
     arena_done(&arena);
@@ -98,23 +111,18 @@ START_TEST(a_channel_keeps_messages_up_to_a_size)
         for (int i = 0; i < 4; i++) {
             uint64_t start = 1 + rng_next(&rng) % 36, end = start + rng_next(&rng) % 5;
             delete_seqs(world, 1, start, end);
-            for (uint64_t seq = start; seq <= end; seq++) {
+            for (uint64_t seq = start; seq <= end; seq++)
                 sizes[seq] = 0;
-            }
         }
-        for (int i = 1; i <= 40; i++) {
+        for (int i = 1; i <= 40; i++)
             total += sizes[i];
-        }
         uint64_t max = 1 + rng_next(&rng) % total, first = 1;
         set_limits(world, 1, 0, 0, max);
-        if (total > max + max / 64) {
-            for (; total > max; first++) {
+        if (total > max + max / 64)
+            for (; total > max; first++)
                 total -= sizes[first];
-            }
-        }
-        while (first <= 40 && sizes[first] == 0) {
+        while (first <= 40 && sizes[first] == 0)
             first++;
-        }
         world_run(world, 15000);
         struct msg_channel channel = channel_of(world, 1, &arena);
         ck_assert_msg(channel.bytes == total, "seed %llu", (unsigned long long)seed);
@@ -149,15 +157,13 @@ START_TEST(a_clock_that_jumps_deletes_nothing)
     node_id leader;
     struct world *world = test_world(3, &leader);
     set_limits(world, leader, 5 * MINUTE_MS, 0, 0);
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 30; i++)
         (void)test_send(world, leader, "x");
-    }
     world_run(world, 25000);
     world->machines[leader].wall_shift_ms += (int64_t)10 * DAY_MS;
     world_run(world, 2 * MINUTE_MS);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_eq(test_count(world, id), 30);
-    }
     /* The clock jumps back. Messages are still deleted only when they are old enough. */
     world->machines[leader].wall_shift_ms += (int64_t)-10 * DAY_MS;
     world_run(world, 2 * MINUTE_MS);
@@ -176,9 +182,8 @@ START_TEST(a_start_with_a_wrong_clock_deletes_nothing)
 {
     struct world *world = test_world(1, NULL);
     set_limits(world, 1, 5 * MINUTE_MS, 0, 0);
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 30; i++)
         (void)test_send(world, 1, "x");
-    }
     world_stop(world, 1);
     world->machines[1].wall_shift_ms += (int64_t)365 * DAY_MS;
     test_start(world, 1);
@@ -215,12 +220,10 @@ static void correct_clocks(uint32_t nodes)
     node_id leader = 1;
     struct world *world = test_world(nodes, &leader);
     set_limits(world, leader, 100 * MINUTE_MS, 0, 0);
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 30; i++)
         (void)test_send(world, leader, "x");
-    }
-    for (node_id id = 1; id <= nodes; id++) {
+    for (node_id id = 1; id <= nodes; id++)
         world->machines[id].wall_shift_ms += (int64_t)60 * DAY_MS;
-    }
     world_run(world, 30 * MINUTE_MS);
     world_stop(world, leader);
     test_start(world, leader);
@@ -244,11 +247,118 @@ START_TEST(three_corrected_clocks_delete_nothing)
 }
 END_TEST
 
+START_TEST(many_channels_expire_within_seconds)
+{
+    enum { CHANNELS = 1000 };
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    for (int i = 0; i < CHANNELS; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "b%d", i);
+        limit_channel(world, leader, name, 1000, 0, 0);
+        send_to(world, leader, name, 1);
+    }
+    set_limits(world, leader, 1000, 0, 0); /* the last channel */
+    for (uint64_t round = 1; round <= 2; round++) {
+        (void)test_send(world, leader, "x");
+        world_run(world, 13000);
+        ck_assert_uint_eq(test_count(world, leader), 0);
+        ck_assert_uint_eq(test_state(world, leader).delete_log_count, CHANNELS + round);
+    }
+    world_free(world);
+}
+END_TEST
+
+/* The last message of "a" cannot be read. The delete in "b" would need damaged rows, and stop the slot. */
+START_TEST(damaged_channels_do_not_stop_the_expiry_of_others)
+{
+    struct world *world = test_world(1, NULL);
+    limit_channel(world, 1, "a", 0, 2, 0);
+    limit_channel(world, 1, "b", 0, 3, 0);
+    set_limits(world, 1, 0, 2, 0);
+    world_run(world, 2000);
+    send_to(world, 1, "a", 5);
+    send_to(world, 1, "b", 5);
+    send_to(world, 1, "c", 5);
+    static const uint64_t rows[] = {4, 6, 7}; /* a 5, b 2, b 3 */
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, rows[i], 12));
+    world_run(world, 15000);
+    ck_assert_uint_eq(test_count(world, 1), 2);
+    ck_assert_uint_eq(test_send(world, 1, "x"), 6);
+    struct node_alarm alarm;
+    ck_assert(test_alarm(world, 1, NODE_ALARM_CORRUPT, &alarm));
+    world_free(world);
+}
+END_TEST
+
+static uint64_t ago_ms(const void *world, uint64_t age_ms)
+{
+    return world_true_ms(world) - age_ms;
+}
+
+/* Plans the delete that the limits of "c" ask for. Before it is applied, `sends` messages are sent, and the newest one is
+ * deleted. Returns the number of messages in the end. */
+static uint32_t count_after_a_race(uint64_t age_ms, uint64_t messages, int sends)
+{
+    struct world *world = test_world(1, NULL);
+    struct msg_expired found;
+    struct arena arena;
+    arena_init(&arena);
+    world->machines[1].is_background_stalled = true;
+    set_limits(world, 1, age_ms, messages, 0);
+    send_to(world, 1, "c", 5);
+    world_run(world, 5000);
+    const struct msg_expired_query query = {.ago_ms = ago_ms, .arg = world};
+    ck_assert_int_eq(msg_find_expired(node_msg(world_node(world, 1)), &query, &arena, &found, NULL), OK);
+    ck_assert_uint_eq(found.count, 1);
+    send_to(world, 1, "c", sends);
+    delete_seqs(world, 1, 5 + (uint64_t)sends, 5 + (uint64_t)sends);
+    struct command command = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_PLANNED,
+                              .delete_ = {.channel = test_channel("c"),
+                                          .ranges = &found.channels[0].range,
+                                          .ranges_count = 1,
+                                          .planned_for = found.channels[0].planned_for}};
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command_encode(&command), 1000), OK);
+    test_wait(world, &call, 1000);
+    test_call_done(&call);
+    uint32_t count = test_count(world, 1);
+    arena_done(&arena);
+    world_free(world);
+    return count;
+}
+
+START_TEST(other_deletes_void_an_expiry_only_if_it_would_delete_too_much)
+{
+    ck_assert_uint_eq(count_after_a_race(1000, 0, 0), 0);
+    ck_assert_uint_eq(count_after_a_race(0, 2, 1), 2);
+    ck_assert_uint_eq(count_after_a_race(0, 2, 0), 4);
+}
+END_TEST
+
+START_TEST(a_damaged_channel_row_does_not_stop_the_expiry_of_others)
+{
+    struct world *world = test_world(1, NULL);
+    send_to(world, 1, "a", 1);
+    set_limits(world, 1, 0, 2, 0);
+    world_run(world, 2000);
+    send_to(world, 1, "c", 5);
+    ck_assert(memdisk_flip(world->machines[1].disk, STORE_CHANNELS, 0, 12));
+    world_run(world, 15000);
+    ck_assert_uint_eq(test_count(world, 1), 2);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_retention(void)
 {
-    return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages,
-                      a_channel_keeps_messages_up_to_a_size, a_channel_keeps_messages_up_to_an_age,
-                      a_clock_that_jumps_deletes_nothing,
+    return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
+                      a_channel_keeps_messages_up_to_an_age, a_clock_that_jumps_deletes_nothing,
                       a_start_with_a_wrong_clock_deletes_nothing, a_short_jump_changes_no_age,
-                      a_corrected_clock_deletes_nothing, three_corrected_clocks_delete_nothing);
+                      a_corrected_clock_deletes_nothing, three_corrected_clocks_delete_nothing,
+                      many_channels_expire_within_seconds, damaged_channels_do_not_stop_the_expiry_of_others,
+                      other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
+                      a_damaged_channel_row_does_not_stop_the_expiry_of_others);
 }

@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "helpers.h"
+#include "node/catchup/state.h"
+#include "node/engine/rates.h"
 #include "node/jobs/jobs.h"
 #include "wire/frame.h"
 
@@ -34,9 +36,8 @@ START_TEST(backups_are_sent_to_other_nodes)
     ck_assert_uint_eq(got.items[0].expires_ms, UINT64_MAX);
     ck_assert_int_eq(got.items[0].state, NODE_BACKUP_VERIFIED);
     ck_assert_str_eq(got.items[1].detail, "damaged");
-    for (size_t len = 0; len < buf.len; len++) {
+    for (size_t len = 0; len < buf.len; len++)
         ck_assert(!node_backups_answer_decode(bytes_of(buf.data, len), &arena, &got));
-    }
     buf_done(&buf);
     arena_done(&arena);
 }
@@ -50,9 +51,8 @@ static struct world *three(uint64_t seed, uint64_t interval_ms, node_id *ret_lea
     world_options_init(&options, 3, seed);
     options.node.check_interval_ms = interval_ms;
     struct world *world = test_world_of(&options, ret_leader);
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 30; i++)
         (void)test_send(world, *ret_leader, "a payload that is worth a row");
-    }
     world_run(world, 2000);
     return world;
 }
@@ -81,8 +81,7 @@ static void start_check(struct world *world, node_id id, char *ret_job)
 }
 
 /* Returns a copy of the job. Its items are in arena. */
-static struct node_job job_of(struct world *world, node_id id, const char *name,
-                              struct arena *arena)
+static struct node_job job_of(struct world *world, node_id id, const char *name, struct arena *arena)
 {
     struct node_job job;
     struct why why = {0};
@@ -94,19 +93,16 @@ static struct node_job job_of(struct world *world, node_id id, const char *name,
 /* The result of an ended check for a member, or for the slot (node 0). */
 static const struct node_job_item *item_of(const struct node_job *job, node_id node)
 {
-    for (uint32_t i = 0; i < job->items_count; i++) {
-        if (job->items[i].node == node) {
+    for (uint32_t i = 0; i < job->items_count; i++)
+        if (job->items[i].node == node)
             return &job->items[i];
-        }
-    }
     ck_abort_msg("no item of node %d", (int)node);
     return NULL;
 }
 
-#define ck_result(job, member, wanted)                                                             \
-    ck_assert_msg(strcmp(item_of(job, member)->result, wanted) == 0, "node %d is %s (%s), not %s", \
-                  (int)(member), item_of(job, member)->result, item_of(job, member)->reason,       \
-                  wanted)
+#define ck_result(job, member, wanted)                                                                                 \
+    ck_assert_msg(strcmp(item_of(job, member)->result, wanted) == 0, "node %d is %s (%s), not %s", (int)(member),      \
+                  item_of(job, member)->result, item_of(job, member)->reason, wanted)
 
 static struct node_job check(struct world *world, node_id id, uint64_t ms, struct arena *arena)
 {
@@ -114,8 +110,7 @@ static struct node_job check(struct world *world, node_id id, uint64_t ms, struc
     start_check(world, id, name);
     world_run(world, ms);
     struct node_job job = job_of(world, id, name, arena);
-    ck_assert_msg(job.state == NODE_JOB_DONE, "%s at %u", node_job_state_slug(job.state),
-                  job.progress);
+    ck_assert_msg(job.state == NODE_JOB_DONE, "%s at %u", node_job_state_slug(job.state), job.progress);
     ck_assert_uint_eq(job.progress, NODE_JOB_PROGRESS_MAX);
     ck_assert_uint_ge(job.ended_ms, job.started_ms);
     return job;
@@ -131,9 +126,8 @@ START_TEST(a_check_of_equal_replicas_reports_ok)
         struct node_job job = check(world, id, 500, &arena);
         ck_assert_uint_eq(job.items_count, 4);
         ck_assert_uint_eq(job.items[0].node, 0);
-        for (node_id member = 0; member <= 3; member++) {
+        for (node_id member = 0; member <= 3; member++)
             ck_result(&job, member, "ok");
-        }
     }
     struct node_metrics metrics;
     node_get_metrics(world_node(world, leader), &metrics);
@@ -467,9 +461,8 @@ START_TEST(the_job_table_keeps_a_bounded_number_of_jobs)
     arena_init(&arena);
     for (int i = 0; i < NODE_JOBS_MAX + 2; i++) {
         ck_assert_int_eq(jobs_add(jobs, NODE_JOB_CHECK, 4, 8, 1000, id, NULL), OK);
-        if (i == 0) {
+        if (i == 0)
             memcpy(first, id, sizeof(first));
-        }
         ck_assert_int_eq(jobs_add(jobs, NODE_JOB_CHECK, 4, 8, 1000, id, NULL), ERR_CONFLICT);
         ck_assert(jobs_begin(jobs, NODE_JOB_CHECK, 2000, id, &slot));
         ck_assert(!jobs_begin(jobs, NODE_JOB_CHECK, 2000, id, &slot));
@@ -544,8 +537,7 @@ END_TEST
 
 /* ---- jobs of other nodes ------------------------------------------------------------------------ */
 
-static struct test_call ask(struct world *world, node_id id, node_id to, enum node_job_ask what,
-                            const char *text)
+static struct test_call ask(struct world *world, node_id id, node_id to, enum node_job_ask what, const char *text)
 {
     struct test_call call;
     ck_assert_int_eq(test_call_job(world, id, &call, to, what, text, 3000), OK);
@@ -573,8 +565,7 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     struct test_call call = ask(world, other, owner, NODE_JOB_ASK_COMPACT, "dedup");
     ck_assert_int_eq(call.call.err, OK);
     char id[NODE_JOB_ID_BYTES];
-    (void)snprintf(id, sizeof(id), "%.*s", (int)call.call.answer->len,
-                   (const char *)blob_bytes(call.call.answer).data);
+    (void)snprintf(id, sizeof(id), "%.*s", (int)call.call.answer->len, (const char *)blob_bytes(call.call.answer).data);
     test_call_done(&call);
     ck_assert_uint_eq(node_job_owner(bytes_of_string(id)), owner);
 
@@ -585,8 +576,7 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     ck_assert_int_eq(job.state, NODE_JOB_RUNNING);
     test_call_done(&call);
     expect_err(ask(world, other, owner, NODE_JOB_ASK_COMPACT, ""), ERR_CONFLICT, id);
-    expect_err(ask(world, other, owner, NODE_JOB_ASK_COMPACT, "nonsense"), ERR_BAD_PARAMETER,
-               "delete_log");
+    expect_err(ask(world, other, owner, NODE_JOB_ASK_COMPACT, "nonsense"), ERR_BAD_PARAMETER, "delete_log");
     world->machines[owner].is_background_stalled = false;
     world_run(world, 200);
     call = ask(world, other, owner, NODE_JOB_ASK_GET, id);
@@ -605,9 +595,8 @@ START_TEST(any_node_starts_shows_and_cancels_a_job)
     ck_assert_str_eq(job.items[0].result, "ok");
     /* Truncated data is refused at any length. */
     struct bytes answer = blob_bytes(call.call.answer);
-    for (size_t len = 0; len < answer.len; len++) {
+    for (size_t len = 0; len < answer.len; len++)
         ck_assert(!node_job_answer_decode(bytes_of(answer.data, len), &arena, &job));
-    }
     test_call_done(&call);
     expect_err(ask(world, other, owner, NODE_JOB_ASK_CANCEL, id), ERR_CONFLICT, "has ended");
     expect_err(ask(world, other, owner, NODE_JOB_ASK_GET, "1-1-99"), ERR_NOT_FOUND, "1-1-99");
@@ -640,8 +629,7 @@ static bool is_taken(const struct node_job *job)
 START_TEST(invalid_answers_about_jobs_are_refused)
 {
     struct node_job_item item = {.slot = 3, .node = 2, .result = "ok", .family = "dedup"};
-    struct node_job job = {
-        .id = "1-1-1", .kind = NODE_JOB_COMPACTION, .items = &item, .items_count = 1};
+    struct node_job job = {.id = "1-1-1", .kind = NODE_JOB_COMPACTION, .items = &item, .items_count = 1};
     ck_assert(is_taken(&job));
     item.family = NULL; /* unknown family */
     ck_assert(!is_taken(&job));
@@ -665,23 +653,62 @@ START_TEST(a_job_id_names_its_node)
         node_id owner;
     } rows[] = {{"3-1-7", 3}, {"65535-1-1", 65535}, {"65536-1-1", 0}, {"", 0},        {"3", 0},
                 {"-1-1", 0},  {"members-3", 0},     {"03x-1", 0},     {"9999999-", 0}};
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         ck_assert_uint_eq(node_job_owner(bytes_of_string(rows[i].id)), rows[i].owner);
+}
+END_TEST
+
+START_TEST(rates_let_the_work_end_in_time)
+{
+    const uint64_t hour_s = 3600, day_s = 24 * hour_s;
+    for (uint64_t bytes = 1; bytes < (uint64_t)1 << 52; bytes *= 3) {
+        uint64_t rows = 4 * bytes;
+        ck_assert_uint_le(rows / rate_for_check(bytes, 0), day_s);
+        ck_assert_uint_le(rows / rate_for_check(bytes, hour_s * 1000), hour_s);
+        ck_assert_uint_le(rows / rate_for_copy(bytes, 4096), day_s);
+        ck_assert_uint_le(rows / 8 / (rate_for_copy(bytes, 8) / 2), hour_s); /* one of two sessions */
     }
+    ck_assert_uint_eq(rate_for_check(1 << 30, 0), 8 << 20);
+    ck_assert_uint_eq(rate_for_copy(0, 0), 32 << 20);
+    ck_assert_uint_eq(rate_for_check((uint64_t)1 << 40, 0) >> 20, 48);
+    ck_assert_uint_eq(rate_for_copy((uint64_t)1 << 40, 64) >> 20, 48);
+}
+END_TEST
+
+START_TEST(checks_and_copies_follow_the_size_of_the_store)
+{
+    static char payload[100000];
+    node_id leader;
+    struct arena arena;
+    struct world *world = three(21, 0, &leader);
+    struct machine *small = &world->machines[1], *large = &world->machines[2];
+    arena_init(&arena);
+    memset(payload, 'x', sizeof(payload) - 1);
+    for (int i = 0; i < 3; i++)
+        (void)test_send(world, leader, payload);
+    memdisk_set_table_bytes(large->disk, (uint64_t)1 << 40);
+    world_run(world, 5000);
+    ck_assert_int_eq(check(world, leader, 3000, &arena).state, NODE_JOB_DONE);
+    ck_assert_uint_gt(large->paused_us, 0);
+    ck_assert_uint_eq(small->paused_us / large->paused_us, 6); /* 8 and 48 MiB/s */
+    /* What a sender may send at once is a quarter of its rate. */
+    ck_assert_int_eq(world_node(world, 1)->catchup->tokens, (32 << 20) / 4 + 1);
+    ck_assert_int_gt(world_node(world, 2)->catchup->tokens, (48 << 20) / 4);
+    arena_done(&arena);
+    world_free(world);
 }
 END_TEST
 
 Suite *suite_check(void)
 {
     return UNIT_SUITE(
-        "check", 120, a_compaction_job_handles_one_family_after_the_other,
-        any_node_starts_shows_and_cancels_a_job, a_job_id_names_its_node,
-        invalid_answers_about_jobs_are_refused, backups_are_sent_to_other_nodes,
+        "check", 120, a_compaction_job_handles_one_family_after_the_other, any_node_starts_shows_and_cancels_a_job,
+        a_job_id_names_its_node, invalid_answers_about_jobs_are_refused, backups_are_sent_to_other_nodes,
         a_check_of_equal_replicas_reports_ok, a_check_finds_and_repairs_damaged_rows,
         a_leader_with_damaged_rows_hands_over, a_new_leader_repairs_what_the_old_one_found,
         quarantine_survives_a_restart, a_node_that_is_down_is_reported_as_unchecked,
-        a_failed_read_during_a_check_stops_the_node,
-        a_replica_that_is_behind_is_reported_as_unchecked, a_check_survives_the_loss_of_a_leader,
-        one_check_runs_at_a_time_and_can_be_cancelled, a_node_can_stop_during_a_check,
+        a_failed_read_during_a_check_stops_the_node, a_replica_that_is_behind_is_reported_as_unchecked,
+        a_check_survives_the_loss_of_a_leader, one_check_runs_at_a_time_and_can_be_cancelled,
+        a_node_can_stop_during_a_check, rates_let_the_work_end_in_time, checks_and_copies_follow_the_size_of_the_store,
         checks_run_periodically, the_job_table_keeps_a_bounded_number_of_jobs);
 }

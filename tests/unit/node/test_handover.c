@@ -13,9 +13,8 @@ static struct world *world_of(uint64_t seed, uint32_t slots, bool balance)
     options.node.slot_count = slots;
     options.node.balance = balance;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
-    }
     return world;
 }
 
@@ -45,11 +44,9 @@ START_TEST(calls_succeed_during_a_transfer)
         node_id to = leader % 3 + 1;
         ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 5000), OK);
         for (node_id id = 1; id <= 3; id++) {
-            ck_assert_int_eq(test_call_command(world, id, &sends[id - 1], 0,
-                                               test_append("c", "in between", NULL), 5000),
-                             OK);
             ck_assert_int_eq(
-                test_call_read(world, id, &reads[id - 1], 0, NODE_LINEARIZABLE, 0, 5000), OK);
+                test_call_command(world, id, &sends[id - 1], 0, test_append("c", "in between", NULL), 5000), OK);
+            ck_assert_int_eq(test_call_read(world, id, &reads[id - 1], 0, NODE_LINEARIZABLE, 0, 5000), OK);
         }
         for (int i = 0; i < 3; i++) {
             expect_ok(world, &sends[i], 2000);
@@ -65,6 +62,46 @@ START_TEST(calls_succeed_during_a_transfer)
 }
 END_TEST
 
+/* The command and the new leader's request for votes reach the old leader in the same turn. */
+START_TEST(a_command_succeeds_in_the_turn_in_which_the_leader_steps_down)
+{
+    struct world *world = world_of(1, 1, false);
+    node_id leader = elected(world), to = leader % 3 + 1;
+    struct test_call transfer, send;
+    ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 5000), OK);
+    machine_turn(&world->machines[leader]);
+    world->machines[leader].is_paused = true;
+    world_run(world, 50);
+    world->machines[leader].is_paused = false;
+    ck_assert_uint_gt(link_deliver(world, to, leader, -1, 100, false), 0);
+    ck_assert_int_ne(raft_role(node_group_raft(world_node(world, leader), 0)), RAFT_LEADER);
+    ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000), OK);
+    expect_ok(world, &send, 2000);
+    expect_ok(world, &transfer, 2000);
+    world_free(world);
+}
+END_TEST
+
+/* The transfer would take longer to time out than a command waits. */
+START_TEST(a_command_succeeds_if_the_target_of_a_transfer_stops)
+{
+    struct world *world = world_of(1, 1, false);
+    node_id leader = elected(world), to = leader % 3 + 1;
+    struct test_call transfer, send;
+    world->machines[to].is_paused = true;
+    ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 2000), OK);
+    world_run(world, 10);
+    world_crash(world, to, MEMDISK_KEEP_ALL);
+    world_tell_gone(world, to);
+    ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000), OK);
+    expect_ok(world, &send, 500);
+    test_wait(world, &transfer, 3000);
+    ck_assert_int_ne(transfer.call.err, OK);
+    test_call_done(&transfer);
+    world_free(world);
+}
+END_TEST
+
 /* Calls at the other nodes are served by the next leader. */
 START_TEST(calls_succeed_while_the_leader_drains)
 {
@@ -73,8 +110,7 @@ START_TEST(calls_succeed_while_the_leader_drains)
     struct test_call send;
     node_drain(world_node(world, leader));
     node_id other = leader % 3 + 1;
-    ck_assert_int_eq(test_call_command(world, other, &send, 0, test_append("c", "x", NULL), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, other, &send, 0, test_append("c", "x", NULL), 5000), OK);
     expect_ok(world, &send, 3000);
     ck_assert_uint_ne(world_leader(world, 0), leader);
     /* A drained node does not become leader again, although the others would vote for it. */
@@ -112,10 +148,8 @@ START_TEST(a_call_waits_a_bounded_time_for_a_leader)
         ck_assert(node_group_status(world_node(world, leader), 0, &status));
     } while (status.leader != 0);
     struct test_call shortly, calls[2];
-    ck_assert_int_eq(
-        test_call_command(world, leader, &shortly, 0, test_append("c", "x", NULL), 200), OK);
-    ck_assert_int_eq(
-        test_call_command(world, leader, &calls[0], 0, test_append("c", "x", NULL), 5000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &shortly, 0, test_append("c", "x", NULL), 200), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &calls[0], 0, test_append("c", "x", NULL), 5000), OK);
     ck_assert_int_eq(test_call_read(world, leader, &calls[1], 0, NODE_LINEARIZABLE, 0, 5000), OK);
     world_settle(world, NULL);
     ck_assert(!shortly.is_done && !calls[0].is_done && !calls[1].is_done);
@@ -129,8 +163,7 @@ START_TEST(a_call_waits_a_bounded_time_for_a_leader)
         test_call_done(&calls[i]);
     }
     test_call_done(&shortly);
-    ck_assert_int_eq(
-        test_call_command(world, leader, &calls[0], 0, test_append("c", "x", NULL), 5000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &calls[0], 0, test_append("c", "x", NULL), 5000), OK);
     world_settle(world, NULL);
     ck_assert(calls[0].is_done);
     ck_assert_int_eq(calls[0].call.err, ERR_NO_LEADER);
@@ -149,13 +182,11 @@ START_TEST(a_call_at_an_old_leader_ends_soon_after_an_election)
     struct world *world = world_of(4, 1, false);
     node_id leader = elected(world);
     node_id asked = leader % 3 + 1, third = 6 - leader - asked;
-    world_cut(world, leader, third,
-              true); /* it receives packets of `asked`, but cannot send to any other node */
+    world_cut(world, leader, third, true); /* it receives packets of `asked`, but cannot send to any other node */
     world_cut(world, third, leader, true);
     world_cut(world, leader, asked, true);
     struct test_call call;
-    ck_assert_int_eq(
-        test_call_command(world, asked, &call, 0, test_append("c", "in doubt", NULL), 60000), OK);
+    ck_assert_int_eq(test_call_command(world, asked, &call, 0, test_append("c", "in doubt", NULL), 60000), OK);
     uint64_t began_ms = world->now_us / 1000;
     test_wait(world, &call, 8000);
     ck_assert_int_eq(call.call.err, ERR_OUTCOME_UNKNOWN);
@@ -168,9 +199,8 @@ END_TEST
 static void count_leaders(struct world *world, uint32_t slots, uint32_t counts[4])
 {
     memset(counts, 0, 4 * sizeof(uint32_t));
-    for (slot_id slot = 0; slot < slots; slot++) {
+    for (slot_id slot = 0; slot < slots; slot++)
         counts[world_leader(world, slot)]++;
-    }
 }
 
 /* One node leads all slots. Then the others are started. */
@@ -197,9 +227,8 @@ START_TEST(leaders_are_spread_evenly)
     ck_assert_uint_eq(counts[3], 0);
     world_run(world, 20000);
     count_leaders(world, 12, counts);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         ck_assert_msg(counts[id] >= 3 && counts[id] <= 5, "node %d leads %u", (int)id, counts[id]);
-    }
     /* Once balanced, leaders do not move any more. */
     uint64_t changes = 0, later = 0;
     struct node_metrics metrics;
@@ -256,18 +285,16 @@ START_TEST(a_peer_that_answers_rarely_counts_as_up)
         world_run(world, 10);
         ck_assert(node_group_status(world_node(world, leader), 0, &status));
         ck_assert_uint_eq(status.peers_count, 2);
-        for (uint32_t p = 0; p < 2; p++) {
+        for (uint32_t p = 0; p < 2; p++)
             ck_assert_msg(status.peers[p].active, "peer %d, step %d", (int)status.peers[p].peer, i);
-        }
     }
     world_crash(world, quiet, MEMDISK_KEEP_ALL);
     world_run(world, 3500);
     for (int i = 0; i < 300; i++) {
         world_run(world, 10);
         ck_assert(node_group_status(world_node(world, leader), 0, &status));
-        for (uint32_t p = 0; p < 2; p++) {
+        for (uint32_t p = 0; p < 2; p++)
             ck_assert_int_eq(status.peers[p].active, status.peers[p].peer != quiet);
-        }
     }
     world_free(world);
 }
@@ -288,8 +315,7 @@ START_TEST(a_leader_whose_disk_hangs_hands_over)
     ck_assert_uint_ne(next, slow);
     ck_assert(test_alarm(world, slow, NODE_ALARM_SLOW_DISK, &alarm));
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, next, &call, 0, test_append("c", "x", NULL), 2000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, next, &call, 0, test_append("c", "x", NULL), 2000), OK);
     test_wait(world, &call, 2000);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
@@ -327,8 +353,7 @@ START_TEST(a_new_leader_shows_everything_that_was_acknowledged)
     struct world *world = world_of(7, 1, false);
     node_id leader = elected(world);
     struct test_call send, read;
-    ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, leader, &send, 0, test_append("c", "x", NULL), 5000), OK);
     world_settle(world, NULL);
     ck_assert(send.is_done);
     ck_assert_int_eq(send.call.err, OK);
@@ -423,8 +448,8 @@ START_TEST(every_node_counts_the_degraded_slots)
     ck_assert_int_eq(test_call_read(world, other, &call, 0, NODE_LINEARIZABLE, 0, 500), OK);
     test_wait(world, &call, 1000);
     char down[64];
-    snprintf(down, sizeof(down), "; nodes that are down: %u, %u",
-             (unsigned)(gone < leader ? gone : leader), (unsigned)(gone < leader ? leader : gone));
+    snprintf(down, sizeof(down), "; nodes that are down: %u, %u", (unsigned)(gone < leader ? gone : leader),
+             (unsigned)(gone < leader ? leader : gone));
     ck_assert_int_eq(call.call.err, ERR_NO_LEADER);
     ck_assert_msg(strstr(call.call.why.text, down) != NULL, "%s", call.call.why.text);
     test_call_done(&call);
@@ -432,14 +457,133 @@ START_TEST(every_node_counts_the_degraded_slots)
 }
 END_TEST
 
+static bool is_serving(struct world *world, node_id id)
+{
+    static struct node_cluster cluster;
+    node_get_cluster(world_node(world, id), &cluster);
+    return cluster.serving;
+}
+
+static struct world *linked_world(uint32_t nodes, uint32_t slots, uint64_t disk_ms)
+{
+    struct world_options options;
+    world_options_init(&options, nodes, 31);
+    options.node.slot_count = slots;
+    options.node.balance = false;
+    options.has_handshakes = true;
+    struct world *world = test_world_of(&options, NULL);
+    world_run(world, 10000);
+    for (node_id id = 1; id <= nodes; id++)
+        world->machines[id].slow_ms = disk_ms;
+    return world;
+}
+
+/* Starts a transfer to another voter of the slot, and returns that voter. */
+static node_id hand_over(struct world *world, slot_id slot, uint32_t round, struct test_call *call)
+{
+    struct node_slot view;
+    node_id leader = world_leader(world, slot);
+    ck_assert(node_get_slot(world_node(world, leader), slot, &view));
+    node_id to = view.voters[round % 3];
+    to = to == leader ? view.voters[(round + 1) % 3] : to;
+    ck_assert_int_eq(test_call_transfer(world, leader, call, slot, to, 5000), OK);
+    return to;
+}
+
+/* With slow disks, a slot has no leader for more than a second. Of five nodes, two have no replica of it. */
+START_TEST(a_handover_is_no_outage)
+{
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct world *world = linked_world(nodes, 5, 300);
+        world->weather.delay_ms = 20;
+        for (uint32_t round = 0; round < 15; round++) {
+            struct test_call call;
+            node_id to = hand_over(world, round % 5, round, &call);
+            for (int step = 0; step < 800; step++) {
+                world_run(world, 5);
+                for (node_id id = 1; id <= nodes; id++) {
+                    ck_assert_msg(is_serving(world, id) && degraded(world, id) == 0,
+                                  "node %llu of %u, round %u, after %d ms", LLU(id), nodes, round, step * 5);
+                }
+            }
+            ck_assert_uint_eq(world_leader(world, round % 5), to);
+            expect_ok(world, &call, 2000);
+        }
+        world_free(world);
+    }
+}
+END_TEST
+
+/* Returns the node that neither gives nor takes the leadership, once it has no leader. */
+static node_id stop_in_handover(struct world *world, struct test_call *call)
+{
+    struct node_slot view = {0};
+    node_id from = world_leader(world, 0), third = 6 - from - hand_over(world, 0, 0, call);
+    for (int step = 0; step < 400 && !view.in_handover; step++) {
+        world_run(world, 5);
+        ck_assert(node_get_slot(world_node(world, third), 0, &view));
+    }
+    ck_assert(view.in_handover && view.leader == 0 && is_serving(world, third));
+    return third;
+}
+
+START_TEST(a_majority_that_is_lost_in_a_handover_is_reported_at_once)
+{
+    struct test_call call;
+    struct world *world = linked_world(3, 1, 300);
+    node_id third = stop_in_handover(world, &call);
+    for (node_id id = third % 3 + 1; id != third; id = id % 3 + 1) {
+        world_crash(world, id, MEMDISK_KEEP_ALL);
+        world_tell_gone(world, id);
+    }
+    ck_assert(!is_serving(world, third));
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_handover_that_does_not_end_is_an_outage)
+{
+    struct test_call call;
+    struct world *world = linked_world(3, 1, 300);
+    node_id third = stop_in_handover(world, &call);
+    for (node_id id = third % 3 + 1; id != third; id = id % 3 + 1)
+        world->machines[id].is_disk_stalled = true;
+    world->machines[third].is_disk_stalled = true;
+    world_run(world, 5100);
+    ck_assert(!is_serving(world, third));
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+/* Calls do not wait as long as this election takes. */
+START_TEST(a_leader_that_dies_soon_after_a_handover_is_missed_at_once)
+{
+    struct test_call call;
+    struct world *world = linked_world(3, 1, 0);
+    node_id to = hand_over(world, 0, 0, &call);
+    expect_ok(world, &call, 2000);
+    world_run(world, 200);
+    world_crash(world, to, MEMDISK_KEEP_ALL);
+    world_tell_gone(world, to);
+    world_run(world, 100);
+    ck_assert_uint_eq(world_leader(world, 0), 0);
+    ck_assert(!is_serving(world, to % 3 + 1));
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_handover(void)
 {
-    return UNIT_SUITE(
-        "handover", 120, a_leader_whose_disk_hangs_hands_over,
-        the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
-        calls_succeed_during_a_transfer, calls_succeed_while_the_leader_drains,
-        a_call_waits_a_bounded_time_for_a_leader,
-        a_new_leader_shows_everything_that_was_acknowledged,
-        a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
-        leaders_stay_when_balancing_is_off, a_peer_that_answers_rarely_counts_as_up);
+    return UNIT_SUITE("handover", 120, a_leader_whose_disk_hangs_hands_over,
+                      the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
+                      calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
+                      a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
+                      a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
+                      a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
+                      leaders_stay_when_balancing_is_off, a_peer_that_answers_rarely_counts_as_up,
+                      a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
+                      a_handover_that_does_not_end_is_an_outage,
+                      a_leader_that_dies_soon_after_a_handover_is_missed_at_once);
 }

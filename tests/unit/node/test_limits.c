@@ -20,12 +20,9 @@ START_TEST(a_full_queue_refuses_commands)
     options.node.submit_max_commands = 4;
     struct world *world = test_world_of(&options, NULL);
     struct test_call calls[5];
-    for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(
-            test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 1000), OK);
-    }
-    ck_assert_int_eq(test_call_command(world, 1, &calls[4], 0, test_append("c", "x", NULL), 1000),
-                     ERR_QUEUE_FULL);
+    for (int i = 0; i < 4; i++)
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 1000), OK);
+    ck_assert_int_eq(test_call_command(world, 1, &calls[4], 0, test_append("c", "x", NULL), 1000), ERR_QUEUE_FULL);
     ck_assert(node_refuses_command(world_node(world, 1)));
     world_settle(world, NULL);
     ck_assert(!node_refuses_command(world_node(world, 1)));
@@ -50,16 +47,12 @@ START_TEST(commands_in_progress_count_towards_the_limit)
     world->machines[1].is_disk_stalled = true;
     struct test_call calls[6];
     for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(
-            test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000), OK);
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000), OK);
         world_run(world, 10);
         ck_assert(!calls[i].is_done);
     }
-    for (int i = 4; i < 6; i++) {
-        ck_assert_int_eq(
-            test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000),
-            ERR_QUEUE_FULL);
-    }
+    for (int i = 4; i < 6; i++)
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000), ERR_QUEUE_FULL);
     world->machines[1].is_disk_stalled = false;
     world_settle(world, NULL);
     for (int i = 0; i < 4; i++) {
@@ -67,14 +60,11 @@ START_TEST(commands_in_progress_count_towards_the_limit)
         test_call_done(&calls[i]);
     }
     /* Each answer releases one place, and refused calls have not used any. */
-    for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(
-            test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000), OK);
-    }
+    for (int i = 0; i < 4; i++)
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000), OK);
     world_settle(world, NULL);
-    for (int i = 0; i < 4; i++) {
+    for (int i = 0; i < 4; i++)
         test_call_done(&calls[i]);
-    }
     ck_assert_uint_eq(test_count(world, 1), 8);
     world_free(world);
 }
@@ -95,8 +85,7 @@ static uint32_t refused_of(struct world *world, bool is_slow)
                 is_open[i] = false;
             }
             if (!is_open[i]) {
-                enum err err =
-                    test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000);
+                enum err err = test_call_command(world, 1, &calls[i], 0, test_append("c", "x", NULL), 60000);
                 ck_assert(err == OK || err == ERR_QUEUE_FULL);
                 is_open[i] = err == OK;
                 refused += err != OK;
@@ -107,11 +96,9 @@ static uint32_t refused_of(struct world *world, bool is_slow)
     }
     world->machines[1].is_disk_stalled = false;
     world_settle(world, NULL);
-    for (int i = 0; i < CLIENTS; i++) {
-        if (is_open[i]) {
+    for (int i = 0; i < CLIENTS; i++)
+        if (is_open[i])
             test_call_done(&calls[i]);
-        }
-    }
     free(calls);
     free(is_open);
     return refused;
@@ -176,17 +163,15 @@ START_TEST(too_many_uncommitted_bytes_are_refused)
     struct test_call calls[12];
     uint32_t refused = 0;
     for (int i = 0; i < 12; i++) {
-        ck_assert_int_eq(
-            test_call_command(world, 1, &calls[i], 0, test_append("c", payload, NULL), 60000), OK);
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, test_append("c", payload, NULL), 60000), OK);
         world_settle(world, NULL);
         refused += calls[i].is_done && calls[i].call.err == ERR_BUSY;
     }
     ck_assert_uint_ge(refused, 3); /* 8 MiB per slot */
     world->machines[1].is_disk_stalled = false;
     world_run(world, 100);
-    for (int i = 0; i < 12; i++) {
+    for (int i = 0; i < 12; i++)
         test_call_done(&calls[i]);
-    }
     ck_assert_uint_eq(test_count(world, 1), 0 + 8); /* a page has at most 8 MiB */
     struct raft_status status;
     ck_assert(node_group_status(world_node(world, 1), 0, &status));
@@ -205,9 +190,8 @@ START_TEST(a_full_disk_refuses_appends_and_takes_deletes)
     ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "y", NULL), 1000), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, ERR_DISK_FULL);
-    ck_assert_str_eq(call.call.why.text,
-                     "free some disk space, or enlarge the disk: appends need 1024 MiB of free "
-                     "space (storage.soft_free_bytes), and node 1 has 1 MiB");
+    ck_assert_str_eq(call.call.why.text, "free some disk space, or enlarge the disk: appends need 512 MiB of free "
+                                         "space (storage.soft_free_bytes), and node 1 has 1 MiB");
     struct node_cluster cluster;
     node_get_cluster(world_node(world, 1), &cluster);
     ck_assert_uint_eq(cluster.slots_full, cluster.slots_total);
@@ -215,8 +199,7 @@ START_TEST(a_full_disk_refuses_appends_and_takes_deletes)
     struct node_alarm alarm;
     ck_assert(test_alarm(world, 1, NODE_ALARM_NOSPACE, &alarm));
     ck_assert(alarm.active);
-    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_NOSPACE, NULL),
-                     ERR_CONFLICT);
+    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_NOSPACE, NULL), ERR_CONFLICT);
     ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_delete("c", 1, 1), 1000), OK);
     world_settle(world, NULL);
     ck_assert_int_eq(call.call.err, OK);
@@ -225,8 +208,7 @@ START_TEST(a_full_disk_refuses_appends_and_takes_deletes)
     world_run(world, 2500);
     ck_assert_uint_eq(test_send(world, 1, "z"), 2);
     ck_assert(!test_alarm(world, 1, NODE_ALARM_NOSPACE, &alarm));
-    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_NOSPACE, NULL),
-                     ERR_NOT_FOUND);
+    ck_assert_int_eq(node_clear_alarm(world_node(world, 1), NODE_ALARM_NOSPACE, NULL), ERR_NOT_FOUND);
     world_free(world);
 }
 END_TEST
@@ -260,6 +242,7 @@ START_TEST(a_failed_read_during_apply_stops_the_node)
     (void)test_send(world, 1, "y");
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_delete("c", 1, 1), 1000), OK);
+    machine_turn(&world->machines[1]);
     memdisk_fail_read(world->machines[1].disk, 1); /* after the reads before it is logged */
     world_run(world, 2000);
     ck_assert_int_ne(world->machines[1].fatal, OK);
@@ -313,8 +296,7 @@ START_TEST(a_draining_node_refuses_commands)
     struct world *world = test_world(1, NULL);
     node_drain(world_node(world, 1));
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 1000),
-                     ERR_DRAINING);
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", NULL), 1000), ERR_DRAINING);
     ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 1000), ERR_DRAINING);
     world_stop(world, 1);
     world_free(world);
@@ -326,11 +308,14 @@ START_TEST(a_damaged_log_entry_that_is_applied_changes_nothing)
 {
     struct world *world = test_world(1, NULL);
     world_run(world, 3000);
+    struct memdisk *disk = world->machines[1].disk;
+    uint64_t fifth = 0; /* a byte of this entry: after the start of its write, and its own header */
     for (int i = 0; i < 9; i++) {
+        fifth = i == 4 ? memdisk_log_end(disk) + 70 : fifth;
         ck_assert_uint_eq(test_send(world, 1, "x"), i + 1);
     }
-    world_crash(world, 1, MEMDISK_KEEP_ALL);
-    ck_assert(memdisk_flip_log(world->machines[1].disk, 700, 1));
+    world_stop(world, 1); /* after a crash, the rows would not be on the disk */
+    ck_assert(memdisk_flip_log(disk, memdisk_log_end(disk) - fifth, 1));
     test_start(world, 1);
     world_run(world, 3000);
     ck_assert_uint_eq(test_send(world, 1, "x"), 10);
@@ -338,8 +323,7 @@ START_TEST(a_damaged_log_entry_that_is_applied_changes_nothing)
 }
 END_TEST
 
-static void assert_listed(struct world *world, struct msg_page_query query, const char *messages,
-                          const char *damaged)
+static void assert_listed(struct world *world, struct msg_page_query query, const char *messages, const char *damaged)
 {
     struct arena arena;
     struct msg_page page;
@@ -354,8 +338,7 @@ static void assert_listed(struct world *world, struct msg_page_query query, cons
     text[0] = '\0';
     for (uint32_t i = 0; i < page.damaged_count; i++) {
         size_t len = strlen(text);
-        snprintf(text + len, sizeof(text) - len, "%llu-%llu ",
-                 (unsigned long long)page.damaged[i].start,
+        snprintf(text + len, sizeof(text) - len, "%llu-%llu ", (unsigned long long)page.damaged[i].start,
                  (unsigned long long)page.damaged[i].end);
     }
     ck_assert_str_eq(text, damaged);
@@ -367,14 +350,12 @@ static void assert_listed(struct world *world, struct msg_page_query query, cons
 START_TEST(a_single_node_lists_damaged_messages)
 {
     struct world *world = test_world(1, NULL);
-    for (int i = 0; i < 9; i++) {
+    for (int i = 0; i < 9; i++)
         (void)test_send(world, 1, "text");
-    }
     world_run(world, 3000);
     ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, 1, 12));
     ck_assert(memdisk_spoil(world->machines[1].disk, STORE_MESSAGES, 4, 3));
-    struct msg_page_query query = {
-        .channel = test_channel("c"), .limit = 10, .lists_damaged = true};
+    struct msg_page_query query = {.channel = test_channel("c"), .limit = 10, .lists_damaged = true};
     assert_listed(world, query, "1 3 4 8 9 ", "2-2 5-7 ");
     query.descending = true;
     assert_listed(world, query, "9 8 4 3 1 ", "2-2 5-7 ");
@@ -403,9 +384,8 @@ static enum err delete_range(struct world *world, uint64_t start, uint64_t end)
 START_TEST(a_single_node_refuses_a_delete_that_needs_a_damaged_row)
 {
     struct world *world = test_world(1, NULL);
-    for (int i = 0; i < 6; i++) {
+    for (int i = 0; i < 6; i++)
         (void)test_send(world, 1, "x");
-    }
     world_run(world, 3000);
     ck_assert(memdisk_spoil(world->machines[1].disk, STORE_MESSAGES, 1, 2)); /* seqs 2 and 3 */
     ck_assert_int_eq(delete_range(world, 2, 2), ERR_UNREADY);
@@ -430,9 +410,8 @@ START_TEST(a_damaged_row_raises_an_alarm_that_survives_restarts)
     struct msg_page page;
     struct channel channel = test_channel("c");
     struct msg_page_query query = {.channel = channel, .from_seq = 1, .to_seq = 2, .limit = 10};
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i < 2; i++)
         ck_assert_int_eq(test_page(world_node(world, 1), &query, &arena, &page), ERR_CORRUPT);
-    }
     arena_done(&arena);
     ck_assert(test_alarm(world, 1, NODE_ALARM_CORRUPT, &alarm));
     ck_assert_uint_eq(alarm.count, 2);
@@ -462,18 +441,15 @@ START_TEST(a_damaged_alarm_file_is_refused)
     struct world *world = test_world(1, NULL);
     struct node *node = world_node(world, 1);
     struct why why;
-    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         ck_assert_int_eq(node_recall_alarms(node, bytes_of_string(texts[i]), &why), ERR_BAD_FORMAT);
-    }
     char *long_line = alloc_array(2000, 1);
     (void)snprintf(long_line, 2000, "lethe-alarms 1\ncorrupt 1 2 3 %01900d\n", 0);
     ck_assert_int_eq(node_recall_alarms(node, bytes_of_string(long_line), &why), ERR_BAD_FORMAT);
     free(long_line);
     struct node_alarm alarm;
     ck_assert(!test_alarm(world, 1, NODE_ALARM_CORRUPT, &alarm));
-    ck_assert_int_eq(
-        node_recall_alarms(node, bytes_of_string("lethe-alarms 1\ncorrupt 1 2 3 slot 4"), &why),
-        OK);
+    ck_assert_int_eq(node_recall_alarms(node, bytes_of_string("lethe-alarms 1\ncorrupt 1 2 3 slot 4"), &why), OK);
     ck_assert(test_alarm(world, 1, NODE_ALARM_CORRUPT, &alarm));
     ck_assert_str_eq(alarm.detail, "slot 4");
     world_free(world);
@@ -492,9 +468,9 @@ START_TEST(impossible_options_are_refused)
     struct node_boot boot = {0};
     struct node_world world = {0};
     struct why why;
-#define EXPECT_BAD(field, value)                                                                   \
-    bad = good;                                                                                    \
-    bad.field = value;                                                                             \
+#define EXPECT_BAD(field, value)                                                                                       \
+    bad = good;                                                                                                        \
+    bad.field = value;                                                                                                 \
     ck_assert_int_eq(node_new(&bad, &world, NULL, NULL, &boot, &node, &why), ERR_BAD_CONFIG)
     EXPECT_BAD(slot_count, 0);
     EXPECT_BAD(slot_count, 4097);
@@ -546,9 +522,8 @@ START_TEST(a_leader_with_a_nearly_full_disk_hands_over)
     options.node.disk_soft_free_bytes = 100ull << 20;
     options.node.balance = true;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
-    }
     set_free_mb(world, 600);
     node_id leader = world_elect(world, 0);
     ck_assert_int_eq(append_err(world, leader), OK);
@@ -557,14 +532,12 @@ START_TEST(a_leader_with_a_nearly_full_disk_hands_over)
     node_id next = world_elect(world, 0);
     ck_assert_uint_ne(next, leader);
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("c", "x", NULL), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("c", "x", NULL), 5000), OK);
     test_wait(world, &call, 6000);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
     ck_assert_uint_eq(slots_full(world), 0);
-    set_free_mb(world,
-                50); /* no node has enough free space: one of them still leads, so that deletes
+    set_free_mb(world, 50); /* no node has enough free space: one of them still leads, so that deletes
                       * work */
     world_run(world, 5000);
     leader = world_elect(world, 0);
@@ -586,9 +559,8 @@ START_TEST(a_node_with_a_nearly_full_disk_gets_no_leaderships)
     options.node.balance = true;
     options.node.slot_count = 6;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
-    }
     set_free_mb(world, 600);
     memdisk_set_space(world->machines[2].disk, 50ull << 20, 1ull << 40);
     world_run(world, 20000);
@@ -603,9 +575,8 @@ START_TEST(a_node_with_a_nearly_full_disk_gets_no_leaderships)
     set_free_mb(world, 600); /* it has free space again and gets its share of the leaders */
     world_run(world, 20000);
     uint32_t led = 0;
-    for (slot_id slot = 0; slot < 6; slot++) {
+    for (slot_id slot = 0; slot < 6; slot++)
         led += world_elect(world, slot) == 2;
-    }
     ck_assert_uint_ge(led, 1);
     world_free(world);
 }
@@ -647,18 +618,15 @@ END_TEST
 
 Suite *suite_limits(void)
 {
-    return UNIT_SUITE(
-        "limits", 60, a_full_queue_refuses_commands, commands_in_progress_count_towards_the_limit,
-        fewer_commands_are_accepted_while_they_take_long,
-        a_command_that_meets_its_deadline_has_an_unknown_outcome,
-        a_call_after_its_deadline_is_refused, too_many_uncommitted_bytes_are_refused,
-        a_full_disk_refuses_appends_and_takes_deletes, a_failed_sync_stops_the_node,
-        a_failed_read_during_apply_stops_the_node, a_failed_read_for_a_client_stops_the_node,
-        a_disk_that_hangs_stops_the_node, a_draining_node_refuses_commands,
-        a_damaged_log_entry_that_is_applied_changes_nothing, a_single_node_lists_damaged_messages,
-        a_single_node_refuses_a_delete_that_needs_a_damaged_row,
-        a_damaged_row_raises_an_alarm_that_survives_restarts, a_damaged_alarm_file_is_refused,
-        impossible_options_are_refused, appends_are_refused_when_a_majority_has_little_free_space,
-        a_leader_with_a_nearly_full_disk_hands_over,
-        a_node_with_a_nearly_full_disk_gets_no_leaderships);
+    return UNIT_SUITE("limits", 60, a_full_queue_refuses_commands, commands_in_progress_count_towards_the_limit,
+                      fewer_commands_are_accepted_while_they_take_long,
+                      a_command_that_meets_its_deadline_has_an_unknown_outcome, a_call_after_its_deadline_is_refused,
+                      too_many_uncommitted_bytes_are_refused, a_full_disk_refuses_appends_and_takes_deletes,
+                      a_failed_sync_stops_the_node, a_failed_read_during_apply_stops_the_node,
+                      a_failed_read_for_a_client_stops_the_node, a_disk_that_hangs_stops_the_node,
+                      a_draining_node_refuses_commands, a_damaged_log_entry_that_is_applied_changes_nothing,
+                      a_single_node_lists_damaged_messages, a_single_node_refuses_a_delete_that_needs_a_damaged_row,
+                      a_damaged_row_raises_an_alarm_that_survives_restarts, a_damaged_alarm_file_is_refused,
+                      impossible_options_are_refused, appends_are_refused_when_a_majority_has_little_free_space,
+                      a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships);
 }

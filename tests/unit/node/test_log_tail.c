@@ -14,9 +14,8 @@ static void add(struct tail *tail, raft_index index, raft_term term, const char 
 START_TEST(the_tail_finds_the_entries_it_holds)
 {
     struct tail tail = {0};
-    for (raft_index i = 5; i < 105; i++) {
+    for (raft_index i = 5; i < 105; i++)
         add(&tail, i, i / 10, i % 3 == 0 ? NULL : "payload");
-    }
     ck_assert_ptr_null(tail_find(&tail, 4));
     ck_assert_ptr_null(tail_find(&tail, 105));
     for (raft_index i = 5; i < 105; i++) {
@@ -33,9 +32,8 @@ END_TEST
 START_TEST(the_tail_drops_truncated_and_old_entries)
 {
     struct tail tail = {0};
-    for (raft_index i = 1; i <= 40; i++) {
+    for (raft_index i = 1; i <= 40; i++)
         add(&tail, i, 1, "x");
-    }
     uint64_t one = tail_entry_bytes(tail_find(&tail, 1));
     tail_truncate(&tail, 31);
     ck_assert_uint_eq(tail.next, 31);
@@ -57,6 +55,5 @@ END_TEST
 
 Suite *suite_tail(void)
 {
-    return UNIT_SUITE("tail", 10, the_tail_finds_the_entries_it_holds,
-                      the_tail_drops_truncated_and_old_entries);
+    return UNIT_SUITE("tail", 10, the_tail_finds_the_entries_it_holds, the_tail_drops_truncated_and_old_entries);
 }

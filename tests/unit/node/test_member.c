@@ -39,7 +39,7 @@ static node_id first_up(struct world *world)
         if (world_node(world, id) == NULL)
             continue;
         node_get_cluster(world_node(world, id), &cluster);
-        if (cluster.shut_out == OK)
+        if (cluster.rejection == OK)
             return id;
     }
 }
@@ -82,8 +82,7 @@ static void wait_through(struct world *world)
     world_run(world, 3000);
 }
 
-static enum err change(struct world *world, node_id at, struct node_member_change what,
-                       const char *text)
+static enum err change(struct world *world, node_id at, struct node_member_change what, const char *text)
 {
     struct test_call call;
     ck_assert_int_eq(test_call_member(world, at, &call, &what, 5000), OK);
@@ -126,8 +125,7 @@ static uint64_t send_to(struct world *world, node_id id, slot_id slot, const cha
             break;
     }
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, id, &call, slot, test_append(name, text, NULL), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, id, &call, slot, test_append(name, text, NULL), 5000), OK);
     test_wait(world, &call, 6000);
     ck_assert_msg(call.call.err == OK, "%s: %s", err_slug(call.call.err), call.call.why.text);
     uint64_t seq = call.call.result->appends[0].seq;
@@ -137,10 +135,9 @@ static uint64_t send_to(struct world *world, node_id id, slot_id slot, const cha
 
 static void fill(struct world *world, node_id id, int count)
 {
-    for (int i = 0; i < count; i++) {
+    for (int i = 0; i < count; i++)
         for (slot_id slot = 0; slot < SLOTS; slot++)
             (void)send_to(world, id, slot, "text");
-    }
 }
 
 /* Returns the voters of the slot from its leader's configuration. Checks that their states equal
@@ -155,14 +152,12 @@ static uint32_t expect_slot(struct world *world, slot_id slot, node_id absent)
     ck_assert_uint_eq(status.config.learners_count, 0);
     struct msg_slot_state first;
     struct why why = {0};
-    ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, leader)), slot, &first, &why),
-                     OK);
+    ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, leader)), slot, &first, &why), OK);
     for (uint8_t i = 0; i < status.config.voters_count; i++) {
         node_id id = status.config.voters[i];
         ck_assert_uint_ne(id, absent);
         struct msg_slot_state state;
-        ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, id)), slot, &state, &why),
-                         OK);
+        ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, id)), slot, &state, &why), OK);
         ck_assert_uint_eq(state.applied_index, first.applied_index);
         ck_assert(hash128_is_equal(state.digest, first.digest));
     }
@@ -285,7 +280,7 @@ START_TEST(a_removed_node_cannot_return)
     ck_assert_uint_eq(after.config.voters_count, 2);
     struct node_cluster cluster;
     node_get_cluster(world_node(world, 3), &cluster);
-    ck_assert_int_eq(cluster.shut_out, ERR_REMOVED);
+    ck_assert_int_eq(cluster.rejection, ERR_REMOVED);
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, 3, &call, 0, NODE_LOCAL, 0, 1000), ERR_REMOVED);
     world_crash(world, 3, MEMDISK_KEEP_ALL);
@@ -307,8 +302,7 @@ START_TEST(impossible_changes_are_refused)
     ck_assert_int_eq(change(world, 1, bad, "host:port"), ERR_BAD_PARAMETER);
     ck_assert_int_eq(change(world, 1, adding(2, 0), "a member already"), ERR_CONFLICT);
     ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_REMOVE, 9), "no node 9"), ERR_NOT_FOUND);
-    ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_PROMOTE, 2), "not a learner"),
-                     ERR_CONFLICT);
+    ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_PROMOTE, 2), "not a learner"), ERR_CONFLICT);
     ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_UNDRAIN, 2), "not draining"), ERR_CONFLICT);
     struct node_member_change dry = adding(4, 0);
     dry.dry_run = true;
@@ -388,8 +382,7 @@ static uint64_t delete_in(struct world *world, node_id id, uint64_t start, uint6
 {
     struct test_call call;
     slot_id slot = channel_slot(test_channel("c"), SLOTS);
-    ck_assert_int_eq(test_call_command(world, id, &call, slot, test_delete("c", start, end), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, id, &call, slot, test_delete("c", start, end), 5000), OK);
     test_wait(world, &call, 6000);
     ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
     uint64_t index = call.call.result->log_index;
@@ -418,8 +411,7 @@ START_TEST(a_member_that_is_down_keeps_delete_records_until_it_is_removed)
     world_crash(world, 4, MEMDISK_KEEP_ALL);
     for (int i = 0; i < 20; i++) {
         struct test_call call;
-        ck_assert_int_eq(
-            test_call_command(world, 1, &call, slot, test_append("c", "text", NULL), 5000), OK);
+        ck_assert_int_eq(test_call_command(world, 1, &call, slot, test_append("c", "text", NULL), 5000), OK);
         test_wait(world, &call, 6000);
         ck_assert_int_eq(call.call.err, OK);
         test_call_done(&call);
@@ -467,8 +459,7 @@ static bool has_same_places(const struct members *a, const struct members *b)
     bool ret = a->places_count == b->places_count;
     for (uint32_t i = 0; ret && i < a->places_count; i++)
         ret = a->places[i].count == b->places[i].count &&
-              memcmp(a->places[i].ids, b->places[i].ids,
-                     a->places[i].count * sizeof(a->places[i].ids[0])) == 0;
+              memcmp(a->places[i].ids, b->places[i].ids, a->places[i].count * sizeof(a->places[i].ids[0])) == 0;
     return ret;
 }
 
@@ -494,8 +485,7 @@ START_TEST(a_change_survives_leaders_and_can_be_cancelled)
     ck_assert_uint_eq(order_of(world).revision, operation.revision);
     test_start(world, leader);
     world_run(world, 5000);
-    ck_assert_int_eq(change(world, 2, cancelling(operation.revision + 1), "there is no job"),
-                     ERR_NOT_FOUND);
+    ck_assert_int_eq(change(world, 2, cancelling(operation.revision + 1), "there is no job"), ERR_NOT_FOUND);
     struct node_member_change dry = cancelling(operation.revision);
     dry.dry_run = true;
     (void)change(world, 2, dry, NULL);
@@ -585,8 +575,7 @@ START_TEST(an_upgrade_is_finalized_when_all_nodes_are_new)
     world->machines[3].level = 2;
     test_start(world, 3);
     world_run(world, 8000);
-    ck_assert_uint_eq(level_of(world, 1),
-                      1); /* an older build can return until the upgrade is finalized */
+    ck_assert_uint_eq(level_of(world, 1), 1); /* an older build can return until the upgrade is finalized */
     start_at(world, 3, 1);
     start_at(world, 3, 2);
     world_crash(world, 3, MEMDISK_KEEP_ALL);
@@ -601,8 +590,7 @@ START_TEST(an_upgrade_is_finalized_when_all_nodes_are_new)
     struct node_cluster cluster;
     node_get_cluster(world_node(world, 3), &cluster);
     ck_assert_uint_eq(cluster.feature_level, 1);
-    ck_assert_msg(strstr(cluster.peers[0].refusal, "feature level 1") != NULL, "%s",
-                  cluster.peers[0].refusal);
+    ck_assert_msg(strstr(cluster.peers[0].refusal, "feature level 1") != NULL, "%s", cluster.peers[0].refusal);
     start_at(world, 3, 2);
     ck_assert_uint_eq(level_of(world, 3), 2);
     /* A node that knows of the upgrade refuses to start with an older build. */
@@ -628,8 +616,7 @@ START_TEST(a_node_without_a_replica_passes_a_compaction_on)
         struct test_call call;
         ck_assert(node_get_slot(world_node(world, 4), slot, &view));
         strange += !view.holds;
-        ck_assert_int_eq(test_call_admin(world, 4, &call, slot, NODE_CALL_COMPACT, 0, false, 5000),
-                         OK);
+        ck_assert_int_eq(test_call_admin(world, 4, &call, slot, NODE_CALL_COMPACT, 0, false, 5000), OK);
         test_wait(world, &call, 6000);
         ck_assert_int_eq(call.call.err, OK);
         ck_assert_uint_eq(call.call.admin->items_count, 3);
@@ -656,10 +643,9 @@ START_TEST(a_change_that_cannot_finish_can_be_cancelled)
     struct members table = table_of(world, 1);
     node_id gone = 0; /* shares a slot with node 4 */
     for (slot_id slot = 0; slot < SLOTS && gone == 0; slot++) {
-        for (node_id id = 2; id <= 3; id++) {
+        for (node_id id = 2; id <= 3; id++)
             if (members_has(&table.places[slot], 4) && members_has(&table.places[slot], id))
                 gone = id;
-        }
     }
     ck_assert_uint_ne(gone, 0);
     members_done(&table);
@@ -678,10 +664,9 @@ END_TEST
 
 static const struct node_operation *earlier_of(struct node_placement *placement, uint64_t revision)
 {
-    for (uint32_t i = 0; i < placement->earlier_count; i++) {
+    for (uint32_t i = 0; i < placement->earlier_count; i++)
         if (placement->earlier[i].revision == revision)
             return &placement->earlier[i];
-    }
     return NULL;
 }
 
@@ -739,8 +724,7 @@ START_TEST(adding_a_learner_finishes_when_it_has_all_slots)
     for (slot_id slot = 0; slot < SLOTS; slot++) {
         struct msg_slot_state there, here;
         struct why why = {0};
-        ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, 4)), slot, &there, &why),
-                         OK);
+        ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, 4)), slot, &there, &why), OK);
         ck_assert_int_eq(msg_get_slot_state(node_msg(world_node(world, 1)), slot, &here, &why), OK);
         ck_assert_uint_ge(there.applied_index + 64, here.applied_index);
         ck_assert_uint_gt(there.applied_index, 40);
@@ -756,9 +740,7 @@ static void send_many(struct world *world)
     for (int ms = 0; ms < 1000; ms += PAUSE_MS) {
         struct test_call calls[TOGETHER];
         for (int i = 0; i < TOGETHER; i++)
-            ck_assert_int_eq(
-                test_call_command(world, 1, &calls[i], 0, test_append("busy", "text", NULL), 5000),
-                OK);
+            ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, test_append("busy", "text", NULL), 5000), OK);
         for (int i = 0; i < TOGETHER; i++) {
             test_wait(world, &calls[i], 6000);
             ck_assert_int_eq(calls[i].call.err, OK);
@@ -817,6 +799,53 @@ START_TEST(a_new_node_that_is_down_does_not_delay_another)
 }
 END_TEST
 
+START_TEST(the_stored_table_tells_whether_a_node_has_peers)
+{
+    struct world *world = member_world(2, 2, 62);
+    world_run(world, 5000);
+    ck_assert(node_has_peers(world->machines[1].store, false));
+    world_free(world);
+    world = member_world(2, 1, 63);
+    world_run(world, 5000);
+    ck_assert(!node_has_peers(world->machines[1].store, true));
+    world_free(world);
+}
+END_TEST
+
+/* Nodes 2 and 3 meet first, and their clocks differ. */
+START_TEST(a_new_cluster_has_no_time_until_a_majority_agrees)
+{
+    struct world_options options;
+    static struct node_cluster cluster;
+    world_options_init(&options, 3, 64);
+    options.has_handshakes = true;
+    struct world *world = world_new(&options);
+    world->machines[2].wall_shift_ms = -75 * 86400000ll;
+    test_start(world, 2);
+    test_start(world, 3);
+    world_run(world, 12000);
+    test_start(world, 1);
+    ck_assert_uint_ne(world_elect(world, 0), 0);
+    for (node_id id = 1; id <= 3; id++)
+        ck_assert_int_lt(llabs((int64_t)(node_time_ms(world_node(world, id)) - world_true_ms(world))), 5000);
+    world_free(world);
+    /* Of two nodes, none can be preferred. */
+    options.nodes = 2;
+    world = world_new(&options);
+    world->machines[2].wall_shift_ms = -75 * 86400000ll;
+    test_start(world, 1);
+    test_start(world, 2);
+    world_run(world, 12000);
+    node_get_cluster(world_node(world, 1), &cluster);
+    ck_assert(!cluster.serving && strstr(cluster.notice, "clocks") != NULL);
+    world->machines[2].wall_shift_ms = 0;
+    world_run(world, 3000);
+    node_get_cluster(world_node(world, 1), &cluster);
+    ck_assert(cluster.serving);
+    world_free(world);
+}
+END_TEST
+
 /* Each slot has replicas on three of five nodes. With one of them down, the other two must
  * continue to serve, regardless of the majority of all nodes. */
 START_TEST(safe_to_stop_considers_each_slot)
@@ -824,7 +853,7 @@ START_TEST(safe_to_stop_considers_each_slot)
     struct world *world = member_world(5, 5, 61);
     world_run(world, 5000);
     for (node_id id = 1; id <= 5; id++)
-        ck_assert(node_is_safe_to_stop(world_node(world, id)));
+        ck_assert(test_is_safe_to_stop(world, id));
     struct members table = table_of(world, 1);
     node_id gone = table.places[1].ids[0];
     world_crash(world, gone, MEMDISK_KEEP_ALL);
@@ -833,12 +862,10 @@ START_TEST(safe_to_stop_considers_each_slot)
     for (node_id id = 1; id <= 5; id++) {
         bool shares = false;
         for (slot_id slot = 0; slot < SLOTS; slot++)
-            shares |=
-                members_has(&table.places[slot], gone) && members_has(&table.places[slot], id);
+            shares |= members_has(&table.places[slot], gone) && members_has(&table.places[slot], id);
         if (id == gone)
             continue;
-        ck_assert_msg(node_is_safe_to_stop(world_node(world, id)) == !shares,
-                      "node %u, which %s a slot with node %u", (unsigned)id,
+        ck_assert_msg(test_is_safe_to_stop(world, id) == !shares, "node %u, which %s a slot with node %u", (unsigned)id,
                       shares ? "shares" : "does not share", (unsigned)gone);
         unsafe += shares;
     }
@@ -889,9 +916,7 @@ START_TEST(a_node_is_asked_who_it_is_before_it_is_added)
                      ERR_CONFLICT);
     test_start(world, 4);
     world->machines[4].cluster_id = "other";
-    ck_assert_int_eq(
-        change(world, 2, adding(4, 0), "belongs to cluster 'other', not to 'simulated'"),
-        ERR_CONFLICT);
+    ck_assert_int_eq(change(world, 2, adding(4, 0), "belongs to cluster 'other', not to 'simulated'"), ERR_CONFLICT);
     world->machines[4].cluster_id = "simulated";
     struct node_member_change wrong = adding(5, 0);
     (void)snprintf(wrong.address, sizeof(wrong.address), "node4:1");
@@ -941,6 +966,8 @@ Suite *suite_member(void)
     tcase_add_test(tcase, adding_a_learner_finishes_when_it_has_all_slots);
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
+    tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
+    tcase_add_test(tcase, a_new_cluster_has_no_time_until_a_majority_agrees);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);

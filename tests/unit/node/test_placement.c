@@ -55,10 +55,9 @@ static void expect_sound(const struct members *table, uint32_t want, bool is_eve
 static uint32_t moved(const struct members *from, const struct members *to)
 {
     uint32_t ret = 0;
-    for (uint32_t i = 0; i < to->places_count; i++) {
+    for (uint32_t i = 0; i < to->places_count; i++)
         for (uint8_t k = 0; k < to->places[i].count; k++)
             ret += !members_has(&from->places[i], to->places[i].ids[k]);
-    }
     return ret;
 }
 
@@ -102,8 +101,7 @@ START_TEST(a_leaving_node_holds_nothing_and_a_draining_one_only_what_is_needed)
     expect_sound(&table, 3, true);
     ck_assert_uint_eq(load_of(&table, 2), 0);
     ck_assert_uint_eq(moved(&before, &table), 48);
-    members_find(&table, 3)->state =
-        MEMBERS_DRAINING; /* all nodes are needed: the drained one keeps its slots */
+    members_find(&table, 3)->state = MEMBERS_DRAINING; /* all nodes are needed: the drained one keeps its slots */
     ck_assert(placement_plan(&table, 64));
     expect_sound(&table, 3, false);
     ck_assert_uint_eq(load_of(&table, 3), 64);
@@ -123,11 +121,9 @@ static uint32_t conflicts(const struct members *table)
     uint32_t ret = 0;
     for (uint32_t i = 0; i < table->places_count; i++) {
         const struct members_place *place = &table->places[i];
-        for (uint8_t a = 0; a < place->count; a++) {
+        for (uint8_t a = 0; a < place->count; a++)
             for (uint8_t b = 0; b < a; b++)
-                ret += strcmp(members_find(table, place->ids[a])->zone,
-                              members_find(table, place->ids[b])->zone) == 0;
-        }
+                ret += strcmp(members_find(table, place->ids[a])->zone, members_find(table, place->ids[b])->zone) == 0;
     }
     return ret;
 }

@@ -6,6 +6,7 @@
 
 #include "helpers.h"
 #include "msg/remote.h"
+#include "node/calls/admin_codec.h"
 #include "wire/call.h"
 #include "wire/frame.h"
 
@@ -20,8 +21,7 @@ static bool drop_installs(const struct parcel *parcel, void *arg)
 static void delete_range(struct world *world, node_id id, uint64_t start, uint64_t end)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_delete("c", start, end), 5000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_delete("c", start, end), 5000), OK);
     test_wait(world, &call, 2000);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
@@ -29,9 +29,8 @@ static void delete_range(struct world *world, node_id id, uint64_t start, uint64
 
 static void send_many(struct world *world, node_id id, int count)
 {
-    for (int i = 0; i < count; i++) {
+    for (int i = 0; i < count; i++)
         (void)test_send(world, id, "a payload");
-    }
 }
 
 /* Creates three nodes. *ret_away receives a copy whose chunks are all lost. Channel c has
@@ -45,9 +44,8 @@ static struct world *installing_world(node_id *ret_leader, node_id *ret_away)
     options.node.log_keep_hours = 0;
     options.node.log_min_keep = 8;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
-    }
     node_id leader = *ret_leader = world_elect(world, 0);
     node_id away = *ret_away = leader % 3 + 1;
     send_many(world, leader, 60);
@@ -68,8 +66,7 @@ static struct world *installing_world(node_id *ret_leader, node_id *ret_away)
 
 static struct msg_query page_query(void)
 {
-    return (struct msg_query){.kind = MSG_QUERY_PAGE,
-                              .page = {.channel = test_channel("c"), .limit = 1000}};
+    return (struct msg_query){.kind = MSG_QUERY_PAGE, .page = {.channel = test_channel("c"), .limit = 1000}};
 }
 
 static struct node_metrics metrics_of(struct world *world, node_id id)
@@ -80,19 +77,18 @@ static struct node_metrics metrics_of(struct world *world, node_id id)
 }
 
 /* Encodes an answer, to compare it with others. */
-static void answer_bytes(struct world *world, node_id id, const struct test_call *call,
-                         struct buf *ret)
+static void answer_bytes(struct world *world, node_id id, const struct test_call *call, struct buf *ret)
 {
     struct arena arena;
     struct msg_answer answer;
     arena_init(&arena);
     (void)!node_answer(world_node(world, id), &call->call, 0, &arena, &answer, NULL);
-    msg_encode_answer(ret, call->call.queries[0].kind, &answer);
+    msg_encode_answer(ret, call->call.read.queries[0].kind, &answer);
     arena_done(&arena);
 }
 
-static void expect_same(struct world *world, node_id leader, node_id away,
-                        const struct msg_query *query, enum node_consistency consistency)
+static void expect_same(struct world *world, node_id leader, node_id away, const struct msg_query *query,
+                        enum node_consistency consistency)
 {
     node_id ids[] = {leader, away};
     struct buf answers[2] = {BUF_INIT, BUF_INIT};
@@ -100,16 +96,15 @@ static void expect_same(struct world *world, node_id leader, node_id away,
         struct test_call call;
         ck_assert_int_eq(test_call_query(world, ids[i], &call, 0, consistency, query, 1000), OK);
         test_wait(world, &call, 1100);
-        ck_assert_msg(call.call.err == OK, "kind %d at %d: %s: %s", query->kind, (int)ids[i],
-                      err_slug(call.call.err), call.call.why.text);
+        ck_assert_msg(call.call.err == OK, "kind %d at %d: %s: %s", query->kind, (int)ids[i], err_slug(call.call.err),
+                      call.call.why.text);
         ck_assert_uint_eq(call.call.served_by, leader);
         ck_assert_uint_eq(call.call.leader, leader);
         ck_assert_int_eq(call.call.answer != NULL, ids[i] == away);
         answer_bytes(world, ids[i], &call, &answers[i]);
         test_call_done(&call);
     }
-    ck_assert_msg(bytes_is_equal(buf_bytes(&answers[0]), buf_bytes(&answers[1])), "kind %d",
-                  query->kind);
+    ck_assert_msg(bytes_is_equal(buf_bytes(&answers[0]), buf_bytes(&answers[1])), "kind %d", query->kind);
     ck_assert_uint_gt(answers[0].len, 0);
     buf_done(&answers[0]);
     buf_done(&answers[1]);
@@ -138,8 +133,7 @@ START_TEST(every_kind_of_query_is_answered_by_the_leader)
         {.kind = MSG_QUERY_DELETES, .deletes = {.limit = 10}},
         {.kind = MSG_QUERY_DELETES, .deletes = {.channel = &c, .limit = 1}},
         {.kind = MSG_QUERY_DELETE, .number = 1}, /* no delete */
-        {.kind = MSG_QUERY_PREVIEW,
-         .preview = {.channel = c, .ranges = ranges, .ranges_count = 2, .clamp = true}},
+        {.kind = MSG_QUERY_PREVIEW, .preview = {.channel = c, .ranges = ranges, .ranges_count = 2, .clamp = true}},
         {.kind = MSG_QUERY_PREVIEW, .preview = {.channel = c, .form = MSG_DELETE_KEEP, .keep = 3}},
         {.kind = MSG_QUERY_PREVIEW, /* beyond the end */
          .preview = {.channel = c, .form = MSG_DELETE_THROUGH, .through_seq = 900}},
@@ -165,11 +159,9 @@ START_TEST(a_forwarded_read_shows_the_newest_state)
         struct arena arena;
         struct msg_answer answer;
         arena_init(&arena);
-        ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, &query, 1000),
-                         OK);
+        ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, &query, 1000), OK);
         test_wait(world, &call, 1100);
-        ck_assert_int_eq(node_answer(world_node(world, away), &call.call, 0, &arena, &answer, NULL),
-                         OK);
+        ck_assert_int_eq(node_answer(world_node(world, away), &call.call, 0, &arena, &answer, NULL), OK);
         ck_assert_uint_eq(answer.page.last_seq, seq);
         ck_assert_uint_eq(answer.page.messages[answer.page.messages_count - 1].seq, seq);
         ck_assert_uint_eq(answer.page.applied_index, call.call.applied_index);
@@ -266,20 +258,16 @@ START_TEST(answers_that_are_too_large_end_early)
     memset(payload, 'p', 1000000);
     payload[1000000] = '\0';
     uint64_t seqs[10];
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 10; i++)
         seqs[i] = test_send(world, leader, payload);
-    }
     free(payload);
-    struct msg_query pages[] = {page_query(),
-                                {.kind = MSG_QUERY_SEQS,
-                                 .channel = test_channel("c"),
-                                 .number = seqs[1],
-                                 .seqs = seqs,
-                                 .seqs_count = 10}};
+    struct msg_query pages[] = {
+        page_query(),
+        {.kind = MSG_QUERY_SEQS, .channel = test_channel("c"), .number = seqs[1], .seqs = seqs, .seqs_count = 10}};
     pages[0].page.from_seq = seqs[0];
     struct test_call call;
     ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, pages, 3000), OK);
-    call.call.queries_count = 2;
+    call.call.read.queries_count = 2;
     test_wait(world, &call, 3100);
     ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
     struct arena arena;
@@ -297,12 +285,10 @@ START_TEST(answers_that_are_too_large_end_early)
     arena_done(&arena);
     test_call_done(&call);
     struct msg_query many[10];
-    for (int i = 0; i < 10; i++) {
-        many[i] = (struct msg_query){
-            .kind = MSG_QUERY_MESSAGE, .channel = test_channel("c"), .number = seqs[i]};
-    }
+    for (int i = 0; i < 10; i++)
+        many[i] = (struct msg_query){.kind = MSG_QUERY_MESSAGE, .channel = test_channel("c"), .number = seqs[i]};
     ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, many, 3000), OK);
-    call.call.queries_count = 10;
+    call.call.read.queries_count = 10;
     test_wait(world, &call, 3100);
     ck_assert_int_eq(call.call.err, ERR_TOO_LARGE);
     ck_assert_ptr_nonnull(strstr(call.call.why.text, "read less"));
@@ -388,9 +374,8 @@ START_TEST(a_node_without_a_replica_refuses_instead_of_showing_nothing)
     options.node.slot_count = 4;
     options.node.replica_count = 3;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 4; id++) {
+    for (node_id id = 1; id <= 4; id++)
         test_start(world, id);
-    }
     slot_id slot = channel_slot(test_channel("c"), 4);
     node_id leader = world_elect(world, slot);
     ck_assert_uint_ne(leader, 0);
@@ -412,8 +397,7 @@ START_TEST(a_node_without_a_replica_refuses_instead_of_showing_nothing)
             ck_assert_ptr_nonnull(strstr(why.text, "no replica"));
             ck_assert(bytes_is_equal(answer.text, bytes_of_string(why.text)));
             struct test_call call;
-            ck_assert_int_eq(test_call_query(world, id, &call, slot, NODE_LEADER, &query, 1000),
-                             OK);
+            ck_assert_int_eq(test_call_query(world, id, &call, slot, NODE_LEADER, &query, 1000), OK);
             test_wait(world, &call, 1100);
             ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
             ck_assert_uint_ne(call.call.served_by, id);
@@ -426,13 +410,37 @@ START_TEST(a_node_without_a_replica_refuses_instead_of_showing_nothing)
 }
 END_TEST
 
+START_TEST(a_forwarded_call_keeps_the_arguments_of_its_kind)
+{
+    static const struct node_call calls[] = {
+        {.kind = NODE_CALL_TRANSFER, .transfer.to = 2},
+        {.kind = NODE_CALL_COMPACT, .compact = {.through_index = 3, .keep = 4}},
+        {.kind = NODE_CALL_FULL_SYNC, .full_sync.node = 5},
+        {.kind = NODE_CALL_COLLECT, .collect.force_floor = true},
+        {.kind = NODE_CALL_REPLICAS, .replicas = {6, true}},
+        {.kind = NODE_CALL_CHECK, .check = {.index = 7, .term = 8}, .priv.is_part = true},
+        {.kind = NODE_CALL_GONE, .gone.node = 9},
+        {.kind = NODE_CALL_COMMAND},
+        {.kind = NODE_CALL_READ}};
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        struct buf buf = BUF_INIT;
+        struct node_call decoded;
+        memset(&decoded, 0, sizeof(decoded));
+        admin_encode_request(&buf, &calls[i]);
+        bool is_admin = calls[i].kind != NODE_CALL_COMMAND && calls[i].kind != NODE_CALL_READ;
+        ck_assert_int_eq(admin_decode_request(buf_bytes(&buf), &decoded), is_admin);
+        ck_assert_mem_eq(&decoded, &calls[i], sizeof(decoded));
+        buf_done(&buf);
+    }
+}
+END_TEST
+
 Suite *suite_query(void)
 {
     return UNIT_SUITE(
-        "query", 30, every_kind_of_query_is_answered_by_the_leader,
-        a_forwarded_read_shows_the_newest_state, local_reads_are_refused_during_an_install,
-        another_member_answers_when_the_leader_is_unreachable,
+        "query", 30, every_kind_of_query_is_answered_by_the_leader, a_forwarded_read_shows_the_newest_state,
+        local_reads_are_refused_during_an_install, another_member_answers_when_the_leader_is_unreachable,
         a_read_that_no_member_can_answer_is_refused, answers_that_are_too_large_end_early,
         invalid_requests_of_a_peer_are_refused, a_read_follows_a_change_of_leader,
-        a_node_without_a_replica_refuses_instead_of_showing_nothing);
+        a_node_without_a_replica_refuses_instead_of_showing_nothing, a_forwarded_call_keeps_the_arguments_of_its_kind);
 }

@@ -13,6 +13,7 @@
 
 #include "helpers.h"
 #include "node/real/real.h"
+#include "store/backup.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/thread.h"
@@ -49,13 +50,11 @@ static enum err call_sync(struct caller *caller, struct node_call *call)
     call->arg = caller;
     caller->is_done = false;
     enum err err = node_call_start(caller->node, call, NULL);
-    if (err != OK) {
+    if (err != OK)
         return err;
-    }
     mutex_lock(&caller->lock);
-    while (!caller->is_done) {
+    while (!caller->is_done)
         cond_wait(&caller->done, &caller->lock);
-    }
     mutex_unlock(&caller->lock);
     return call->err;
 }
@@ -88,9 +87,8 @@ static void caller_run(void *arg)
     for (int i = 0; i < CALLS; i++) {
         struct node_call call = {
             .kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "payload", NULL)};
-        if (call_sync(caller, &call) == OK) {
+        if (call_sync(caller, &call) == OK)
             caller->answered++;
-        }
         msg_result_free(call.result);
         if (i % 10 == 0) {
             struct node_call read = {.kind = NODE_CALL_READ, .slot = slot};
@@ -125,9 +123,8 @@ static void wait_serving(struct node *node)
     for (int i = 0; i < 6000; i++) {
         struct node_cluster cluster;
         node_get_cluster(node, &cluster);
-        if (cluster.serving) {
+        if (cluster.serving)
             return;
-        }
         nap(10);
     }
     ck_abort_msg("the node does not become ready");
@@ -141,7 +138,7 @@ static struct node_options options_of(const char *dir)
     options.data_dir = dir;
     options.cluster_id = "unit";
     options.slot_count = 16;
-    options.disk_soft_free_bytes = options.disk_hard_free_bytes = 0;
+    options.disk_soft_free_bytes = options.disk_hard_free_bytes = options.disk_ballast_bytes = 0;
     return options;
 }
 
@@ -191,9 +188,8 @@ START_TEST(four_threads_write_and_all_is_there_after_a_restart)
         ck_assert_uint_eq(count_of(node, name), CALLS);
     }
     node_stop(node, 5000);
-    for (int i = 0; i < THREADS; i++) {
+    for (int i = 0; i < THREADS; i++)
         caller_done(&callers[i]);
-    }
     free(dir);
 }
 END_TEST
@@ -204,13 +200,11 @@ static void flood_run(void *arg)
     char name[16];
     uint32_t slot = caller_slot(caller, name);
     for (;;) {
-        struct node_call call = {
-            .kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "x", NULL)};
+        struct node_call call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "x", NULL)};
         enum err err = call_sync(caller, &call);
         msg_result_free(call.result);
-        if (err == ERR_DRAINING) {
+        if (err == ERR_DRAINING)
             return;
-        }
         assert(err == OK || err == ERR_OUTCOME_UNKNOWN);
         caller->answered += err == OK;
     }
@@ -266,9 +260,8 @@ static void trio_start(struct trio *trio, int i)
 
 static bool is_port_free(int port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET,
-                                  .sin_port = htons((uint16_t)port),
-                                  .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ck_assert_int_ge(fd, 0);
     bool is_free = bind(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
@@ -279,11 +272,9 @@ static bool is_port_free(int port)
 /* Ports below those that the kernel assigns. Parallel runs begin at different ones. */
 static int next_free_port(int port)
 {
-    for (int tries = 0; tries < 1000; tries++) {
-        if (is_port_free(++port)) {
+    for (int tries = 0; tries < 1000; tries++)
+        if (is_port_free(++port))
             return port;
-        }
-    }
     ck_abort_msg("no port is free after %d", port);
 }
 
@@ -297,12 +288,10 @@ static void trio_init(struct trio *trio, int base, bool has_short_log)
         (void)snprintf(trio->members[i].address, NODE_ADDRESS_MAX_BYTES, "127.0.0.1:%d", port);
         trio->dirs[i] = unit_temp_dir();
     }
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 3; i++)
         trio_start(trio, i);
-    }
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 3; i++)
         wait_serving(trio->nodes[i]);
-    }
 }
 
 static void trio_done(struct trio *trio)
@@ -324,16 +313,14 @@ static uint32_t trio_append(struct trio *trio, int i, int number)
     static unsigned count;
     (void)snprintf(no, sizeof(no), "no-%u", count++);
     for (int attempt = 0; attempt < 200; attempt++) {
-        struct node_call call = {
-            .kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "x", no)};
+        struct node_call call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "x", no)};
         enum err err = call_sync(&caller, &call);
         msg_result_free(call.result);
         if (err == OK) {
             caller_done(&caller);
             return doubts;
         }
-        ck_assert_msg(err_kind(err) == ERR_KIND_REFUSED || err == ERR_OUTCOME_UNKNOWN, "%s",
-                      err_slug(err));
+        ck_assert_msg(err_kind(err) == ERR_KIND_REFUSED || err == ERR_OUTCOME_UNKNOWN, "%s", err_slug(err));
         doubts += err == ERR_OUTCOME_UNKNOWN;
         nap(50);
     }
@@ -364,9 +351,8 @@ START_TEST(three_nodes_replicate_over_loopback)
 {
     struct trio trio;
     trio_init(&trio, 20000, false);
-    for (int i = 0; i < 60; i++) { /* every node accepts writes, leader or not */
+    for (int i = 0; i < 60; i++) /* every node accepts writes, leader or not */
         (void)trio_append(&trio, i % 3, 5);
-    }
     trio_expect(&trio, 5, 60);
     struct node_cluster cluster;
     node_get_cluster(trio.nodes[0], &cluster);
@@ -380,9 +366,8 @@ START_TEST(three_nodes_replicate_over_loopback)
 
     /* One node stops properly. The others continue. */
     node_stop(trio.nodes[1], 5000);
-    for (int i = 0; i < 40; i++) {
+    for (int i = 0; i < 40; i++)
         (void)trio_append(&trio, i % 2 * 2, 5);
-    }
     trio_start(&trio, 1);
     trio_expect(&trio, 5, 100); /* it returns and catches up */
     trio_done(&trio);
@@ -396,13 +381,11 @@ START_TEST(an_empty_folder_under_an_old_id_is_refused)
     struct trio trio;
     trio_init(&trio, 20200, false);
     (void)trio_append(&trio, 0, 5);
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 3; i++)
         node_stop(trio.nodes[i], 5000);
-    }
     ck_assert_int_eq(file_remove_tree(trio.dirs[2], NULL), OK);
-    for (int i = 2; i >= 0; i--) { /* the empty node starts first */
+    for (int i = 2; i >= 0; i--) /* the empty node starts first */
         trio_start(&trio, i);
-    }
     wait_serving(trio.nodes[0]);
     wait_serving(trio.nodes[1]);
     (void)trio_append(&trio, 0, 5);
@@ -422,9 +405,8 @@ static uint64_t trio_catchups(struct trio *trio, enum node_catchup_mode mode)
     for (int i = 0; i < 3; i++) {
         struct node_metrics metrics;
         node_get_metrics(trio->nodes[i], &metrics);
-        for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++) {
+        for (int reason = 0; reason < NODE_CATCHUP_REASONS; reason++)
             ret += metrics.catchups[mode][reason];
-        }
     }
     return ret;
 }
@@ -437,8 +419,7 @@ static void trio_delete(struct trio *trio, int i, int number, uint64_t start, ui
     uint32_t slot = caller_slot(&caller, name);
     enum err err = ERR_NO_LEADER;
     for (int attempt = 0; attempt < 200 && err != OK; attempt++) {
-        struct node_call call = {
-            .kind = NODE_CALL_COMMAND, .slot = slot, .command = test_delete(name, start, end)};
+        struct node_call call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = test_delete(name, start, end)};
         err = call_sync(&caller, &call);
         msg_result_free(call.result);
         nap(err == OK ? 0 : 50);
@@ -448,14 +429,13 @@ static void trio_delete(struct trio *trio, int i, int number, uint64_t start, ui
 }
 
 /* Admin requests are sent to every member, and to the leader, over real links. */
-static struct node_admin *trio_order(struct trio *trio, int i, enum node_call_kind kind, int number,
-                                     node_id to, bool force)
+static struct node_admin *trio_order(struct trio *trio, int i, enum node_call_kind kind, int number, node_id to,
+                                     bool force)
 {
     struct caller caller;
     caller_init(&caller, trio->nodes[i], number);
     char name[16];
-    struct node_call call = {
-        .kind = kind, .slot = caller_slot(&caller, name), .to = to, .force_floor = force};
+    struct node_call call = test_admin(kind, caller_slot(&caller, name), to, force);
     enum err err = call_sync(&caller, &call);
     ck_assert_msg(err == OK || err == ERR_CONFLICT, "%s: %s", err_slug(err), call.why.text);
     caller_done(&caller);
@@ -472,9 +452,8 @@ static void trio_expect_equal(struct trio *trio, uint32_t slot)
             is_equal &= views[i].digest_index == views[0].digest_index && !views[i].installing &&
                         hash128_is_equal(views[i].digest, views[0].digest);
         }
-        if (is_equal) {
+        if (is_equal)
             return;
-        }
         nap(50);
     }
     ck_abort_msg("replicas are not equal");
@@ -489,40 +468,35 @@ START_TEST(a_node_catches_up_by_delta_and_by_full_install)
     char name[16];
     uint32_t slot = caller_slot(&caller, name);
     caller_done(&caller);
-    for (int i = 0; i < 80; i++) {
+    for (int i = 0; i < 80; i++)
         (void)trio_append(&trio, i % 3, 5);
-    }
     node_stop(trio.nodes[1], 5000);
     trio_delete(&trio, 0, 5, 10, 60);
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 30; i++)
         (void)trio_append(&trio, i % 2 * 2, 5);
-    }
     struct node_admin *admin = trio_order(&trio, 0, NODE_CALL_COMPACT, 5, 0, false);
     ck_assert_uint_eq(admin->items_count, 3);
     free(admin);
     trio_start(&trio, 1);
     trio_expect(&trio, 5, 110 - 51);
     trio_expect_equal(&trio, slot);
-    for (int attempt = 0; attempt < 100 && trio_catchups(&trio, NODE_BY_DELTA) == 0; attempt++) {
+    for (int attempt = 0; attempt < 100 && trio_catchups(&trio, NODE_BY_DELTA) == 0; attempt++)
         nap(50);
-    }
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_DELTA), 1);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_FULL), 0);
     /* The same after the delete records were removed, too. */
     node_stop(trio.nodes[1], 5000);
     trio_delete(&trio, 0, 5, 61, 70);
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 30; i++)
         (void)trio_append(&trio, i % 2 * 2, 5);
-    }
     free(trio_order(&trio, 2, NODE_CALL_COLLECT, 5, 0, true));
     nap(11000); /* until log entries that were kept for the first catch-up are removed */
     free(trio_order(&trio, 0, NODE_CALL_COMPACT, 5, 0, false));
     trio_start(&trio, 1);
     trio_expect(&trio, 5, 140 - 61);
     trio_expect_equal(&trio, slot);
-    for (int attempt = 0; attempt < 100 && trio_catchups(&trio, NODE_BY_FULL) == 0; attempt++) {
+    for (int attempt = 0; attempt < 100 && trio_catchups(&trio, NODE_BY_FULL) == 0; attempt++)
         nap(50);
-    }
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_FULL), 1);
     trio_done(&trio);
 }
@@ -536,9 +510,8 @@ static void wait_job(struct node *node, const char *id, struct arena *arena, str
     for (int i = 0; i < 6000; i++) {
         arena_clear(arena);
         ck_assert_int_eq(node_get_job(node, bytes_of_string(id), arena, ret, &why), OK);
-        if (ret->state != NODE_JOB_QUEUED && ret->state != NODE_JOB_RUNNING) {
+        if (ret->state != NODE_JOB_QUEUED && ret->state != NODE_JOB_RUNNING)
             return;
-        }
         nap(10);
     }
     ck_abort_msg("job %s did not end", id);
@@ -548,7 +521,7 @@ static void backup(struct node *node, const char *name, struct arena *arena, str
 {
     char id[NODE_JOB_ID_BYTES];
     struct why why = {0};
-    enum err err = node_start_backup(node, bytes_of_string(name), id, &why);
+    enum err err = node_start_backup(node, bytes_of_string(name), false, id, &why);
     ck_assert_msg(err == OK, "%s: %s", err_slug(err), why.text);
     wait_job(node, id, arena, ret);
 }
@@ -561,6 +534,66 @@ static uint32_t list_backups(struct node *node, struct arena *arena, struct node
     *ret = backups.items;
     return backups.count;
 }
+
+static void wait_removed(const char *dir, const char *id)
+{
+    char path[512];
+    (void)snprintf(path, sizeof(path), "%s/backups/%s", dir, id);
+    for (int i = 0; i < 6000 && file_is_there(path); i++)
+        nap(10);
+    ck_assert_msg(!file_is_there(path), "%s stays", path);
+}
+
+/* Waits until the overdue backup is blocked by this; NULL: until none is overdue. */
+static void wait_overdue(struct node *node, const char *blocked_by)
+{
+    struct node_metrics metrics;
+    const struct node_overdue *overdue = &metrics.overdue[NODE_WORK_BACKUP];
+    for (int i = 0; i < 6000; i++) {
+        node_get_metrics(node, &metrics);
+        if (overdue->ms == 0 ? blocked_by == NULL : blocked_by != NULL && strcmp(overdue->blocked_by, blocked_by) == 0)
+            return;
+        nap(10);
+    }
+    ck_abort_msg("overdue for %llu ms", (unsigned long long)overdue->ms);
+}
+
+START_TEST(an_expired_backup_that_stays_is_overdue)
+{
+    enum { DAY_MS = 86400 * 1000 };
+    char *dir = unit_temp_dir(), here[512], away[512];
+    struct node_options options = options_of(dir);
+    options.backup_expire_ms = 0;
+    struct node *node = start_with(&options);
+    struct arena arena;
+    struct node_backup *list;
+    struct backup_manifest manifest;
+    struct why why = {0};
+    arena_init(&arena);
+    wait_serving(node);
+    (void)snprintf(here, sizeof(here), "%s/backups", dir);
+    (void)snprintf(away, sizeof(away), "%s/away", dir);
+    const struct real *real = node_world_arg(node);
+    ck_assert_int_eq(backup_make(real->store, away, "old", node_time_ms(node) - 2 * DAY_MS, &manifest, &why), OK);
+    backup_manifest_done(&manifest);
+    ck_assert_int_eq(file_rename(away, here, &why), OK);
+    while (list_backups(node, &arena, &list) == 0)
+        nap(10);
+    ck_assert_int_eq(file_rename(here, away, &why), OK);
+    while (list_backups(node, &arena, &list) == 1 && list[0].state != NODE_BACKUP_DAMAGED)
+        nap(10);
+    options.backup_expire_ms = DAY_MS;
+    ck_assert_int_eq(node_tune(node, &options, &why), OK);
+    wait_overdue(node, "missing");
+    ck_assert_int_eq(file_rename(away, here, &why), OK);
+    (void)list_backups(node, &arena, &list); /* makes the node look now, not in ten minutes */
+    wait_removed(dir, "old");
+    wait_overdue(node, NULL);
+    node_stop(node, 5000);
+    arena_done(&arena);
+    free(dir);
+}
+END_TEST
 
 START_TEST(a_backup_runs_beside_writes)
 {
@@ -602,19 +635,17 @@ START_TEST(a_backup_runs_beside_writes)
     ck_assert_uint_eq(metrics.backup_last_s, list[0].created_ms / 1000);
     ck_assert_uint_eq(metrics.backup_last_bytes, list[0].bytes);
     ck_assert_uint_eq(metrics.backups_failed_total, 0);
-    ck_assert_int_eq(node_start_backup(node, bytes_of_string("third"), id, &why), ERR_CONFLICT);
-    ck_assert_int_eq(node_start_backup(node, bytes_of_string("../x"), id, &why), ERR_BAD_PARAMETER);
+    ck_assert_int_eq(node_start_backup(node, bytes_of_string("third"), false, id, &why), ERR_CONFLICT);
+    ck_assert_int_eq(node_start_backup(node, bytes_of_string("../x"), false, id, &why), ERR_BAD_PARAMETER);
     ck_assert_int_eq(node_start_verify(node, bytes_of_string("../x"), id, &why), ERR_NOT_FOUND);
     ck_assert_int_eq(node_remove_backup(node, bytes_of_string("first"), &why), ERR_NOT_FOUND);
     ck_assert_int_eq(node_remove_backup(node, bytes_of_string("third"), &why), OK);
     ck_assert_uint_eq(list_backups(node, &arena, &list), 1);
-    node_stop(node, 5000);
-    /* The backup has expired, so the next check removes it. */
-    options.backup_expire_ms = 1;
-    node = start_with(&options);
-    for (int i = 0; i < 1000 && list_backups(node, &arena, &list) > 0; i++) {
-        nap(10);
-    }
+    /* The running node removes a backup when it expires, without a request. */
+    wait_removed(dir, "third");
+    options.backup_expire_ms = node_time_ms(node) - list[0].created_ms + 2000;
+    ck_assert_int_eq(node_tune(node, &options, &why), OK);
+    wait_removed(dir, "fourth");
     ck_assert_uint_eq(list_backups(node, &arena, &list), 0);
     node_stop(node, 5000);
     arena_done(&arena);
@@ -633,7 +664,7 @@ START_TEST(a_start_with_too_little_free_space_is_refused)
     struct why why = {0};
     struct file_names names;
     if (mount("tmpfs", dir, "tmpfs", 0, "size=80m") != 0) {
-        printf("SKIP a_start_wants_room: no file system can be mounted here: %s\n",
+        printf("SKIP a_start_with_too_little_free_space_is_refused: no file system can be mounted here: %s\n",
                strerror(errno));
         free(dir);
         return;
@@ -652,6 +683,7 @@ START_TEST(a_start_with_too_little_free_space_is_refused)
     (void)snprintf(text, sizeof(text), "%s/ballast", dir);
     ck_assert_int_eq(file_reserve(text, 50ull << 20, &why), OK);
     options.disk_ballast_bytes = 50ull << 20;
+    options.disk_soft_free_bytes = 16ull << 20; /* so that the node does not create the ballast again */
     ck_assert_msg(node_start(&options, &node, &why) == OK, "%s", why.text);
     uint64_t bytes = 0;
     ck_assert_int_eq(file_size(text, &bytes, NULL), ERR_NOT_FOUND);
@@ -685,7 +717,7 @@ START_TEST(options_change_under_load)
         options.submit_max_bytes = (64ull << 20) + i;
         options.replica_lag_threshold = 1000 + (uint32_t)i;
         options.disk_soft_free_bytes = options.disk_hard_free_bytes = i;
-        options.check_bytes_per_s = i == 0 ? 0 : (i << 30);
+        options.check_interval_ms = i << 30;
         options.backup_keep = 5 - i;
         options.log_keep_applied = 100 * i;
         options.balance = i % 2 == 0;
@@ -719,9 +751,8 @@ static void damage(const char *dir, const char *id)
         char file[1100];
         struct buf bytes = BUF_INIT;
         (void)snprintf(file, sizeof(file), "%s/%s", path, names.items[i]);
-        if (strstr(names.items[i], ".sst") == NULL) {
+        if (strstr(names.items[i], ".sst") == NULL)
             continue;
-        }
         ck_assert_int_eq(file_read(file, 1 << 24, &bytes, NULL), OK);
         bytes.data[40] ^= 0x10;
         ck_assert_int_eq(file_write_atomic(file, buf_bytes(&bytes), 0600, NULL), OK);
@@ -756,7 +787,7 @@ START_TEST(a_damaged_backup_is_found)
     ck_assert_str_ne(list[0].detail, "");
     struct node_metrics metrics;
     node_get_metrics(node, &metrics);
-    ck_assert_uint_eq(metrics.backup_last_s, 0); /* there is no intact one */
+    ck_assert_uint_eq(metrics.backup_last_s, NODE_UNKNOWN); /* there is no intact one */
     ck_assert_uint_eq(metrics.backups_failed_total, 1);
     node_stop(node, 5000);
     arena_done(&arena);
@@ -776,12 +807,12 @@ static void note_end(struct node_call *call, void *arg)
     ((struct ended *)arg)->is_done = true;
 }
 
-static void note_news(void *arg, bool has_applied)
+static void note_news(void *arg, const struct node_news *news, uint32_t count)
 {
     struct ended *ended = arg;
-    if (ended->is_done && !has_applied) {
+    (void)news;
+    if (ended->is_done && count == 0)
         atomic_store(&ended->is_reported, true);
-    }
 }
 
 START_TEST(a_call_that_applies_nothing_is_reported)
@@ -792,10 +823,8 @@ START_TEST(a_call_that_applies_nothing_is_reported)
     struct node_call reads[100]; /* the first ones may end together with entries of the start */
     node_on_news(node, note_news, &ended);
     for (size_t i = 0; i < ARRAY_LEN(reads) && !atomic_load(&ended.is_reported); i++) {
-        reads[i] = (struct node_call){.kind = NODE_CALL_READ,
-                                      .deadline_ms = clock_mono_ms() + 10000,
-                                      .on_done = note_end,
-                                      .arg = &ended};
+        reads[i] = (struct node_call){
+            .kind = NODE_CALL_READ, .deadline_ms = clock_mono_ms() + 10000, .on_done = note_end, .arg = &ended};
         ck_assert_int_eq(node_call_start(node, &reads[i], NULL), OK);
         nap(100);
     }
@@ -832,11 +861,10 @@ END_TEST
 
 Suite *suite_real(void)
 {
-    return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart,
-                      a_node_drains_under_load, three_nodes_replicate_over_loopback,
-                      an_empty_folder_under_an_old_id_is_refused,
+    return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart, a_node_drains_under_load,
+                      three_nodes_replicate_over_loopback, an_empty_folder_under_an_old_id_is_refused,
                       a_node_catches_up_by_delta_and_by_full_install, a_backup_runs_beside_writes,
                       options_change_under_load, a_start_with_too_little_free_space_is_refused,
-                      a_damaged_backup_is_found, a_call_that_applies_nothing_is_reported,
-                      the_thread_takes_the_jobs_of_a_slow_disk);
+                      an_expired_backup_that_stays_is_overdue, a_damaged_backup_is_found,
+                      a_call_that_applies_nothing_is_reported, the_thread_takes_the_jobs_of_a_slow_disk);
 }

@@ -19,7 +19,7 @@ START_TEST(a_single_node_leads_at_once)
     ck_assert_uint_eq(cluster.peers_count, 1);
     ck_assert(cluster.peers[0].self);
     ck_assert_uint_eq(cluster.peers[0].leaders, 64);
-    ck_assert(!node_is_safe_to_stop(world_node(world, 1)));
+    ck_assert(!test_is_safe_to_stop(world, 1));
     world_free(world);
 }
 END_TEST
@@ -27,9 +27,8 @@ END_TEST
 START_TEST(a_single_node_appends_reads_and_deletes)
 {
     struct world *world = test_world(1, NULL);
-    for (uint64_t i = 1; i <= 5; i++) {
+    for (uint64_t i = 1; i <= 5; i++)
         ck_assert_uint_eq(test_send(world, 1, "hello"), i);
-    }
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LINEARIZABLE, 0, 1000), OK);
     world_settle(world, NULL);
@@ -50,9 +49,9 @@ START_TEST(a_single_node_appends_reads_and_deletes)
 }
 END_TEST
 
-static void count_call(void *arg, bool has_applied)
+static void count_call(void *arg, const struct node_news *news, uint32_t count)
 {
-    *(int *)arg += has_applied;
+    *(int *)arg += count > 0 && news[0].through > news[0].after;
 }
 
 /* Listeners are called at most once per turn, after the entries are visible in the store. */
@@ -77,8 +76,7 @@ START_TEST(listeners_learn_what_was_applied)
     ck_assert_int_eq(calls, seen);
     world_stop(world, 1);
     test_start(world, 1); /* known since the start */
-    ck_assert_uint_eq(node_applied_index(world_node(world, 1), 0),
-                      test_state(world, 1).applied_index);
+    ck_assert_uint_eq(node_applied_index(world_node(world, 1), 0), test_state(world, 1).applied_index);
     world_free(world);
 }
 END_TEST
@@ -86,9 +84,8 @@ END_TEST
 START_TEST(a_single_node_continues_after_a_stop)
 {
     struct world *world = test_world(1, NULL);
-    for (int i = 0; i < 20; i++) {
+    for (int i = 0; i < 20; i++)
         (void)test_send(world, 1, "before");
-    }
     struct msg_slot_state before = test_state(world, 1);
     world_stop(world, 1);
     test_start(world, 1);
@@ -106,9 +103,8 @@ START_TEST(answered_writes_survive_a_power_cut)
 {
     struct world *world = test_world(1, NULL);
     for (int round = 0; round < 10; round++) {
-        for (int i = 0; i < 5; i++) {
+        for (int i = 0; i < 5; i++)
             (void)test_send(world, 1, "promised");
-        }
         world_crash(world, 1, 0); /* nothing unsynced survives, so all applies are lost */
         test_start(world, 1);
         ck_assert_uint_eq(world_elect(world, 0), 1);
@@ -118,7 +114,7 @@ START_TEST(answered_writes_survive_a_power_cut)
     struct msg_check check;
     ck_assert_int_eq(msg_recompute(node_msg(world_node(world, 1)), 0, &check, NULL), OK);
     ck_assert(hash128_is_equal(check.stored, check.recomputed));
-    ck_assert(check.counts_fit);
+    ck_assert(check.is_consistent);
     world_free(world);
 }
 END_TEST
@@ -131,12 +127,10 @@ START_TEST(a_write_is_answered_before_later_writes_are_synced)
     world->machines[1].is_disk_stalled = true;
     ck_assert_int_eq(test_call_command(world, 1, &first, 0, test_append("c", "1", NULL), 9000), OK);
     world_settle(world, NULL);
-    ck_assert_int_eq(test_call_command(world, 1, &second, 0, test_append("c", "2", NULL), 9000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, 1, &second, 0, test_append("c", "2", NULL), 9000), OK);
     world_settle(world, NULL);
     ck_assert(!first.is_done);
-    ck_assert(machine_disk(&world->machines[1],
-                           false)); /* writes the first entry, which is alone in this job */
+    ck_assert(machine_disk(&world->machines[1], false)); /* writes the first entry, which is alone in this job */
     world_settle(world, NULL);
     ck_assert(!first.is_done);
     ck_assert(machine_disk(&world->machines[1], false)); /* applies the first entry */
@@ -186,9 +180,8 @@ START_TEST(the_log_is_compacted)
     options.node.log_keep_hours = 0;
     options.node.log_min_keep = 10;
     struct world *world = test_world_of(&options, NULL);
-    for (int i = 0; i < 200; i++) {
+    for (int i = 0; i < 200; i++)
         (void)test_send(world, 1, "kept in the state, not in the log");
-    }
     world_run(world, 5000);
     struct node_slot view;
     ck_assert(node_get_slot(world_node(world, 1), 0, &view));
@@ -214,9 +207,8 @@ START_TEST(the_log_is_compacted_above_a_size)
     payload[1000] = 0;
     for (int i = 0; i < 500; i++) {
         (void)test_send(world, 1, payload);
-        if (i % 10 == 0) {
+        if (i % 10 == 0)
             world_run(world, 500);
-        }
     }
     world_run(world, 5000);
     struct node_slot view;
@@ -238,8 +230,7 @@ START_TEST(retries_are_forgotten_after_their_window)
     ck_assert_uint_eq(test_state(world, 1).dedup_generations, 0); /* nothing to expire */
     struct test_call call;
     for (int i = 0; i < 2; i++) { /* the second one is a retry */
-        ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", "no-1"), 1000),
-                         OK);
+        ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", "no-1"), 1000), OK);
         test_wait(world, &call, 100);
         ck_assert_int_eq(call.call.err, OK);
         ck_assert_int_eq(call.call.result->appends[0].duplicate, i == 1);
@@ -306,11 +297,10 @@ END_TEST
 
 Suite *suite_single(void)
 {
-    return UNIT_SUITE(
-        "single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
-        listeners_learn_what_was_applied, a_single_node_continues_after_a_stop,
-        answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
-        applied_rows_become_durable_without_new_writes, the_log_is_compacted,
-        the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
-        a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
+    return UNIT_SUITE("single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
+                      listeners_learn_what_was_applied, a_single_node_continues_after_a_stop,
+                      answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
+                      applied_rows_become_durable_without_new_writes, the_log_is_compacted,
+                      the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
+                      a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
 }

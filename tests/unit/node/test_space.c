@@ -48,11 +48,9 @@ static bool has_alarm(struct world *world, node_id id, const char *word)
 {
     struct node_alarm alarms[NODE_ALARM_KINDS];
     uint32_t count = node_get_alarms(world_node(world, id), alarms);
-    for (uint32_t i = 0; i < count; i++) {
-        if (alarms[i].kind == NODE_ALARM_NOSPACE) {
+    for (uint32_t i = 0; i < count; i++)
+        if (alarms[i].kind == NODE_ALARM_NOSPACE)
             return word != NULL && strstr(alarms[i].detail, word) != NULL;
-        }
-    }
     return word == NULL;
 }
 
@@ -129,11 +127,9 @@ END_TEST
 
 static node_id other_than(node_id a, node_id b)
 {
-    for (node_id id = 1;; id++) {
-        if (id != a && id != b) {
+    for (node_id id = 1;; id++)
+        if (id != a && id != b)
             return id;
-        }
-    }
 }
 
 /* The others continue without it, also with deletes. Later it catches up. */
@@ -191,10 +187,8 @@ START_TEST(a_full_follower_accepts_appends_that_need_it)
     leave(world, full, 0);
     world_run(world, 2000);
     struct test_call append, delete;
-    ck_assert_int_eq(
-        test_call_command(world, leader, &append, 0, test_append("c", "y", NULL), 15000), OK);
-    ck_assert_int_eq(test_call_command(world, leader, &delete, 0, test_delete("c", 1, 1), 15000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, leader, &append, 0, test_append("c", "y", NULL), 15000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &delete, 0, test_delete("c", 1, 1), 15000), OK);
     world_run(world, 1500);
     ck_assert(!delete.is_done);
     test_wait(world, &delete, 8000);
@@ -207,8 +201,7 @@ START_TEST(a_full_follower_accepts_appends_that_need_it)
     leave(world, full, 5 * MIB); /* the space of the ballast is used up too, so it accepts
                                   * nothing */
     world_run(world, 6000);      /* it was needed until then */
-    ck_assert_int_eq(
-        test_call_command(world, leader, &append, 0, test_append("c", "z", NULL), 10000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &append, 0, test_append("c", "z", NULL), 10000), OK);
     test_wait(world, &append, 11000);
     ck_assert_int_ne(append.call.err, OK);
     test_call_done(&append);
@@ -218,8 +211,7 @@ END_TEST
 
 Suite *suite_space(void)
 {
-    return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast,
-                      the_ballast_is_made_again_when_there_is_space, a_small_disk_has_no_ballast,
-                      a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
+    return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
+                      a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
                       a_full_follower_accepts_appends_that_need_it);
 }

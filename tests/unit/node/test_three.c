@@ -8,6 +8,7 @@
 #include "node/driver.h"
 #include "sys/log.h"
 #include "wire/call.h"
+#include "node/engine/engine.h"
 
 Suite *suite_three(void);
 
@@ -30,9 +31,8 @@ START_TEST(three_nodes_replicate)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    for (int i = 1; i <= 50; i++) {
+    for (int i = 1; i <= 50; i++)
         ck_assert_uint_eq(test_send(world, leader, "x"), (uint64_t)i);
-    }
     world_run(world, 1000);
     expect_equal(world);
     struct node_slot view;
@@ -42,7 +42,7 @@ START_TEST(three_nodes_replicate)
         ck_assert_int_eq(view.replicas[i].state, NODE_REPLICATE);
         ck_assert_uint_eq(view.replicas[i].lag, 0);
     }
-    ck_assert(node_is_safe_to_stop(world_node(world, leader)));
+    ck_assert(test_is_safe_to_stop(world, leader));
     world_free(world);
 }
 END_TEST
@@ -61,9 +61,8 @@ START_TEST(shared_entries_leave_memory)
     struct world *world = test_world(3, &leader);
     (void)test_send(world, leader, "x");
     world_run(world, 1000);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         ck_assert_uint_eq(tail_bytes(world, id), 0);
-    }
     node_id follower = other_than(leader);
     world_cut(world, leader, follower, true);
     (void)test_send(world, leader, "y");
@@ -125,17 +124,13 @@ START_TEST(invalid_commands_of_a_peer_are_refused)
     struct blob *command = test_append("c", "never", NULL);
     struct bytes whole = blob_bytes(command);
     command->data[whole.len - 1] ^= 1;
-    const struct bytes bodies[] = {whole, bytes_of(whole.data, whole.len - 1),
-                                   bytes_of(whole.data, 5), bytes_of_string("nonsense"),
-                                   BYTES_NONE};
+    const struct bytes bodies[] = {whole, bytes_of(whole.data, whole.len - 1), bytes_of(whole.data, 5),
+                                   bytes_of_string("nonsense"), BYTES_NONE};
     ck_assert_uint_eq(test_send(world, leader, "x"), 1);
     uint64_t applied = test_state(world, leader).applied_index;
     for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
-        struct call_request request = {.id = 1000 + i,
-                                       .kind = CALL_COMMAND,
-                                       .hops = 1,
-                                       .deadline_ms = 1000,
-                                       .body = bodies[i]};
+        struct call_request request = {
+            .id = 1000 + i, .kind = CALL_COMMAND, .hops = 1, .deadline_ms = 1000, .body = bodies[i]};
         node_receive_request(world_node(world, leader), other_than(leader), &request);
         world_run(world, 50);
         ck_assert_uint_eq(test_state(world, leader).applied_index, applied);
@@ -160,8 +155,7 @@ START_TEST(a_follower_reads_and_forwards_commands)
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
     ck_assert_uint_eq(test_count(world, follower), 1);
-    ck_assert_int_eq(
-        test_call_command(world, follower, &call, 0, test_append("c", "y", NULL), 1000), OK);
+    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_append("c", "y", NULL), 1000), OK);
     world_settle(world, NULL);
     ck_assert(call.is_done);
     ck_assert_int_eq(call.call.err, OK);
@@ -170,16 +164,14 @@ START_TEST(a_follower_reads_and_forwards_commands)
     ck_assert_uint_eq(call.call.served_by, leader);
     ck_assert_uint_ge(call.call.applied_index, call.call.result->log_index);
     test_call_done(&call);
-    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_delete("c", 1, 1), 1000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_delete("c", 1, 1), 1000), OK);
     world_settle(world, NULL);
     ck_assert_int_eq(call.call.err, OK);
     ck_assert_uint_eq(call.call.result->deleted.deleted_count, 1);
     ck_assert_uint_eq(call.call.result->deleted.ranges_count, 1);
     ck_assert_uint_eq(call.call.result->deleted.ranges[0].end, 1);
     test_call_done(&call);
-    ck_assert_int_eq(
-        test_call_command(world, follower, &call, 0, test_append("c", "z", NULL), 1000), OK);
+    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_append("c", "z", NULL), 1000), OK);
     call.call.no_forward = true;
     world_settle(world, NULL);
     ck_assert_int_eq(call.call.err, ERR_NOT_LEADER);
@@ -187,8 +179,7 @@ START_TEST(a_follower_reads_and_forwards_commands)
     test_call_done(&call);
     /* The request is delivered, but the answer is lost, so the outcome is unknown. */
     world_cut(world, leader, follower, true);
-    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_append("c", "z", NULL), 500),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_append("c", "z", NULL), 500), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, ERR_OUTCOME_UNKNOWN);
     test_call_done(&call);
@@ -201,9 +192,8 @@ START_TEST(a_cluster_survives_the_loss_of_its_leader)
 {
     node_id leader;
     struct world *world = test_world(3, &leader);
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 10; i++)
         (void)test_send(world, leader, "x");
-    }
     world_crash(world, leader, 0);
     node_id next = world_elect(world, 0);
     ck_assert_uint_ne(next, 0);
@@ -226,18 +216,16 @@ START_TEST(old_entries_for_a_late_peer_come_from_the_disk)
     world_crash(world, down, 0);
     static char payload[20001];
     memset(payload, 'x', 20000);
-    for (int i = 0; i < 50; i++) {
+    for (int i = 0; i < 50; i++)
         (void)test_send(world, leader, payload);
-    }
     /* A restart empties the cache of recent entries, so the entries that the peer needs come
      * from the store. */
     world_run(world, 2000);
     node_id third = 6 - leader - down;
     world_crash(world, leader, 0);
     world_crash(world, third, 0);
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         test_start(world, id);
-    }
     node_id next = world_elect(world, 0);
     ck_assert_uint_ne(next, 0);
     ck_assert_uint_ne(next, down);
@@ -268,18 +256,15 @@ START_TEST(a_command_that_another_leader_replaced_is_refused)
     world_cut(world, leader, 0, true);
     world_cut(world, 0, leader, true);
     struct test_call lost, doubt;
-    ck_assert_int_eq(
-        test_call_command(world, leader, &lost, 0, test_append("c", "lost", NULL), 60000), OK);
-    ck_assert_int_eq(
-        test_call_command(world, leader, &doubt, 0, test_append("c", "doubt", NULL), 1000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &lost, 0, test_append("c", "lost", NULL), 60000), OK);
+    ck_assert_int_eq(test_call_command(world, leader, &doubt, 0, test_append("c", "doubt", NULL), 1000), OK);
     world_run(world, 1500);
     ck_assert(doubt.is_done);
     ck_assert_int_eq(doubt.call.err, ERR_OUTCOME_UNKNOWN);
     test_call_done(&doubt);
     node_id next = next_leader(world, leader);
-    for (int i = 0; i < 5; i++) {
+    for (int i = 0; i < 5; i++)
         (void)test_send(world, next, "kept");
-    }
     ck_assert(!lost.is_done);
     world_cut(world, 0, 0, false);
     test_wait(world, &lost, 10000);
@@ -295,8 +280,7 @@ END_TEST
 static void delete_from(struct world *world, node_id from, uint64_t start, uint64_t end)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, from, &call, 0, test_delete("c", start, end), 1000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, from, &call, 0, test_delete("c", start, end), 1000), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, OK);
     test_call_done(&call);
@@ -311,11 +295,8 @@ START_TEST(replaced_commands_are_counted_once)
     world_cut(world, leader, 0, true);
     world_cut(world, 0, leader, true);
     struct test_call lost[4];
-    for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(
-            test_call_command(world, leader, &lost[i], 0, test_append("c", "lost", NULL), 60000),
-            OK);
-    }
+    for (int i = 0; i < 4; i++)
+        ck_assert_int_eq(test_call_command(world, leader, &lost[i], 0, test_append("c", "lost", NULL), 60000), OK);
     node_id next = next_leader(world, leader);
     (void)test_send(world, next, "kept");
     (void)test_send(world, next, "kept");
@@ -362,10 +343,10 @@ START_TEST(a_follower_that_is_cut_off_serves_only_local_reads)
     ck_assert_int_eq(test_call_read(world, follower, &call, 0, NODE_LOCAL, 0, 500), OK);
     test_wait(world, &call, 100);
     ck_assert_int_eq(call.call.err, OK);
-    ck_assert_uint_ge(call.call.staleness_ms, 1000);
+    ck_assert_uint_ge(call.call.read.staleness_ms, 1000);
     test_call_done(&call);
     ck_assert_int_eq(test_call_read(world, follower, &call, 0, NODE_LOCAL, 0, 500), OK);
-    call.call.max_staleness_ms = 300;
+    call.call.read.max_staleness_ms = 300;
     test_wait(world, &call, 100);
     ck_assert_int_eq(call.call.err, ERR_TOO_STALE);
     test_call_done(&call);
@@ -384,7 +365,7 @@ static uint64_t staleness(struct world *world, node_id id)
     ck_assert_int_eq(test_call_read(world, id, &call, 0, NODE_LOCAL, 0, 500), OK);
     test_wait(world, &call, 100);
     ck_assert_int_eq(call.call.err, OK);
-    uint64_t ret = call.call.staleness_ms;
+    uint64_t ret = call.call.read.staleness_ms;
     test_call_done(&call);
     return ret;
 }
@@ -406,7 +387,7 @@ START_TEST(a_node_that_heard_no_leader_does_not_know_how_old_its_state_is)
     ck_assert_uint_eq(staleness(world, follower), NODE_UNKNOWN);
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, follower, &call, 0, NODE_LOCAL, 0, 500), OK);
-    call.call.max_staleness_ms = 24 * 3600 * 1000;
+    call.call.read.max_staleness_ms = 24 * 3600 * 1000;
     test_wait(world, &call, 100);
     ck_assert_int_eq(call.call.err, ERR_TOO_STALE);
     test_call_done(&call);
@@ -463,8 +444,7 @@ START_TEST(a_node_with_a_slow_disk_loses_leadership)
     (void)test_send(world, leader, "x");
     world->machines[leader].is_disk_stalled = true;
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("c", "y", NULL), 60000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("c", "y", NULL), 60000), OK);
     world_run(world, 8000);
     node_id next = world_leader(world, 0);
     ck_assert_uint_ne(next, 0);
@@ -553,6 +533,29 @@ START_TEST(a_follower_campaigns_soon_after_its_leader_ended)
 }
 END_TEST
 
+START_TEST(a_peer_gets_a_copy_instead_of_a_damaged_entry)
+{
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    node_id behind = other_than(leader);
+    world_run(world, 3000);
+    world_crash(world, behind, MEMDISK_KEEP_ALL);
+    for (int i = 0; i < 5; i++)
+        (void)test_send(world, leader, "x");
+    struct memdisk *disk = world->machines[leader].disk;
+    for (uint64_t back = 0; back < 600; back += 20)
+        (void)memdisk_flip_log(disk, back, 1);
+    world_run(world, 3000);
+    struct group *group = node_group(world_node(world, leader), 0);
+    tail_evict(&group->tail, group->applied);
+    test_start(world, behind);
+    world_run(world, 10000);
+    ck_assert_int_eq(world->machines[leader].fatal, OK);
+    ck_assert_uint_ge(node_group(world_node(world, behind), 0)->base.index, 5);
+    world_free(world);
+}
+END_TEST
+
 /* A log entry that is not applied yet is damaged. The node does not vote or count towards a
  * majority until it has received a full copy (R19). */
 START_TEST(a_node_with_a_damaged_log_has_no_vote)
@@ -562,11 +565,9 @@ START_TEST(a_node_with_a_damaged_log_has_no_vote)
     node_id lossy = other_than(leader), third = 6 - leader - lossy;
     world_run(world, 3000);
     world->machines[lossy].is_disk_stalled = true;
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 10; i++)
         (void)test_send(world, leader, "x");
-    }
-    for (int i = 0; i < 3;
-         i++) { /* the first entry alone, then the others, without applying them */
+    for (int i = 0; i < 3; i++) { /* the first entry alone, then the others, without applying them */
         ck_assert(machine_disk(&world->machines[lossy], false));
         world_settle(world, NULL);
     }
@@ -614,9 +615,8 @@ START_TEST(the_same_seed_gives_the_same_run)
     for (int run = 0; run < 2; run++) {
         node_id leader;
         struct world *world = test_world(3, &leader);
-        for (int i = 0; i < 20; i++) {
+        for (int i = 0; i < 20; i++)
             (void)test_send(world, leader, "x");
-        }
         world_crash(world, leader, 0);
         node_id next = world_elect(world, 0);
         (void)test_send(world, next, "y");
@@ -628,9 +628,8 @@ START_TEST(the_same_seed_gives_the_same_run)
         figures[run][3] = test_state(world, next).digest.low;
         world_free(world);
     }
-    for (int i = 0; i < 4; i++) {
+    for (int i = 0; i < 4; i++)
         ck_assert_uint_eq(figures[0][i], figures[1][i]);
-    }
 }
 END_TEST
 
@@ -645,24 +644,21 @@ START_TEST(answered_writes_survive_random_faults)
         node_id id = 1 + rng_below(&rng, 3);
         switch (rng_below(&rng, 10)) {
         case 0:
-            if (world_node(world, id) != NULL) {
+            if (world_node(world, id) != NULL)
                 world_crash(world, id, (int64_t)rng_below(&rng, 3));
-            }
             break;
         case 1:
         case 2:
-            if (world_node(world, id) == NULL) {
+            if (world_node(world, id) == NULL)
                 test_start(world, id);
-            }
             break;
         case 3:
             world_cut(world, id, 1 + rng_below(&rng, 3), rng_below(&rng, 2) == 0);
             break;
         case 4:
             world_cut(world, 0, 0, false);
-            for (node_id n = 1; n <= 3; n++) {
+            for (node_id n = 1; n <= 3; n++)
                 world->machines[n].is_disk_stalled = false;
-            }
             break;
         case 5:
             world->machines[id].is_disk_stalled = rng_below(&rng, 2) == 0;
@@ -672,12 +668,10 @@ START_TEST(answered_writes_survive_random_faults)
             break;
         }
         leader = world_leader(world, 0);
-        if (leader == 0) {
+        if (leader == 0)
             continue;
-        }
         struct test_call call;
-        ck_assert_int_eq(
-            test_call_command(world, leader, &call, 0, test_append("c", "x", NULL), 2000), OK);
+        ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("c", "x", NULL), 2000), OK);
         test_wait(world, &call, 2100);
         answered += call.call.err == OK;
         doubted += call.call.err == ERR_OUTCOME_UNKNOWN;
@@ -686,12 +680,10 @@ START_TEST(answered_writes_survive_random_faults)
     world_cut(world, 0, 0, false);
     for (node_id id = 1; id <= 3; id++) {
         world->machines[id].is_disk_stalled = false;
-        if (world->machines[id].fatal != OK) { /* its disk was stalled for too long */
+        if (world->machines[id].fatal != OK) /* its disk was stalled for too long */
             world_crash(world, id, MEMDISK_KEEP_ALL);
-        }
-        if (world_node(world, id) == NULL) {
+        if (world_node(world, id) == NULL)
             test_start(world, id);
-        }
     }
     ck_assert_uint_ne(world_elect(world, 0), 0);
     world_run(world, 10000);
@@ -705,19 +697,18 @@ END_TEST
 
 Suite *suite_three(void)
 {
-    Suite *suite = UNIT_SUITE(
-        "three", 60, three_nodes_replicate, shared_entries_leave_memory,
-        a_follower_reads_and_forwards_commands, invalid_commands_of_a_peer_are_refused,
-        forwarded_calls_carry_their_request_id, a_cluster_survives_the_loss_of_its_leader,
-        old_entries_for_a_late_peer_come_from_the_disk,
-        a_command_that_another_leader_replaced_is_refused, replaced_commands_are_counted_once,
-        a_follower_that_is_cut_off_serves_only_local_reads,
-        a_node_that_heard_no_leader_does_not_know_how_old_its_state_is,
-        a_leader_that_is_cut_off_serves_no_fresh_local_reads,
-        a_read_with_min_index_waits_for_that_write, a_node_with_a_slow_disk_loses_leadership,
-        a_leader_that_stops_hands_over, an_operator_transfers_a_leadership,
-        a_follower_campaigns_soon_after_its_leader_ended, a_node_with_a_damaged_log_has_no_vote,
-        a_node_that_returns_learns_the_leader_at_once, the_same_seed_gives_the_same_run);
+    Suite *suite =
+        UNIT_SUITE("three", 60, three_nodes_replicate, shared_entries_leave_memory,
+                   a_follower_reads_and_forwards_commands, invalid_commands_of_a_peer_are_refused,
+                   forwarded_calls_carry_their_request_id, a_cluster_survives_the_loss_of_its_leader,
+                   old_entries_for_a_late_peer_come_from_the_disk, a_command_that_another_leader_replaced_is_refused,
+                   replaced_commands_are_counted_once, a_follower_that_is_cut_off_serves_only_local_reads,
+                   a_node_that_heard_no_leader_does_not_know_how_old_its_state_is,
+                   a_leader_that_is_cut_off_serves_no_fresh_local_reads, a_read_with_min_index_waits_for_that_write,
+                   a_node_with_a_slow_disk_loses_leadership, a_leader_that_stops_hands_over,
+                   an_operator_transfers_a_leadership, a_follower_campaigns_soon_after_its_leader_ended,
+                   a_node_with_a_damaged_log_has_no_vote, a_peer_gets_a_copy_instead_of_a_damaged_entry,
+                   a_node_that_returns_learns_the_leader_at_once, the_same_seed_gives_the_same_run);
     TCase *random = tcase_create("random");
     tcase_set_timeout(random, 120);
     int count = (int)unit_rounds(20);

@@ -30,8 +30,7 @@ static int taken_of(struct world *world, int count, const char *payload)
     ck_assert_int_le(count, 16);
     world->machines[1].is_disk_stalled = true;
     for (int i = 0; i < count; i++) {
-        enum err err =
-            test_call_command(world, 1, &calls[taken], 0, test_append("c", payload, NULL), 60000);
+        enum err err = test_call_command(world, 1, &calls[taken], 0, test_append("c", payload, NULL), 60000);
         ck_assert(err == OK || err == ERR_QUEUE_FULL);
         taken += err == OK;
     }
@@ -86,9 +85,8 @@ START_TEST(log_retention_changes_at_runtime)
 {
     struct world_options options;
     struct world *world = one(2, &options);
-    for (int i = 0; i < 3000; i++) {
+    for (int i = 0; i < 3000; i++)
         (void)test_send(world, 1, "payload");
-    }
     ck_assert_uint_gt(log_of(world), 3000);
     options.node.log_keep_applied = 2000;
     options.node.log_min_keep = 10;
@@ -127,8 +125,7 @@ END_TEST
 static bool send_once(struct world *world)
 {
     struct test_call call;
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", "no-1"), 1000),
-                     OK);
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", "no-1"), 1000), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, OK);
     bool is_duplicate = call.call.result->appends[0].duplicate;
@@ -204,9 +201,8 @@ END_TEST
 static uint32_t led_by(struct world *world, node_id id)
 {
     uint32_t ret = 0;
-    for (slot_id slot = 0; slot < 6; slot++) {
+    for (slot_id slot = 0; slot < 6; slot++)
         ret += world_leader(world, slot) == id;
-    }
     return ret;
 }
 
@@ -217,17 +213,15 @@ START_TEST(balancing_is_switched_on_at_runtime)
     options.node.balance = false;
     options.node.slot_count = 6;
     struct world *world = world_new(&options);
-    for (node_id id = 1; id <= 2; id++) {
+    for (node_id id = 1; id <= 2; id++)
         test_start(world, id);
-    }
     world_run(world, 5000);
     test_start(world, 3);
     world_run(world, 20000);
     ck_assert_uint_eq(led_by(world, 3), 0);
     options.node.balance = true;
-    for (node_id id = 1; id <= 3; id++) {
+    for (node_id id = 1; id <= 3; id++)
         tune(world, id, &options);
-    }
     world_run(world, 20000);
     ck_assert_uint_ge(led_by(world, 3), 1);
     world_free(world);
@@ -263,9 +257,8 @@ END_TEST
 
 Suite *suite_tune(void)
 {
-    return UNIT_SUITE("tune", 60, the_queue_limit_changes_at_runtime,
-                      log_retention_changes_at_runtime, delete_log_retention_changes_at_runtime,
-                      the_window_of_retries_changes_at_runtime,
+    return UNIT_SUITE("tune", 60, the_queue_limit_changes_at_runtime, log_retention_changes_at_runtime,
+                      delete_log_retention_changes_at_runtime, the_window_of_retries_changes_at_runtime,
                       limits_of_free_space_change_at_runtime, balancing_is_switched_on_at_runtime,
                       the_interval_of_checks_changes_at_runtime);
 }

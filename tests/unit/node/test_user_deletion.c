@@ -1,22 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs that delete all messages of one user, on three nodes. The simulator draws them with all faults. */
+/* Jobs that delete the messages of a selection, on three nodes. The simulator draws them with all faults. */
 #include "helpers.h"
 
 Suite *suite_user_deletion(void);
 
 static enum err send_as(struct world *world, node_id id, const char *user, const char *channel)
 {
-    struct command_message message = {.from_uid = bytes_of_string(user),
-                                      .payload = bytes_of_string("text"),
-                                      .payload_encoding = PAYLOAD_UTF8};
-    struct command_part part = {
-        .channel = test_channel(channel), .messages = &message, .messages_count = 1};
+    struct message_body message = {
+        .from_uid = bytes_of_string(user), .payload = bytes_of_string("text"), .payload_encoding = PAYLOAD_UTF8};
+    struct command_part part = {.channel = test_channel(channel), .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, id, &call, 0, command_encode(&command), 2000), OK);
     test_wait(world, &call, 2000);
-    ck_assert_int_eq(call.call.err, OK);
-    enum err err = call.call.result->appends[0].err;
+    enum err err = call.call.err == OK ? call.call.result->appends[0].err : call.call.err;
     test_call_done(&call);
     return err;
 }
@@ -35,17 +32,17 @@ static void begin(struct world *world, node_id id, const char *user, bool blocks
 {
     const struct command_user_deletion deletion = {.step = USER_DELETION_BEGIN,
                                                    .job = bytes_of_string("job-1"),
-                                                   .from_uid = bytes_of_string(user),
+                                                   .selection.from_uid = bytes_of_string(user),
                                                    .blocks = blocks,
                                                    .erases = true,
-                                                   .operator_name = bytes_of_string("ann")};
+                                                   .origin.operator_name = bytes_of_string("ann")};
     step(world, id, &deletion);
 }
 
 /* Messages of the user, in this node's own store. */
 static uint64_t count_of(struct world *world, node_id id, const char *user)
 {
-    struct msg_query query = {.kind = MSG_QUERY_USER, .user = {.from_uid = bytes_of_string(user)}};
+    struct msg_query query = {.kind = MSG_QUERY_USER, .user = {.selection.from_uid = bytes_of_string(user)}};
     struct msg_answer answer;
     struct arena arena;
     uint64_t count = 0;
@@ -102,16 +99,50 @@ START_TEST(a_job_ends_when_every_member_has_deleted)
     ck_assert_uint_eq(job.state, 0);
     ck_assert_uint_eq(job.messages, 105);
     ck_assert_uint_gt(test_state(world, leader).erase, 0); /* the others purge their files now */
-    ck_assert_uint_eq(job.from_uid.len, 3);
+    ck_assert_uint_eq(job.selection.from_uid.len, 3);
     test_start(world, down);
     world_run(world, 10000);
     for (node_id id = 1; id <= 3; id++) {
         job = job_of(world, id, &arena);
         ck_assert_uint_eq(job.state, 1);
         ck_assert_uint_eq(job.messages, 105);
-        ck_assert_uint_eq(job.from_uid.len, 0); /* the name is forgotten */
+        ck_assert_uint_eq(job.selection.from_uid.len, 0); /* the name is forgotten */
         ck_assert_uint_eq(count_of(world, id, "bob"), 1);
     }
+    arena_done(&arena);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_job_deletes_only_what_it_selects)
+{
+    struct arena arena;
+    arena_init(&arena);
+    struct world *world = test_world(1, NULL);
+    fill(world, 1);
+    ck_assert_int_eq(send_as(world, 1, "eve", "a"), OK);
+    ck_assert_int_eq(send_as(world, 1, "eve", "ab"), OK);
+    ck_assert_int_eq(send_as(world, 1, "ann", "ab"), OK);
+    struct command_user_deletion deletion = {
+        .step = USER_DELETION_BEGIN,
+        .job = bytes_of_string("job-1"),
+        .selection = {.from_uid = bytes_of_string("ann\neve"), .channel_id = bytes_of_string("a")}};
+    step(world, 1, &deletion);
+    world_run(world, 3000);
+    struct msg_user_deletion job = job_of(world, 1, &arena);
+    ck_assert_uint_eq(job.messages, 6);
+    ck_assert_uint_eq(job.selection.from_uid.len + job.selection.channel_id.len, 0);
+    ck_assert_uint_eq(job.selection.withheld, SELECTION_FROM_UID | SELECTION_CHANNEL_ID);
+    ck_assert_uint_eq(count_of(world, 1, "ann\neve"), 12);
+
+    ck_assert_int_eq(send_as(world, 1, "eve", "a"), OK);
+    step(world, 1, &deletion); /* a repeated command begins nothing */
+    deletion.job = bytes_of_string("job-2");
+    deletion.selection = (struct selection){.channel_prefix = bytes_of_string("b")};
+    step(world, 1, &deletion);
+    world_run(world, 3000);
+    ck_assert_uint_eq(count_of(world, 1, "eve"), 2);
+    ck_assert_uint_eq(count_of(world, 1, ""), 120 + 4 - 6 - 40);
     arena_done(&arena);
     world_free(world);
 }
@@ -128,9 +159,7 @@ START_TEST(a_cancelled_job_deletes_nothing_more)
     world_run(world, 1000);
     ck_assert(machine_background(machine)); /* lists the jobs */
     world_run(world, 1000);
-    step(world, 1,
-         &(struct command_user_deletion){.step = USER_DELETION_CANCEL,
-                                         .job = bytes_of_string("job-1")});
+    step(world, 1, &(struct command_user_deletion){.step = USER_DELETION_CANCEL, .job = bytes_of_string("job-1")});
     ck_assert_uint_eq(count_of(world, 1, "bob"), 105);
     machine->is_background_stalled = false;
     world_run(world, 5000);
@@ -149,15 +178,12 @@ START_TEST(a_restart_does_not_continue_a_cancelled_job)
     machine->is_background_stalled = true;
     begin(world, 1, "bob", false);
     ck_assert_int_eq(store_flush(machine->store, NULL), OK);
-    step(world, 1,
-         &(struct command_user_deletion){.step = USER_DELETION_CANCEL,
-                                         .job = bytes_of_string("job-1")});
+    step(world, 1, &(struct command_user_deletion){.step = USER_DELETION_CANCEL, .job = bytes_of_string("job-1")});
     world_crash(world, 1, 0);
     machine->is_background_stalled = false;
     test_start(world, 1);
     machine->is_disk_stalled = true;
-    for (int i = 0; i < 200 && (status.role != RAFT_LEADER || status.commit < status.last.index);
-         i++) {
+    for (int i = 0; i < 200 && (status.role != RAFT_LEADER || status.commit < status.last.index); i++) {
         (void)machine_disk(machine, false);
         world_run(world, 20);
         ck_assert(node_group_status(world_node(world, 1), 0, &status));
@@ -182,22 +208,170 @@ START_TEST(a_blocked_user_cannot_send)
     world_run(world, 5000);
     ck_assert_uint_eq(count_of(world, 1, "bob"), 0);
     ck_assert_uint_eq(job_of(world, 1, &arena).state, 1);
-    ck_assert_uint_eq(job_of(world, 1, &arena).from_uid.len, 3); /* as long as the block */
+    ck_assert_uint_eq(job_of(world, 1, &arena).selection.from_uid.len, 3); /* as long as the block */
+    uint64_t applied = test_state(world, 1).applied_index;
     ck_assert_int_eq(send_as(world, 1, "bob", "a"), ERR_USER_BLOCKED);
+    ck_assert_uint_eq(test_state(world, 1).applied_index, applied); /* the payload is in no log */
     ck_assert_int_eq(send_as(world, 1, "ann", "a"), OK);
     step(world, 1,
-         &(struct command_user_deletion){.step = USER_DELETION_UNBLOCK,
-                                         .from_uid = bytes_of_string("bob")});
+         &(struct command_user_deletion){.step = USER_DELETION_UNBLOCK, .selection.from_uid = bytes_of_string("bob")});
     ck_assert_int_eq(send_as(world, 1, "bob", "a"), OK);
-    ck_assert_uint_eq(job_of(world, 1, &arena).from_uid.len, 0);
+    ck_assert_uint_eq(job_of(world, 1, &arena).selection.from_uid.len, 0);
     arena_done(&arena);
+    world_free(world);
+}
+END_TEST
+
+static struct node_overdue overdue_of(struct world *world, node_id id, enum node_work work)
+{
+    struct node_metrics metrics;
+    node_get_metrics(world_node(world, id), &metrics);
+    return metrics.overdue[work];
+}
+
+/* In "c", the delete of bob's message would need damaged rows, and stop the slot. In "d", a damaged message of someone
+ * else comes before his second one. */
+START_TEST(a_job_that_meets_damage_does_not_stop_others)
+{
+    struct world *world = test_world(1, NULL);
+    static const char *const sends[][2] = {{"eve", "c"}, {"eve", "c"}, {"bob", "c"}, {"eve", "c"}, {"eve", "c"},
+                                           {"eve", "c"}, {"bob", "d"}, {"eve", "d"}, {"eve", "d"}, {"eve", "d"},
+                                           {"bob", "d"}, {"eve", "d"}, {"bob", "e"}, {"ann", "f"}};
+    for (size_t i = 0; i < ARRAY_LEN(sends); i++)
+        ck_assert_int_eq(send_as(world, 1, sends[i][0], sends[i][1]), OK);
+    world_run(world, 2000);
+    ck_assert(memdisk_spoil(world->machines[1].disk, STORE_MESSAGES, 1, 2));
+    ck_assert(memdisk_flip(world->machines[1].disk, STORE_MESSAGES, 8, 12));
+    begin(world, 1, "bob", false);
+    step(world, 1,
+         &(struct command_user_deletion){.step = USER_DELETION_BEGIN,
+                                         .job = bytes_of_string("job-2"),
+                                         .selection.from_uid = bytes_of_string("ann")});
+    world_run(world, 10000);
+    ck_assert_uint_eq(count_of(world, 1, "ann"), 0);
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_uint_eq(job_of(world, 1, &arena).messages, 3);
+    arena_done(&arena);
+    world_run(world, 3600000);
+    ck_assert_str_eq(overdue_of(world, 1, NODE_WORK_JOB).blocked_by, "damaged");
+    ck_assert_str_eq(overdue_of(world, 1, NODE_WORK_REPAIR).blocked_by, "only_copy");
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_job_that_waits_for_a_member_becomes_overdue)
+{
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    ck_assert_int_eq(send_as(world, leader, "bob", "c"), OK);
+    world_stop(world, leader % 3 + 1);
+    begin(world, leader, "bob", false);
+    world_run(world, 3590000);
+    for (int work = 0; work < NODE_WORKS; work++)
+        ck_assert_uint_eq(overdue_of(world, leader, (enum node_work)work).ms, 0);
+    world_run(world, 20000);
+    struct node_overdue late = overdue_of(world, leader, NODE_WORK_JOB);
+    ck_assert(late.ms > 5000 && late.ms < 15000 && late.slot == 0);
+    ck_assert_str_eq(late.blocked_by, "replica_behind");
+    test_start(world, leader % 3 + 1);
+    world_run(world, 20000);
+    ck_assert_uint_eq(overdue_of(world, leader, NODE_WORK_JOB).ms, 0);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_job_without_progress_becomes_overdue)
+{
+    struct world *world = test_world(1, NULL);
+    char id[NODE_JOB_ID_BYTES];
+    world->machines[1].is_background_stalled = true;
+    ck_assert_int_eq(node_start_check(world_node(world, 1), -1, id, NULL), OK);
+    world_run(world, 3590000);
+    ck_assert_uint_eq(overdue_of(world, 1, NODE_WORK_JOB).ms, 0);
+    world_run(world, 20000);
+    ck_assert_str_eq(overdue_of(world, 1, NODE_WORK_JOB).blocked_by, "no_progress");
+    world->machines[1].is_background_stalled = false;
+    world_run(world, 20000);
+    ck_assert_uint_eq(overdue_of(world, 1, NODE_WORK_JOB).ms, 0);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(blocked_work_is_reported_until_it_is_done)
+{
+    node_id leader;
+    struct world_options options;
+    world_options_init(&options, 3, 1);
+    options.node.erase_deadline_ms = 60000;
+    options.node.delete_log_retention_ms = 60000;
+    struct world *world = test_world_of(&options, &leader);
+    ck_assert_int_eq(send_as(world, leader, "bob", "c"), OK);
+    world_stop(world, leader % 3 + 1);
+    world->machines[leader].is_background_stalled = true;
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_delete("c", 1, 1), 2000), OK);
+    test_wait(world, &call, 2000);
+    test_call_done(&call);
+    world_run(world, 3700000);
+    ck_assert_uint_gt(overdue_of(world, leader, NODE_WORK_PURGE).ms, 3600000);
+    ck_assert_uint_gt(overdue_of(world, leader, NODE_WORK_EXPIRY).ms, 3000000);
+    ck_assert_str_eq(overdue_of(world, leader, NODE_WORK_DELETE_LOG).blocked_by, "replica_behind");
+    world->machines[leader].is_background_stalled = false;
+    test_start(world, leader % 3 + 1);
+    world_run(world, 60000);
+    for (int work = 0; work < NODE_WORKS; work++)
+        ck_assert_uint_eq(overdue_of(world, leader, (enum node_work)work).ms, 0);
+    world_free(world);
+}
+END_TEST
+
+static void run_command(struct world *world, struct blob *command)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command, 2000), OK);
+    test_wait(world, &call, 2000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+}
+
+static void confirm_all(struct world *world, const char *name, const char *prefix)
+{
+    struct node_slot slot;
+    ck_assert(node_get_slot(world_node(world, 1), 0, &slot));
+    const struct consumer stated = {
+        .name = bytes_of_string(name), .channel_prefix = bytes_of_string(prefix), .index = slot.applied_index};
+    run_command(world, command_encode(&(struct command){.kind = COMMAND_CONSUMER, .consumer.stated = stated}));
+}
+
+START_TEST(a_consumer_that_does_not_confirm_becomes_overdue)
+{
+    struct world *world = test_world(1, NULL);
+    struct node_metrics metrics;
+    ck_assert_int_eq(send_as(world, 1, "bob", "c"), OK);
+    confirm_all(world, "search", "");
+    confirm_all(world, "unconcerned", "d");
+    world_run(world, 60000);
+    run_command(world, test_delete("c", 1, 1));
+    world_run(world, 3590000);
+    node_get_metrics(world_node(world, 1), &metrics);
+    ck_assert(metrics.consumer_lag_s >= 3585 && metrics.consumer_lag_s <= 3595);
+    ck_assert_uint_eq(metrics.overdue[NODE_WORK_CONSUMER].ms, 0);
+    world_run(world, 20000);
+    ck_assert_pstr_eq(overdue_of(world, 1, NODE_WORK_CONSUMER).blocked_by, "unconfirmed");
+    confirm_all(world, "search", "");
+    world_run(world, 20000);
+    node_get_metrics(world_node(world, 1), &metrics);
+    ck_assert_uint_eq(metrics.consumer_lag_s + metrics.overdue[NODE_WORK_CONSUMER].ms, 0);
     world_free(world);
 }
 END_TEST
 
 Suite *suite_user_deletion(void)
 {
-    return UNIT_SUITE("user_deletion", 60, a_job_ends_when_every_member_has_deleted,
-                      a_cancelled_job_deletes_nothing_more,
-                      a_restart_does_not_continue_a_cancelled_job, a_blocked_user_cannot_send);
+    return UNIT_SUITE("user_deletion", 60, a_job_ends_when_every_member_has_deleted, a_job_deletes_only_what_it_selects,
+                      a_cancelled_job_deletes_nothing_more, a_restart_does_not_continue_a_cancelled_job,
+                      a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
+                      a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
+                      blocked_work_is_reported_until_it_is_done, a_consumer_that_does_not_confirm_becomes_overdue);
 }

@@ -34,8 +34,8 @@ static void put_entry(struct group_node *node, const struct raft_entry *entry)
 
 static void push_packet(struct group *group, const struct raft_packet *packet)
 {
-    if (packet->to > GROUP_NODES_MAX || group->nodes[packet->to].raft == NULL ||
-        group->cut[packet->from] || group->cut[packet->to])
+    if (packet->to > GROUP_NODES_MAX || group->nodes[packet->to].raft == NULL || group->cut[packet->from] ||
+        group->cut[packet->to])
         return;
     if (group->queue_first > 0 && group->queue_first == group->queue_count)
         group->queue_first = group->queue_count = 0;
@@ -47,8 +47,7 @@ static void push_packet(struct group *group, const struct raft_packet *packet)
 }
 
 /* Only the number of entries is stored; they are read from the log of the sender at delivery. */
-static void send_packet(struct group *group, struct group_node *node,
-                        const struct raft_packet *packet)
+static void send_packet(struct group *group, struct group_node *node, const struct raft_packet *packet)
 {
     struct raft_packet out = *packet;
     if (out.kind == RAFT_APPEND && out.first <= out.last) {
@@ -106,13 +105,12 @@ static void offer(struct group *group, struct group_node *node, const struct raf
 {
     struct raft_status status;
     raft_status(node->raft, &status);
-    struct raft_install install = {
-        .session = ((node->boot << 32) | ++group->sessions),
-        .kind = RAFT_FULL,
-        .base = need->applied,
-        .target = {raft_term_at(node->raft, status.applied), status.applied},
-        .config_pos = status.config_pos,
-        .config = status.config};
+    struct raft_install install = {.session = ((node->boot << 32) | ++group->sessions),
+                                   .kind = RAFT_FULL,
+                                   .base = need->applied,
+                                   .target = {raft_term_at(node->raft, status.applied), status.applied},
+                                   .config_pos = status.config_pos,
+                                   .config = status.config};
     raft_install_offer(node->raft, need->peer, &install);
 }
 
@@ -141,7 +139,7 @@ static void take_update(struct group *group, node_id id)
     if (durable != 0)
         raft_persisted(node->raft, durable);
     check(group, node);
-    if (apply_from <= apply_to) {
+    if (apply_from <= apply_to && !node->is_stalled) {
         assert(apply_from == node->applied + 1);
         node->applied = apply_to;
         raft_applied(node->raft, apply_to, true);

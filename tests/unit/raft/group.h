@@ -16,6 +16,7 @@ struct group_entry {
 struct group_node {
     struct raft *raft; /* NULL: not started */
     uint64_t boot;
+    bool is_stalled; /* it applies nothing. Restart it to end this */
     /* the disk */
     raft_term term;
     node_id vote;

@@ -153,12 +153,10 @@ START_TEST(simple_changes_and_a_joint_one_have_the_same_result)
     for (int round = 0; round < 1000; round++) {
         struct raft_config from = random_target(&rng), target = random_target(&rng);
         struct raft_config small = from, once;
-        for (int pass = 0; pass < 2;
-             pass++) { /* first the new voters, so that there is always one */
+        for (int pass = 0; pass < 2; pass++) { /* first the new voters, so that there is always one */
             for (node_id id = 1; id <= RAFT_MEMBERS_MAX; id++) {
                 struct raft_config step = small;
-                if (role_of(&small, id) == role_of(&target, id) ||
-                    (pass == 0 && role_of(&target, id) != 2))
+                if (role_of(&small, id) == role_of(&target, id) || (pass == 0 && role_of(&target, id) != 2))
                     continue;
                 set_role_of(&step, id, role_of(&target, id));
                 member_enter(&small, &step, &small);
@@ -178,7 +176,6 @@ END_TEST
 
 Suite *suite_config(void)
 {
-    return UNIT_SUITE("config", 20, enter_and_leave, valid_and_invalid_configurations,
-                      voters_learners_and_members,
+    return UNIT_SUITE("config", 20, enter_and_leave, valid_and_invalid_configurations, voters_learners_and_members,
                       simple_changes_and_a_joint_one_have_the_same_result);
 }

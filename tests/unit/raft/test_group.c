@@ -84,6 +84,38 @@ START_TEST(limits_of_a_proposal)
 }
 END_TEST
 
+static bool has_backlog_after_restart(struct group *group, node_id id)
+{
+    group_stop(group, id);
+    group_start(group, id);
+    group_tick(group, 100);
+    return raft_has_backlog(group->nodes[id].raft);
+}
+
+START_TEST(backlog_of_a_leader)
+{
+    struct group group;
+    group_init(&group, 3, 3);
+    group.options.unapplied_max_bytes = 1000;
+    group_stop(&group, 1);
+    group_start(&group, 1);
+    ck_assert_uint_eq(group_elect(&group, 1), 1);
+    group.nodes[1].is_stalled = true;
+    ck_assert_int_eq(group_propose(&group, 1, 333, 3), OK);
+    group_settle(&group);
+    ck_assert_int_eq(group_propose(&group, 1, 1, 1), OK);
+    ck_assert(!raft_has_backlog(group.nodes[1].raft)); /* the last byte is not committed */
+    group_settle(&group);
+    ck_assert(raft_has_backlog(group.nodes[1].raft));
+    ck_assert_int_eq(group_propose(&group, 1, 1, 1), OK); /* the leader's own commands */
+    group_settle(&group);
+    ck_assert(has_backlog_after_restart(&group, 1)); /* entries that are only on the disk count too */
+    group.nodes[1].is_stalled = false;
+    ck_assert(!has_backlog_after_restart(&group, 1));
+    group_done(&group);
+}
+END_TEST
+
 START_TEST(a_leader_that_was_cut_off_returns)
 {
     struct group group;
@@ -101,8 +133,7 @@ START_TEST(a_leader_that_was_cut_off_returns)
     raft_term term = status_of(&group, leader).term;
     group.cut[1] = false;
     group_tick(&group, 20);
-    ck_assert_uint_eq(group_leader(&group),
-                      leader); /* PreVote: its return does not cause an election */
+    ck_assert_uint_eq(group_leader(&group), leader); /* PreVote: its return does not cause an election */
     ck_assert_uint_eq(status_of(&group, leader).term, term);
     assert_equal_to(&group, leader, 3);
     group_done(&group);
@@ -219,8 +250,7 @@ START_TEST(a_leader_that_may_not_lead_transfers)
     ck_assert_uint_ne(leader, 1);
     ck_assert_uint_ne(leader, 0);
     group_stop(&group, leader);
-    group_tick(&group,
-               100); /* it does not start an election, and the other node cannot win without it */
+    group_tick(&group, 100); /* it does not start an election, and the other node cannot win without it */
     ck_assert_int_eq(raft_role(group.nodes[1].raft), RAFT_FOLLOWER);
     ck_assert_uint_eq(group_leader(&group), 5 - leader);
     group_done(&group);
@@ -238,8 +268,7 @@ static struct raft_config config_of(const char *voters, const char *learners)
     return ret;
 }
 
-static void assert_config(const struct group *group, node_id id, const char *voters,
-                          const char *learners)
+static void assert_config(const struct group *group, node_id id, const char *voters, const char *learners)
 {
     struct raft_config want = config_of(voters, learners);
     struct raft_status status = status_of(group, id);
@@ -290,15 +319,13 @@ START_TEST(a_joint_configuration_ends_once)
     group_propose(&group, 1, 10, 20);
     group_settle(&group);
     raft_index before = group_last(&group, 1);
-    ck_assert_int_eq(change(&group, 1, "14", "2"),
-                     OK); /* 2 becomes a learner, 3 is removed, 4 is added */
+    ck_assert_int_eq(change(&group, 1, "14", "2"), OK); /* 2 becomes a learner, 3 is removed, 4 is added */
     struct raft_status status = status_of(&group, 1);
     ck_assert_uint_eq(status.config.voters_old_count, 3);
     ck_assert_uint_eq(status.config.learners_next_count, 1);
     ck_assert_int_eq(change(&group, 1, "1456", ""), ERR_CONFIG_PENDING);
     group_settle(&group);
-    ck_assert_uint_eq(group_last(&group, 1),
-                      before + 2); /* joint and final configuration, one entry each */
+    ck_assert_uint_eq(group_last(&group, 1), before + 2); /* joint and final configuration, one entry each */
     assert_config(&group, 1, "14", "2");
     assert_config(&group, 4, "14", "2");
     assert_config(&group, 2, "14", "2");
@@ -550,21 +577,20 @@ START_TEST(speed)
     group_tick(&group, measures ? 100000 : 100);
     double idle = seconds() - start;
     if (measures)
-        printf("%.0f entries/s through three replicas; %.0f ns for a tick of all three, idle\n",
-               batches * 64 / busy, idle / 100000 * 1e9);
+        printf("%.0f entries/s through three replicas; %.0f ns for a tick of all three, idle\n", batches * 64 / busy,
+               idle / 100000 * 1e9);
     group_done(&group);
 }
 END_TEST
 
 Suite *suite_group(void)
 {
-    return UNIT_SUITE(
-        "group", 60, first_election_after_a_timeout, replication_and_an_idle_group,
-        limits_of_a_proposal, a_leader_that_was_cut_off_returns, forgotten_leader_is_replaced_soon,
-        pinned_timeouts, reads_on_leader_and_follower, transfer,
-        a_leader_that_may_not_lead_transfers, simple_changes, a_joint_configuration_ends_once,
-        a_leader_that_is_replaced_steps_down, a_single_voter_changes_the_configuration,
-        an_install_catches_up_a_follower, full_install_of_a_quarantined_node,
-        the_leader_detects_a_peer_that_lost_entries, a_removed_leader_can_still_win_an_election,
-        a_follower_gets_many_applied_entries, restarts, speed);
+    return UNIT_SUITE("group", 60, first_election_after_a_timeout, replication_and_an_idle_group, limits_of_a_proposal,
+                      backlog_of_a_leader, a_leader_that_was_cut_off_returns, forgotten_leader_is_replaced_soon,
+                      pinned_timeouts, reads_on_leader_and_follower, transfer, a_leader_that_may_not_lead_transfers,
+                      simple_changes, a_joint_configuration_ends_once, a_leader_that_is_replaced_steps_down,
+                      a_single_voter_changes_the_configuration, an_install_catches_up_a_follower,
+                      full_install_of_a_quarantined_node, the_leader_detects_a_peer_that_lost_entries,
+                      a_removed_leader_can_still_win_an_election, a_follower_gets_many_applied_entries, restarts,
+                      speed);
 }

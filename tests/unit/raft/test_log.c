@@ -58,9 +58,8 @@ START_TEST(hints)
         raft_index want;
         raft_term want_term;
     } cases[] = {
-        {16, 7, 16, 7}, {16, 6, 15, 3}, {15, 2, 12, 2}, {14, 3, 14, 3}, {14, 9, 14, 9},
-        {99, 9, 16, 7}, {99, 3, 15, 3}, {16, 1, 10, 2}, {12, 0, 10, 2}, {10, 5, 10, 2},
-        {3, 9, 10, 2},  {13, 2, 12, 2}, {11, 2, 11, 2}, {13, 3, 13, 3},
+        {16, 7, 16, 7}, {16, 6, 15, 3}, {15, 2, 12, 2}, {14, 3, 14, 3}, {14, 9, 14, 9}, {99, 9, 16, 7}, {99, 3, 15, 3},
+        {16, 1, 10, 2}, {12, 0, 10, 2}, {10, 5, 10, 2}, {3, 9, 10, 2},  {13, 2, 12, 2}, {11, 2, 11, 2}, {13, 3, 13, 3},
     };
     struct raft_log log = log_at(2, 10);
     append_runs(&log, (raft_term[]){2, 2, 3, 3, 3, 7}, 6);
@@ -171,8 +170,7 @@ START_TEST(random_writes_and_truncations)
                 durable_seq += rng_below(&rng, seq - durable_seq + 1);
                 log_persisted(&log, durable_seq);
                 memset(durable_id, 0, sizeof(durable_id));
-                memcpy(durable_id, written[durable_seq],
-                       (last_of[durable_seq] + 1) * sizeof(uint64_t));
+                memcpy(durable_id, written[durable_seq], (last_of[durable_seq] + 1) * sizeof(uint64_t));
             }
             for (raft_index i = 1; i <= log.durable; i++)
                 ck_assert_uint_eq(durable_id[i], id_at[i]);
@@ -232,8 +230,7 @@ START_TEST(install_keeps_or_removes_the_log)
     log_check(&log);
     ck_assert_uint_eq(log.base.index, 12);
     ck_assert_uint_eq(log.last, 14);
-    log_install(&log, (struct raft_pos){
-                          5, 13}); /* another term at the target: entries of an older leader */
+    log_install(&log, (struct raft_pos){5, 13}); /* another term at the target: entries of an older leader */
     log_check(&log);
     ck_assert_uint_eq(log.last, 13);
     ck_assert_uint_eq(log.durable, 0);
@@ -246,8 +243,7 @@ START_TEST(install_keeps_or_removes_the_log)
     ck_assert_uint_eq(log_last(&log).term, 6);
     append_runs(&log, (raft_term[]){6, 6, 6}, 3);
     log_raise_floor(&log, 52);
-    log_install(&log,
-                (struct raft_pos){6, 51}); /* below the applied index, where sizes are unknown */
+    log_install(&log, (struct raft_pos){6, 51}); /* below the applied index, where sizes are unknown */
     log_check(&log);
     ck_assert_uint_eq(log.last, 51);
     ck_assert_uint_eq(log.floor, 51);
@@ -259,12 +255,8 @@ START_TEST(boot)
 {
     struct raft_trail_run runs[] = {{2, 11}, {4, 14}};
     uint32_t sizes[] = {7, 8, 9};
-    struct raft_boot record = {.base = {2, 10},
-                               .last = 15,
-                               .trail = runs,
-                               .trail_count = 2,
-                               .sizes = sizes,
-                               .applied = 12};
+    struct raft_boot record = {
+        .base = {2, 10}, .last = 15, .trail = runs, .trail_count = 2, .sizes = sizes, .applied = 12};
     struct raft_log log;
     log_init(&log, &record);
     log_check(&log);
@@ -280,7 +272,7 @@ END_TEST
 
 Suite *suite_log(void)
 {
-    return UNIT_SUITE("log", 20, trail, hints, hints_find_the_common_prefix,
-                      overwritten_entries_do_not_become_durable, random_writes_and_truncations,
-                      sums, memory_of_a_burst_is_released, install_keeps_or_removes_the_log, boot);
+    return UNIT_SUITE("log", 20, trail, hints, hints_find_the_common_prefix, overwritten_entries_do_not_become_durable,
+                      random_writes_and_truncations, sums, memory_of_a_burst_is_released,
+                      install_keeps_or_removes_the_log, boot);
 }

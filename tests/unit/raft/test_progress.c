@@ -31,9 +31,8 @@ START_TEST(window_in_packets_and_bytes)
     ck_assert_uint_eq(p.inflight_count, 3);
     ck_assert_uint_eq(p.inflight_bytes, 60);
     progress_sent(&p, 19, 19, 40);
-    ck_assert(progress_window_full(
-        &p, &options));               /* limit of bytes reached exactly, and limit of packets */
-    ck_assert(!progress_ack(&p, 12)); /* outdated: no change */
+    ck_assert(progress_window_full(&p, &options)); /* limit of bytes reached exactly, and limit of packets */
+    ck_assert(!progress_ack(&p, 12));              /* outdated: no change */
     ck_assert_uint_eq(p.match, 13);
     ck_assert(progress_ack(&p, 19));
     ck_assert_uint_eq(p.inflight_count, 0);
@@ -91,8 +90,7 @@ START_TEST(a_range_with_fewer_entries_than_planned)
     progress_replicate(&p);
     progress_sent(&p, 11, 20, 30);
     progress_sent(&p, 21, 30, 30);
-    progress_filled(&p, 15, 5,
-                    12); /* the first APPEND had 11-15, so the second one follows a gap */
+    progress_filled(&p, 15, 5, 12); /* the first APPEND had 11-15, so the second one follows a gap */
     ck_assert_uint_eq(p.next, 16);
     ck_assert_uint_eq(p.inflight_count, 1);
     ck_assert_uint_eq(p.inflight_bytes, 12);
@@ -130,6 +128,6 @@ END_TEST
 
 Suite *suite_progress(void)
 {
-    return UNIT_SUITE("progress", 5, window_in_packets_and_bytes, outdated_refusals_are_ignored,
-                      refusal_at_index_zero, a_range_with_fewer_entries_than_planned, rounds);
+    return UNIT_SUITE("progress", 5, window_in_packets_and_bytes, outdated_refusals_are_ignored, refusal_at_index_zero,
+                      a_range_with_fewer_entries_than_planned, rounds);
 }

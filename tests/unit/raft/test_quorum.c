@@ -60,8 +60,7 @@ START_TEST(majority_commit)
         struct known known = {{0}, {0}};
         for (int j = 0; j < 7; j++)
             known.index[j + 1] = commits[i].acked[j];
-        ck_assert_uint_eq(quorum_majority_index(voters, commits[i].count, index_of, &known),
-                          commits[i].commit);
+        ck_assert_uint_eq(quorum_majority_index(voters, commits[i].count, index_of, &known), commits[i].commit);
     }
 }
 END_TEST
@@ -140,13 +139,11 @@ static const struct {
     const char *now, *old, *ballots; /* by id from 1 */
     enum quorum_vote vote;
 } joint_votes[] = {
-    {"12", "34", "yyyy", QUORUM_WON},       {"12", "34", "yy__", QUORUM_PENDING},
-    {"12", "34", "yyn_", QUORUM_LOST},      {"12", "34", "n_yy", QUORUM_LOST},
-    {"123", "234", "yy__", QUORUM_PENDING}, {"123", "234", "yyy_", QUORUM_WON},
-    {"123", "234", "nn__", QUORUM_LOST},    {"123", "234", "__nn", QUORUM_LOST},
-    {"1", "2", "y_", QUORUM_PENDING},       {"1", "2", "yy", QUORUM_WON},
-    {"1", "2", "yn", QUORUM_LOST},          {"123", "", "yyn", QUORUM_WON},
-    {"123", "456", "yy_yy_", QUORUM_WON},   {"123", "456", "yy_ynn", QUORUM_LOST},
+    {"12", "34", "yyyy", QUORUM_WON},     {"12", "34", "yy__", QUORUM_PENDING},   {"12", "34", "yyn_", QUORUM_LOST},
+    {"12", "34", "n_yy", QUORUM_LOST},    {"123", "234", "yy__", QUORUM_PENDING}, {"123", "234", "yyy_", QUORUM_WON},
+    {"123", "234", "nn__", QUORUM_LOST},  {"123", "234", "__nn", QUORUM_LOST},    {"1", "2", "y_", QUORUM_PENDING},
+    {"1", "2", "yy", QUORUM_WON},         {"1", "2", "yn", QUORUM_LOST},          {"123", "", "yyn", QUORUM_WON},
+    {"123", "456", "yy_yy_", QUORUM_WON}, {"123", "456", "yy_ynn", QUORUM_LOST},
 };
 
 START_TEST(joint_vote)
@@ -180,9 +177,8 @@ static uint64_t naive_index(const struct raft_config *c, const struct known *kno
 {
     for (uint64_t at = 20; at > 0; at--) {
         bool now = 2 * count_at(c->voters, c->voters_count, known, at) > c->voters_count;
-        bool old =
-            c->voters_old_count == 0 ||
-            2 * count_at(c->voters_old, c->voters_old_count, known, at) > c->voters_old_count;
+        bool old = c->voters_old_count == 0 ||
+                   2 * count_at(c->voters_old, c->voters_old_count, known, at) > c->voters_old_count;
         if (now && old)
             return at;
     }
@@ -200,10 +196,10 @@ static bool can_win(const node_id *ids, uint8_t count, const struct known *known
 
 static enum quorum_vote naive_vote(const struct raft_config *c, const struct known *known)
 {
-    bool sure = can_win(c->voters, c->voters_count, known, -1) &&
-                can_win(c->voters_old, c->voters_old_count, known, -1);
-    bool possible = can_win(c->voters, c->voters_count, known, 1) &&
-                    can_win(c->voters_old, c->voters_old_count, known, 1);
+    bool sure =
+        can_win(c->voters, c->voters_count, known, -1) && can_win(c->voters_old, c->voters_old_count, known, -1);
+    bool possible =
+        can_win(c->voters, c->voters_count, known, 1) && can_win(c->voters_old, c->voters_old_count, known, 1);
     return sure ? QUORUM_WON : possible ? QUORUM_PENDING : QUORUM_LOST;
 }
 

@@ -9,8 +9,7 @@ static struct raft_boot plain_boot(void)
 {
     static const struct raft_trail_run runs[] = {{2, 11}};
     static const uint32_t sizes[3] = {5, 5, 5};
-    static const struct raft_config_at config = {
-        .pos = {1, 10}, .config = {.voters = {1, 2, 3}, .voters_count = 3}};
+    static const struct raft_config_at config = {.pos = {1, 10}, .config = {.voters = {1, 2, 3}, .voters_count = 3}};
     return (struct raft_boot){.term = 2,
                               .commit = 10,
                               .base = {1, 10},
@@ -40,8 +39,7 @@ static struct raft *plain_node(void)
 
 static struct raft_packet packet_of(uint8_t kind, node_id from, raft_term term)
 {
-    return (struct raft_packet){
-        .slot = 4, .from = from, .to = 1, .from_boot = 30 + from, .kind = kind, .term = term};
+    return (struct raft_packet){.slot = 4, .from = from, .to = 1, .from_boot = 30 + from, .kind = kind, .term = term};
 }
 
 /* The first packet of this kind in the next update; the result has kind 0 if there is none. */
@@ -50,10 +48,9 @@ static struct raft_packet take(struct raft *raft, uint8_t kind, struct raft_upda
     struct raft_packet none = {.kind = 0};
     raft_take_update(raft, ret_update);
     raft_check(raft);
-    for (uint32_t i = 0; i < ret_update->packets_count; i++) {
+    for (uint32_t i = 0; i < ret_update->packets_count; i++)
         if (ret_update->packets[i].kind == kind)
             return ret_update->packets[i];
-    }
     return none;
 }
 
@@ -133,8 +130,8 @@ START_TEST(an_election_waits_until_the_term_is_durable)
 }
 END_TEST
 
-static struct raft_packet append_of(raft_term term, struct raft_pos before,
-                                    const struct raft_entry *entries, uint32_t count)
+static struct raft_packet append_of(raft_term term, struct raft_pos before, const struct raft_entry *entries,
+                                    uint32_t count)
 {
     struct raft_packet ret = packet_of(RAFT_APPEND, 2, term);
     ret.pos = before;
@@ -204,8 +201,7 @@ START_TEST(appends_that_do_not_match_are_refused)
     append = append_of(3, (struct raft_pos){2, 13}, &gap, 1);
     ck_assert_int_eq(raft_receive(raft, &append), ERR_IGNORED);
     gap = (struct raft_entry){.pos = {3, 14}, .kind = RAFT_ENTRY_CONFIG};
-    ck_assert_int_eq(raft_receive(raft, &append),
-                     ERR_IGNORED); /* a CONFIG entry without a configuration */
+    ck_assert_int_eq(raft_receive(raft, &append), ERR_IGNORED); /* a CONFIG entry without a configuration */
     raft_check(raft);
     raft_free(raft);
 }
@@ -310,11 +306,8 @@ START_TEST(a_damaged_log_may_lose_applied_entries)
     struct raft *raft = node_of(&boot);
     struct raft_update update;
     struct raft_packet offer = packet_of(RAFT_INSTALL, 2, 3);
-    offer.install = (struct raft_install){.session = 6,
-                                          .kind = RAFT_FULL,
-                                          .target = {2, 12},
-                                          .config_pos = {1, 10},
-                                          .config = boot.configs[0].config};
+    offer.install = (struct raft_install){
+        .session = 6, .kind = RAFT_FULL, .target = {2, 12}, .config_pos = {1, 10}, .config = boot.configs[0].config};
     ck_assert_int_eq(raft_receive(raft, &offer), OK);
     take(raft, RAFT_INSTALL_REPLY, &update);
     raft_persisted(raft, update.seq);
@@ -389,10 +382,9 @@ END_TEST
 
 Suite *suite_rules(void)
 {
-    return UNIT_SUITE("rules", 10, a_vote_waits_until_it_is_durable,
-                      an_election_waits_until_the_term_is_durable,
-                      acknowledgements_are_durable_and_verified,
-                      appends_that_do_not_match_are_refused, amnesia_ends_with_the_lost_entries,
-                      a_damaged_log_needs_a_full_install, a_damaged_log_may_lose_applied_entries,
-                      an_install_continues_after_a_restart, memory_of_an_idle_group);
+    return UNIT_SUITE("rules", 10, a_vote_waits_until_it_is_durable, an_election_waits_until_the_term_is_durable,
+                      acknowledgements_are_durable_and_verified, appends_that_do_not_match_are_refused,
+                      amnesia_ends_with_the_lost_entries, a_damaged_log_needs_a_full_install,
+                      a_damaged_log_may_lose_applied_entries, an_install_continues_after_a_restart,
+                      memory_of_an_idle_group);
 }

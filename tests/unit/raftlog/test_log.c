@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/rng.h"
-#include "raftlog/raftlog.h"
+#include "raftlog/internal.h"
 #include "sys/file.h"
 #include "unit.h"
 
@@ -58,8 +58,7 @@ static void put(struct fixture *f, uint32_t slot, uint64_t index, uint64_t term,
 {
     static uint8_t bytes[1 << 20];
     memset(bytes, (int)(index * 7 + term), len);
-    raftlog_put_entry(&f->batch, slot,
-                      &(struct raftlog_entry){index, term, 2, bytes_of(bytes, len)});
+    raftlog_put_entry(&f->batch, slot, &(struct raftlog_entry){index, term, 2, bytes_of(bytes, len)});
 }
 
 static void write_all(struct fixture *f, bool sync)
@@ -76,8 +75,7 @@ static void assert_bounds(struct fixture *f, uint32_t slot, uint64_t base, uint6
     ck_assert_uint_eq(bounds.last, last);
 }
 
-static enum err get(struct fixture *f, uint32_t slot, uint64_t index, uint64_t *ret_term,
-                    size_t *ret_len)
+static enum err get(struct fixture *f, uint32_t slot, uint64_t index, uint64_t *ret_term, size_t *ret_len)
 {
     struct buf buf = BUF_INIT;
     struct raftlog_entry entry;
@@ -139,8 +137,7 @@ static void compare(struct fixture *f, const struct model *models)
         for (uint64_t i = model->base + 1; i <= model->last; i++) {
             uint64_t term = 0;
             size_t len = 0;
-            if (get(f, slot, i, &term, &len) != OK || term != model->terms[i] ||
-                len != model->lens[i])
+            if (get(f, slot, i, &term, &len) != OK || term != model->terms[i] || len != model->lens[i])
                 ck_abort_msg("slot %u has another entry %llu", slot, (unsigned long long)i);
         }
         struct raftlog_state state;
@@ -166,12 +163,16 @@ START_TEST(random_writes_are_there_after_each_start)
             append(&f, &rng, slot, &models[slot]);
         if (rng_below(&rng, 3) != 0)
             write_all(&f, rng_below(&rng, 2) == 0);
+        if (rng_below(&rng, 10) == 0)
+            ck_assert_int_eq(raftlog_move(f.log, slot, &f.why), OK);
+        if (rng_below(&rng, 100) == 0)
+            ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
         if (step % 150 == 149) {
             write_all(&f, true);
             compare(&f, models);
             reopen(&f);
             compare(&f, models);
-            ck_assert(!raftlog_is_damaged(f.log));
+            ck_assert(!f.log->damaged_to);
         }
     }
     end(&f);
@@ -186,8 +187,7 @@ static char *path_in(struct fixture *f, uint32_t number)
     return strdup(path);
 }
 
-static void overwrite(struct fixture *f, uint32_t number, uint64_t offset, const void *bytes,
-                      size_t len)
+static void overwrite(struct fixture *f, uint32_t number, uint64_t offset, const void *bytes, size_t len)
 {
     char *path = path_in(f, number);
     int fd = open(path, O_RDWR);
@@ -235,7 +235,7 @@ START_TEST(a_torn_write_is_not_there)
     overwrite(&f, 1, find(&f, 3, 1, 32), "torn", 4);
     reopen(&f);
     assert_bounds(&f, 1, 0, 1); /* a write is there as a whole or not at all */
-    ck_assert(!raftlog_is_damaged(f.log));
+    ck_assert(!f.log->damaged_to);
     /* A write of the same length takes its place. What follows it in the file is not part of the log. */
     put(&f, 1, 2, 2, 32);
     write_all(&f, true);
@@ -277,14 +277,14 @@ START_TEST(records_of_two_writes_are_not_mixed)
         put(&f, 1, i, 9, 32);
     write_all(&f, false);
     ck_assert_int_eq(file_read(path, 1 << 24, &file, NULL), OK);
-    uint64_t third = find(&f, 3, 9, 32) - 28, second = find(&f, 2, 9, 32);
+    uint64_t third = find(&f, 3, 9, 32) - RECORD_HEAD_BYTES - 16, second = find(&f, 2, 9, 32);
     overwrite(&f, 1, second, "lost", 4);
     reopen(&f);
     assert_bounds(&f, 1, 0, 0);
     for (uint64_t i = 1; i <= 3; i++)
         put(&f, 1, i, 2, 32);
     write_all(&f, false);
-    overwrite(&f, 1, third, file.data + third, 64);
+    overwrite(&f, 1, third, file.data + third, RECORD_HEAD_BYTES + 16 + 32);
     reopen(&f);
     assert_bounds(&f, 1, 0, 0);
     free(path);
@@ -307,10 +307,12 @@ START_TEST(damage_before_a_later_write_is_noticed)
     }
     overwrite(&f, 1, find(&f, 3, 1, 32), "rot", 3);
     reopen(&f);
-    ck_assert(raftlog_is_damaged(f.log));
+    ck_assert(f.log->damaged_to);
     raftlog_get_bounds(f.log, 1, &bounds);
-    ck_assert(bounds.has_hole);
-    ck_assert_uint_eq(bounds.base, 3);
+    ck_assert_uint_eq(raftlog_find_lost(f.log, 1, 0), 3);
+    ck_assert_int_eq(get(&f, 1, 2, &term, &len), OK);
+    ck_assert_int_eq(get(&f, 1, 3, &term, &len), ERR_CORRUPT);
+    ck_assert_int_eq(get(&f, 1, 4, &term, &len), OK);
     ck_assert_uint_eq(bounds.last, 5);
     assert_bounds(&f, 2, 0, 5); /* the other slot has lost nothing */
     ck_assert_int_eq(get(&f, 2, 3, &term, &len), OK);
@@ -319,9 +321,75 @@ START_TEST(damage_before_a_later_write_is_noticed)
     write_all(&f, true);
     reopen(&f);
     raftlog_get_bounds(f.log, 1, &bounds);
-    ck_assert(!bounds.has_hole);
+    ck_assert_uint_eq(raftlog_find_lost(f.log, 1, 0), 0);
     ck_assert_uint_eq(bounds.base, 4);
     end(&f);
+}
+END_TEST
+
+/* A client knows the format and the place of its payload. The search for later writes reads the payload of a torn
+ * write, like those of an earlier use of the file. */
+START_TEST(a_payload_is_never_taken_for_records)
+{
+    struct fixture f;
+    struct raftlog_batch forged = {0};
+    struct buf payload = BUF_INIT;
+    begin(&f);
+    put(&f, 1, 1, 1, 32);
+    write_all(&f, true);
+    uint64_t offset = (uint64_t)f.log->end + 32 + RECORD_HEAD_BYTES + 16;
+    buf_append(&payload, "........", -offset % 8);
+    for (int i = 0; i < 2; i++) { /* the second write says that the first one is synced */
+        uint64_t place = place_of(1, offset + payload.len);
+        raftlog_put_reset(&forged, 1, 1000, 9);
+        record_put_end(&forged);
+        (void)record_finish(&forged, place, 0, place, 0);
+        buf_append_bytes(&payload, buf_bytes(&forged.records));
+        raftlog_batch_clear(&forged);
+    }
+    raftlog_put_entry(&f.batch, 2, &(struct raftlog_entry){1, 1, 2, buf_bytes(&payload)});
+    write_all(&f, false);
+    overwrite(&f, 1, offset - 4, "torn", 4);
+    reopen(&f);
+    ck_assert(!f.log->damaged_to);
+    assert_bounds(&f, 1, 0, 1);
+    raftlog_batch_done(&forged);
+    buf_done(&payload);
+    end(&f);
+}
+END_TEST
+
+START_TEST(each_use_of_a_file_has_another_secret)
+{
+    struct fixture f;
+    uint64_t secrets[20] = {0};
+    begin(&f);
+    for (uint64_t i = 1; i <= ARRAY_LEN(secrets); i++) { /* one in each segment */
+        put(&f, 1, i, 1, 10 * FIRST_BYTES);
+        raftlog_put_base(&f.batch, 1, i, 1);
+        write_all(&f, true);
+        ck_assert_uint_eq(f.log->segments_count, 1);
+        for (uint64_t k = 0; k < i; k++)
+            ck_assert_uint_ne(secrets[k], f.log->segments[0].secret);
+        secrets[i - 1] = f.log->segments[0].secret;
+    }
+    ck_assert_uint_ne(f.log->segments[0].origin, 0);
+    end(&f);
+}
+END_TEST
+
+START_TEST(a_changed_byte_in_the_header_of_a_file_costs_nothing)
+{
+    for (uint64_t at = 0; at < SEGMENT_HEAD_BYTES; at += 5) {
+        struct fixture f;
+        begin(&f);
+        put(&f, 1, 1, 1, 32);
+        write_all(&f, true);
+        overwrite(&f, 1, at, "x", 1);
+        reopen(&f);
+        assert_bounds(&f, 1, 0, 1);
+        end(&f);
+    }
 }
 END_TEST
 
@@ -338,7 +406,7 @@ static bool writes_ahead(size_t len, uint64_t count)
     }
     reopen(&f);
     assert_bounds(&f, 1, 0, count);
-    ck_assert(!raftlog_is_damaged(f.log));
+    ck_assert(!f.log->damaged_to);
     char *path = path_in(&f, 1);
     ck_assert_int_eq(file_read(path, FIRST_BYTES, &file, NULL), OK);
     bool ret = file.data[FIRST_BYTES - 1] == 0;
@@ -350,7 +418,7 @@ static bool writes_ahead(size_t len, uint64_t count)
 
 START_TEST(zeros_are_written_ahead_of_short_writes_only)
 {
-    ck_assert(writes_ahead(32, 25));
+    ck_assert(writes_ahead(32, 20));
     ck_assert(!writes_ahead(500, 5));
 }
 END_TEST
@@ -423,7 +491,7 @@ START_TEST(a_missing_file_is_noticed)
     ck_assert_int_eq(try_open(&f), OK);
     for (uint32_t slot = 0; slot < 2; slot++) {
         raftlog_get_bounds(f.log, slot, &bounds);
-        ck_assert(bounds.has_hole);
+        ck_assert_uint_eq(raftlog_find_lost(f.log, slot, 0), 1);
     }
     ck_assert_uint_eq(bounds.last, 100);
     end(&f);
@@ -454,6 +522,64 @@ START_TEST(moved_entries_keep_no_old_file)
     ck_assert_int_eq(get(&f, 0, 2, &term, &len), OK);
     ck_assert_uint_eq(term, 3);
     assert_bounds(&f, 0, 1, 2);
+    end(&f);
+}
+END_TEST
+
+/* A slot keeps 5 MB of entries, one of them damaged. Another one writes, and then the log is renewed often. */
+START_TEST(a_stuck_slot_does_not_make_the_log_grow)
+{
+    enum { STUCK = 170, BYTES = 30000 };
+    struct fixture f;
+    uint64_t term;
+    size_t len;
+    begin(&f);
+    put(&f, 0, 1, 3, 32);
+    write_all(&f, true);
+    overwrite(&f, 1, find(&f, 1, 3, 32), "rot", 3);
+    for (uint64_t i = 2; i <= STUCK; i++) {
+        put(&f, 0, i, 3, BYTES);
+        write_all(&f, true);
+    }
+    for (uint64_t i = 1; i <= 1000; i++) {
+        put(&f, 1, i, 1, BYTES);
+        raftlog_put_base(&f.batch, 1, i, 1);
+        write_all(&f, true);
+        if (raftlog_oldest(f.log, 0, STUCK * BYTES) != 0)
+            ck_assert_int_eq(raftlog_move(f.log, 0, &f.why), OK);
+    }
+    ck_assert_uint_lt(raftlog_bytes(f.log), 3 * STUCK * BYTES);
+    uint32_t oldest, newest, before;
+    raftlog_get_files(f.log, &oldest, &before);
+    for (int i = 0; i < 30; i++)
+        ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+    raftlog_get_files(f.log, &oldest, &newest);
+    ck_assert_uint_gt(oldest, before);
+    ck_assert_uint_lt(raftlog_bytes(f.log), 2 * STUCK * BYTES);
+    reopen(&f);
+    ck_assert_uint_eq(raftlog_find_lost(f.log, 0, 0), 1);
+    for (uint64_t i = 2; i <= STUCK; i++)
+        ck_assert_int_eq(get(&f, 0, i, &term, &len), OK);
+    end(&f);
+}
+END_TEST
+
+/* The record that replaces entry 2 is damaged. The old entry 2 must not come before the new entry 3. */
+START_TEST(a_replaced_entry_does_not_return_after_damage)
+{
+    struct fixture f;
+    begin(&f);
+    put(&f, 1, 1, 1, 32);
+    put(&f, 1, 2, 1, 32);
+    raftlog_put_state(&f.batch, 1, &(struct raftlog_state){1, 0, 1});
+    write_all(&f, true);
+    for (uint64_t i = 2; i <= 3; i++) {
+        put(&f, 1, i, 2, 32);
+        write_all(&f, true);
+    }
+    overwrite(&f, 1, find(&f, 2, 2, 32), "rot", 3);
+    reopen(&f);
+    ck_assert_uint_eq(raftlog_find_lost(f.log, 1, 0), 2);
     end(&f);
 }
 END_TEST
@@ -505,7 +631,7 @@ START_TEST(a_file_whose_first_write_is_torn_is_not_used)
     write_all(&f, true);
     put(&f, 1, 2, 1, 3500); /* in the second file */
     write_all(&f, false);
-    overwrite(&f, 2, 60, "torn", 4);
+    overwrite(&f, 2, SEGMENT_HEAD_BYTES + 36, "torn", 4);
     for (int i = 0; i < 3; i++) {
         reopen(&f);
         raftlog_get_state(f.log, 2, &state);
@@ -517,7 +643,7 @@ START_TEST(a_file_whose_first_write_is_torn_is_not_used)
         write_all(&f, true);
     }
     raftlog_get_bounds(f.log, 2, &bounds);
-    ck_assert(!bounds.has_hole);
+    ck_assert_uint_eq(raftlog_find_lost(f.log, 2, 0), 0);
     end(&f);
 }
 END_TEST
@@ -539,9 +665,57 @@ START_TEST(replaced_entries_leave_no_hole)
     write_all(&f, true);
     reopen(&f);
     raftlog_get_bounds(f.log, 0, &bounds);
-    ck_assert(!bounds.has_hole);
+    ck_assert_uint_eq(raftlog_find_lost(f.log, 0, 0), 0);
     ck_assert_uint_eq(bounds.base, 5);
     ck_assert_uint_eq(bounds.base_term, 2);
+    end(&f);
+}
+END_TEST
+
+static bool has_text(const struct fixture *f, const char *text)
+{
+    struct file_names names = {0};
+    struct buf path = BUF_INIT, content = BUF_INIT;
+    bool ret = false;
+    ck_assert_int_eq(file_list(f->dir, &names, NULL), OK);
+    for (size_t i = 0; i < names.count; i++) {
+        buf_clear(&path);
+        buf_clear(&content);
+        buf_printf(&path, "%s/%s", f->dir, names.items[i]);
+        ck_assert_int_eq(file_read(buf_string(&path), 1 << 20, &content, NULL), OK);
+        ret |= content.len > 0 && memmem(content.data, content.len, text, strlen(text)) != NULL;
+    }
+    file_names_done(&names);
+    buf_done(&path);
+    buf_done(&content);
+    return ret;
+}
+
+/* A purge ends when the oldest file is later than the one that was the newest at its beginning. */
+START_TEST(a_reused_file_is_as_old_as_its_bytes)
+{
+    struct fixture f;
+    uint32_t oldest, newest, marked;
+    uint64_t index = 0;
+    begin(&f);
+    while (index < 300) {
+        raftlog_put_entry(&f.batch, 0, &(struct raftlog_entry){++index, 1, 2, bytes_of_string("a secret")});
+        put(&f, 0, ++index, 1, 2000);
+        raftlog_put_base(&f.batch, 0, index, 1);
+        write_all(&f, true);
+    }
+    raftlog_get_files(f.log, &oldest, &marked);
+    while (index < 400) {
+        put(&f, 0, ++index, 1, 2000);
+        raftlog_put_base(&f.batch, 0, index, 1);
+        write_all(&f, true);
+        raftlog_get_files(f.log, &oldest, &newest);
+        ck_assert(oldest <= marked || !has_text(&f, "a secret"));
+    }
+    ck_assert_uint_gt(newest, marked + 1);
+    ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+    raftlog_get_files(f.log, &oldest, &newest);
+    ck_assert(oldest > marked && !has_text(&f, "a secret"));
     end(&f);
 }
 END_TEST
@@ -549,12 +723,13 @@ END_TEST
 Suite *suite_log(void)
 {
     Suite *suite = UNIT_SUITE(
-        "log", 60, a_torn_write_is_not_there, records_of_two_writes_are_not_mixed,
-        a_lost_write_does_not_return, damage_before_a_later_write_is_noticed,
-        a_damaged_entry_is_not_returned, files_without_entries_are_removed,
-        a_missing_file_is_noticed, moved_entries_keep_no_old_file,
-        a_file_whose_first_write_is_torn_is_not_used, replaced_entries_leave_no_hole,
-        a_renewed_log_has_no_removed_entries, zeros_are_written_ahead_of_short_writes_only);
+        "log", 60, a_torn_write_is_not_there, records_of_two_writes_are_not_mixed, a_lost_write_does_not_return,
+        damage_before_a_later_write_is_noticed, a_damaged_entry_is_not_returned, files_without_entries_are_removed,
+        a_stuck_slot_does_not_make_the_log_grow, a_replaced_entry_does_not_return_after_damage,
+        a_missing_file_is_noticed, moved_entries_keep_no_old_file, a_file_whose_first_write_is_torn_is_not_used,
+        replaced_entries_leave_no_hole, a_payload_is_never_taken_for_records, each_use_of_a_file_has_another_secret,
+        a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
+        zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));

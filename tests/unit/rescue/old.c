@@ -113,7 +113,7 @@ void old_close(struct old *old)
     free(old->dir);
 }
 
-static uint64_t enter(struct old *old, uint32_t slot, struct command *command, bool is_applied)
+uint64_t old_enter(struct old *old, uint32_t slot, struct command *command, bool is_applied)
 {
     command->time_ms = old->time_ms += 10;
     struct blob *blob = command_encode(command);
@@ -133,15 +133,13 @@ static uint64_t enter(struct old *old, uint32_t slot, struct command *command, b
 
 uint64_t old_append(struct old *old, const char *channel, const char *payload, bool is_applied)
 {
-    const struct command_message message = {.payload = bytes_of_string(payload)};
-    const struct command_part part = {
-        .channel = channel_of(channel), .messages = &message, .messages_count = 1};
+    const struct message_body message = {.payload = bytes_of_string(payload)};
+    const struct command_part part = {.channel = channel_of(channel), .messages = &message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
-    return enter(old, old_slot(channel), &command, is_applied);
+    return old_enter(old, old_slot(channel), &command, is_applied);
 }
 
-uint64_t old_delete(struct old *old, const char *channel, uint64_t start, uint64_t end,
-                    bool is_applied)
+uint64_t old_delete(struct old *old, const char *channel, uint64_t start, uint64_t end, bool is_applied)
 {
     const struct range range = {start, end};
     struct command command = {.kind = COMMAND_DELETE,
@@ -149,8 +147,8 @@ uint64_t old_delete(struct old *old, const char *channel, uint64_t start, uint64
                               .delete_ = {.channel = channel_of(channel),
                                           .ranges = &range,
                                           .ranges_count = 1,
-                                          .reason = bytes_of_string("test")}};
-    return enter(old, old_slot(channel), &command, is_applied);
+                                          .origin.reason = bytes_of_string("test")}};
+    return old_enter(old, old_slot(channel), &command, is_applied);
 }
 
 /* Stores a member table with nodes 1 to 3. removed: a node that was removed, or 0. */
@@ -168,7 +166,7 @@ static void put_table(struct old *old, node_id removed)
     }
     members_encode(&buf, &table);
     struct command command = {.kind = COMMAND_MEMBERS, .members = {.table = buf_bytes(&buf)}};
-    enter(old, 0, &command, true);
+    old_enter(old, 0, &command, true);
     buf_done(&buf);
     members_done(&table);
 }
@@ -183,21 +181,19 @@ void old_table_without(struct old *old, node_id removed)
     put_table(old, removed);
 }
 
-void line_delete(struct buf *buf, const char *channel, uint64_t index, uint64_t after,
-                 uint64_t start, uint64_t end, uint64_t time_ms)
+void line_delete(struct buf *buf, const char *channel, uint64_t index, uint64_t after, uint64_t start, uint64_t end,
+                 uint64_t time_ms)
 {
     buf_printf(buf,
-               "{\"delete_id\":\"x\",\"channel_type\":2,\"channel_id\":\"%s\",\"ranges\":[[%" PRIu64
-               ",%" PRIu64 "]],\"deleted_at\":%" PRIu64 ",\"slot\":%u,\"log_index\":%" PRIu64
-               ",\"after_index\":%" PRIu64
+               "{\"delete_id\":\"x\",\"channel_type\":2,\"channel_id\":\"%s\",\"ranges\":[[%" PRIu64 ",%" PRIu64
+               "]],\"deleted_at\":%" PRIu64 ",\"slot\":%u,\"log_index\":%" PRIu64 ",\"after_index\":%" PRIu64
                ",\"operator\":\"\",\"reason\":\"journal\",\"request_id\":\"\"}\n",
                channel, start, end, time_ms, old_slot(channel), index, after);
 }
 
 void line_mark(struct buf *buf, uint32_t slot, uint64_t after, uint64_t through)
 {
-    buf_printf(buf, "{\"slot\":%u,\"after_index\":%" PRIu64 ",\"through_index\":%" PRIu64 "}\n",
-               slot, after, through);
+    buf_printf(buf, "{\"slot\":%u,\"after_index\":%" PRIu64 ",\"through_index\":%" PRIu64 "}\n", slot, after, through);
 }
 
 void write_file(const char *path, struct buf *buf)
@@ -227,13 +223,12 @@ const char *seqs_in(const char *dir, const char *channel)
     size_t len = 0;
     text[0] = '\0';
     for (uint32_t i = 0; i < page.messages_count; i++)
-        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%" PRIu64, i > 0 ? "," : "",
-                                page.messages[i].seq);
+        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%" PRIu64, i > 0 ? "," : "", page.messages[i].seq);
     snprintf(text + len, sizeof(text) - len, "/%" PRIu64, found.last_seq);
     for (uint32_t i = 0; i < OLD_SLOTS; i++) {
         struct msg_check check;
         ck_assert_ok(msg_recompute(msg, i, &check, why));
-        ck_assert_msg(check.counts_fit, "%s", check.misfit);
+        ck_assert_msg(check.is_consistent, "%s", check.inconsistency);
         ck_assert(hash128_is_equal(check.stored, check.recomputed));
     }
     arena_done(&arena);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "old.h"
@@ -32,7 +33,7 @@ struct case_of {
     char into[600], journal[600], older[600]; /* older: "" if there is none */
     struct old old;
     struct buf lines;
-    bool accept, accept_missing_slots, has_journal;
+    bool accept, accept_missing_slots, has_journal, is_recovery;
     const char *address;
     uint32_t sources;
     struct rescue_report report;
@@ -41,8 +42,7 @@ struct case_of {
 
 static void case_init(struct case_of *c)
 {
-    *c = (struct case_of){
-        .base = unit_temp_dir(), .lines = BUF_INIT, .has_journal = true, .address = ""};
+    *c = (struct case_of){.base = unit_temp_dir(), .lines = BUF_INIT, .has_journal = true, .address = ""};
     snprintf(c->into, sizeof(c->into), "%s/new", c->base);
     snprintf(c->journal, sizeof(c->journal), "%s/journal", c->base);
     for (int i = 0; i < 3; i++)
@@ -71,7 +71,7 @@ static enum err build(struct case_of *c)
                                      .journals_count = !c->has_journal       ? 0
                                                        : c->older[0] == '\0' ? 1
                                                                              : 2,
-                                     .needs_journal = true,
+                                     .needs_journal = !c->is_recovery,
                                      .accept_resurrection = c->accept,
                                      .accept_missing_slots = c->accept_missing_slots,
                                      .seq_margin = 1000,
@@ -182,8 +182,7 @@ START_TEST(seqs_that_were_given_out_do_not_return)
     old_close(&c.old);
     /* The journal has seqs that the source does not have, and a channel that only the journal knows. */
     line_delete(&c.lines, A, 40, 0, 30, 40, 5000);
-    line_delete(&c.lines, "only-there", 41, old_slot("only-there") == old_slot(A) ? 40 : 0, 1, 9,
-                5000);
+    line_delete(&c.lines, "only-there", 41, old_slot("only-there") == old_slot(A) ? 40 : 0, 1, 9, 5000);
     mark_all(&c, 50);
     for (uint32_t i = 0; i < OLD_SLOTS; i++)
         line_mark(&c.lines, i, 41, 60);
@@ -197,11 +196,57 @@ START_TEST(seqs_that_were_given_out_do_not_return)
     options.dir = c.into;
     options.read_only = true;
     ck_assert_ok(store_open(&options, &store, why));
-    struct store_iter *iter =
-        store_iter_delete_log(store, NULL, old_slot(A), NULL, RESCUE_BASE_GAP, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(store, NULL, old_slot(A), NULL, RESCUE_BASE_GAP, UINT64_MAX);
     ck_assert(!store_iter_next(iter)); /* skipped seqs are not deleted messages */
     ck_assert_ok(store_iter_done(iter));
     store_close(store);
+    case_done(&c);
+}
+END_TEST
+
+/* Applies a message in a directory that was built, as its node would. */
+static void append_in(const char *dir, const char *channel)
+{
+    struct store_options options;
+    struct old node = {.time_ms = 100000};
+    store_options_init(&options);
+    options.dir = dir;
+    options.cluster_id = "old";
+    options.node_id = 7;
+    options.slot_count = OLD_SLOTS;
+    ck_assert_ok(store_open(&options, &node.store, why));
+    node.msg = msg_new(&(struct msg_options){.store = node.store, .slot_count = OLD_SLOTS});
+    uint32_t slot = old_slot(channel);
+    uint64_t base;
+    ck_assert_ok(store_log_bounds(node.store, slot, &base, &node.term, &node.last[slot]));
+    old_append(&node, channel, "new", true);
+    ck_assert_ok(msg_apply_flush(node.msg, why));
+    ck_assert_ok(store_flush(node.store, why));
+    msg_free(node.msg);
+    store_close(node.store);
+}
+
+/* Also after a second restore, and in a channel of which the journal has only skipped seqs. */
+START_TEST(unknown_channels_begin_above_used_seqs)
+{
+    struct case_of c;
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    old_close(&c.old);
+    mark_all(&c, 20);
+    assert_built(&c);
+    ck_assert_str_eq(seqs_in(c.into, "new"), "/0");
+    append_in(c.into, "new");
+    ck_assert_str_eq(seqs_in(c.into, "new"), "1001/1001");
+    strcpy(c.dirs[0], c.into);
+    strcat(c.into, "-again");
+    c.accept = true;
+    line_delete(&c.lines, "in-journal", 2 * RESCUE_BASE_GAP, 0, 2, 2, 5000);
+    assert_built(&c);
+    append_in(c.into, "newer");
+    ck_assert_str_eq(seqs_in(c.into, "new"), "1001/2001");
+    ck_assert_str_eq(seqs_in(c.into, "newer"), "2001/2001");
+    ck_assert_str_eq(seqs_in(c.into, "in-journal"), "/2000");
     case_done(&c);
 }
 END_TEST
@@ -229,16 +274,13 @@ START_TEST(journal_is_replayed_before_the_first_read)
 }
 END_TEST
 
-static void assert_seq(struct msg *msg, const char *channel, uint64_t seq, enum err expected,
-                       uint64_t delete_index)
+static void assert_seq(struct msg *msg, const char *channel, uint64_t seq, enum err expected, uint64_t delete_index)
 {
     struct arena arena;
     struct msg_message message;
     uint64_t found = 0;
     arena_init(&arena);
-    ck_assert_int_eq(
-        msg_get_message(msg, channel_of(channel), seq, &arena, &message, &found, NULL, NULL),
-        expected);
+    ck_assert_int_eq(msg_get_message(msg, channel_of(channel), seq, &arena, &message, &found, NULL, NULL), expected);
     ck_assert_uint_eq(found, delete_index);
     arena_done(&arena);
 }
@@ -248,8 +290,7 @@ static void assert_seq(struct msg *msg, const char *channel, uint64_t seq, enum 
 static void assert_deletes(struct msg *msg, const char *channel, const char *expected)
 {
     const struct channel name = channel_of(channel);
-    const struct msg_deletes_query query = {
-        .slot = old_slot(channel), .channel = &name, .limit = 10};
+    const struct msg_deletes_query query = {.slot = old_slot(channel), .channel = &name, .limit = 10};
     struct msg_deletes found;
     struct msg_channel figures;
     struct arena arena;
@@ -310,7 +351,7 @@ START_TEST(delete_of_another_leader_is_not_lost)
     for (int i = 0; i < 5; i++)
         old_append(&c.old, A, "x", true);
     old_append(&c.old, A, "never committed", false); /* index 6 */
-    old_delete(&c.old, A, 5, 5, false); /* index 7: the same delete as in the journal */
+    old_delete(&c.old, A, 5, 5, false);              /* index 7: the same delete as in the journal */
     uint64_t time_ms = c.old.time_ms;
     old_close(&c.old);
     line_delete(&c.lines, A, 6, 0, 2, 3, 5000);
@@ -417,23 +458,63 @@ START_TEST(wrong_words_change_nothing)
 }
 END_TEST
 
-/* The directory is built under this name. */
 START_TEST(foreign_files_are_not_removed)
 {
     struct case_of c;
     fill_for_gaps(&c);
     mark_all(&c, 30);
     char part[700], file[800];
-    snprintf(part, sizeof(part), "%s.part", c.into);
+    snprintf(part, sizeof(part), "%s/" STORE_UNFINISHED, c.into);
     snprintf(file, sizeof(file), "%s/photos", part);
     ck_assert_ok(file_make_dirs(part, 0700, why));
     ck_assert_ok(file_write_atomic(file, bytes_of_string("x"), 0600, why));
     ck_assert_int_eq(build(&c), ERR_BAD_PARAMETER);
-    ck_assert_msg(strstr(c.why.text, "new.part' is not empty, it contains 'photos'") != NULL, "%s",
-                  c.why.text);
+    ck_assert_msg(strstr(c.why.text, "is not empty, it contains 'unfinished'") != NULL, "%s", c.why.text);
     ck_assert(file_is_there(file));
-    ck_assert(!file_is_there(c.into));
     case_done(&c);
+}
+END_TEST
+
+/* The root of a volume has lost+found, and can be neither renamed nor removed. */
+START_TEST(a_volume_is_filled_in_place)
+{
+    struct case_of c;
+    fill_for_gaps(&c);
+    char found[700];
+    struct stat before, after;
+    snprintf(found, sizeof(found), "%s/lost+found", c.into);
+    ck_assert_ok(file_make_dirs(found, 0700, why));
+    ck_assert_int_eq(stat(c.into, &before), 0);
+    c.has_journal = false;
+    ck_assert_int_eq(build(&c), ERR_CONFLICT);
+    c.accept = true;
+    assert_built(&c);
+    ck_assert_int_eq(stat(c.into, &after), 0);
+    ck_assert_uint_eq(after.st_ino, before.st_ino);
+    ck_assert(file_is_there(found));
+    ck_assert_str_eq(seqs_in(c.into, A), "1,2,3,4,5/1005");
+    case_done(&c);
+}
+END_TEST
+
+/* Otherwise a node would found an empty cluster there. */
+START_TEST(an_interrupted_restore_cannot_be_opened)
+{
+    char *dir = unit_temp_dir(), part[700];
+    snprintf(part, sizeof(part), "%s/" STORE_UNFINISHED, dir);
+    ck_assert_ok(file_make_dirs(part, 0700, why));
+    struct store_options options;
+    struct store *store = NULL;
+    struct why why = {0};
+    store_options_init(&options);
+    options.dir = dir;
+    options.create = true;
+    options.cluster_id = "old";
+    options.node_id = 7;
+    options.slot_count = OLD_SLOTS;
+    ck_assert_int_eq(store_open(&options, &store, &why), ERR_BAD_CONFIG);
+    ck_assert_ptr_nonnull(strstr(why.text, "has not ended"));
+    free(dir);
 }
 END_TEST
 
@@ -535,8 +616,7 @@ START_TEST(slots_without_a_source_are_refused)
     ck_assert_msg(strstr(c.why.text, text) != NULL, "%s", c.why.text);
     c.accept_missing_slots = true;
     line_mark(&c.lines, old_slot(A), 0, 30);
-    line_mark(&c.lines, 1 - old_slot(A), 20,
-              30); /* older deletes of the missing slot are unknown */
+    line_mark(&c.lines, 1 - old_slot(A), 20, 30); /* older deletes of the missing slot are unknown */
     assert_built(&c);
     ck_assert_str_eq(seqs_in(c.into, A), "1/1001");
     case_done(&c);
@@ -554,8 +634,7 @@ START_TEST(a_journal_of_another_cluster_is_refused)
     buf_append_string(&c.lines, "{\"cluster\":\"fedcba9876543210\",\"slot\":0,\"after_index\":0,"
                                 "\"through_index\":30}\n");
     ck_assert_int_eq(build(&c), ERR_BAD_PARAMETER);
-    ck_assert_msg(strstr(c.why.text, "the journal is of the cluster fedcba9876543210") != NULL,
-                  "%s", c.why.text);
+    ck_assert_msg(strstr(c.why.text, "the journal is of the cluster fedcba9876543210") != NULL, "%s", c.why.text);
     case_done(&c);
 }
 END_TEST
@@ -593,8 +672,7 @@ START_TEST(table_names_the_new_node_alone)
         ck_assert_uint_eq(table.places[i].count, 1);
         ck_assert_uint_eq(table.places[i].ids[0], 7);
     }
-    ck_assert_int_eq(store_get_slot_value(store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, &value, &bytes),
-                     ERR_NOT_FOUND);
+    ck_assert_int_eq(store_get_slot_value(store, NULL, 0, STORE_SLOT_KNOWN_MEMBERS, &value, &bytes), ERR_NOT_FOUND);
     members_done(&table);
     store_value_done(&value);
     store_close(store);
@@ -610,8 +688,7 @@ START_TEST(the_last_time_is_kept)
     case_init(&c);
     old_append(&c.old, A, "x", true);
     struct store_batch *batch = store_batch_new(c.old.store);
-    store_put_slot_value(batch, 0, STORE_SLOT_TIME,
-                         bytes_of("\1\2\3\4\5\6\7\10\2\2\3\4\5\6\7\10", 17));
+    store_put_slot_value(batch, 0, STORE_SLOT_TIME, bytes_of("\1\2\3\4\5\6\7\10\2\2\3\4\5\6\7\10", 17));
     ck_assert_ok(store_write(c.old.store, batch, true, why));
     store_batch_free(batch);
     old_close(&c.old);
@@ -657,16 +734,287 @@ START_TEST(backup_is_a_source)
 }
 END_TEST
 
+static void line_job(struct case_of *c, const char *state, uint64_t ended_ms, const char *selection)
+{
+    buf_printf(&c->lines,
+               "{\"job_id\":\"job\",\"slot\":%u,\"log_index\":5,\"state\":\"%s\",\"block\":true,\"erase\":true,"
+               "\"selection\":%s,\"operator\":\"\",\"reason\":\"\",\"request_id\":\"\",\"began_at\":1,"
+               "\"ended_at\":%" PRIu64 ",\"deletes\":0,\"messages\":0,\"last_index\":0,"
+               "\"changed_index\":%d,\"removed_rows\":\"\"}\n",
+               old_slot(A), state, selection, ended_ms, ended_ms == 0 ? 5 : 8);
+}
+
+/* Builds a new directory, and returns the state of its only job, which blocks. */
+static uint8_t built_job_state(struct case_of *c)
+{
+    const char *into = c->into;
+    struct rescue_source *result = NULL;
+    struct msg_user_deletions jobs;
+    struct arena arena;
+    arena_init(&arena);
+    assert_built(c);
+    ck_assert_ok(rescue_open(&into, 1, &result, why));
+    ck_assert_ok(msg_list_user_deletions(result->msg, old_slot(A), BYTES_NONE, &arena, &jobs, why));
+    ck_assert(jobs.count == 1 && jobs.items[0].blocks);
+    uint8_t state = jobs.items[0].state;
+    arena_done(&arena);
+    rescue_close(result, 1);
+    ck_assert_ok(file_remove_tree(into, why));
+    return state;
+}
+
+/* Changes one bit of text in the Raft log of the first source. */
+static void damage_log(struct case_of *c, const char *text)
+{
+    char path[900];
+    struct file_names names = {0};
+    struct buf data = BUF_INIT;
+    snprintf(path, sizeof(path), "%s/log", c->dirs[0]);
+    ck_assert_ok(file_list(path, &names, why));
+    for (size_t i = 0; i < names.count; i++) {
+        snprintf(path, sizeof(path), "%s/log/%s", c->dirs[0], names.items[i]);
+        buf_clear(&data);
+        ck_assert_ok(file_read(path, SIZE_MAX / 2, &data, why));
+        uint8_t *at = data.len == 0 ? NULL : memmem(data.data, data.len, text, strlen(text));
+        if (at != NULL) {
+            *at ^= 1;
+            write_file(path, &data);
+        }
+    }
+    buf_done(&data);
+    file_names_done(&names);
+}
+
+static void set_limit(struct old *old, uint64_t max_messages, bool is_applied)
+{
+    struct command command = {.kind = COMMAND_SET_RETENTION,
+                              .set_retention = {.channel = channel_of(A), .max_messages = max_messages}};
+    old_enter(old, old_slot(A), &command, is_applied);
+}
+
+START_TEST(an_intact_expiry_is_repeated_without_the_sends_before_it)
+{
+    struct case_of c;
+    const struct range range = {1, 2};
+    struct command planned = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_PLANNED,
+                              .delete_ = {.channel = channel_of(A),
+                                          .ranges = &range,
+                                          .ranges_count = 1,
+                                          .planned_for = {.messages = 4, .max_messages = 2}}};
+    case_init(&c);
+    for (int i = 0; i < 3; i++)
+        old_append(&c.old, A, "x", true);
+    set_limit(&c.old, 2, true);
+    old_append(&c.old, A, "LOST", false);
+    old_enter(&c.old, old_slot(A), &planned, false);
+    old_close(&c.old);
+    damage_log(&c, "LOST");
+    mark_all(&c, 20);
+    assert_built(&c);
+    ck_assert_str_eq(seqs_in(c.into, A), "3/1003");
+    case_done(&c);
+}
+END_TEST
+
+START_TEST(intact_entries_after_a_lost_one_are_repeated_or_counted)
+{
+    struct case_of c;
+    const struct range range = {1, 2};
+    struct command planned = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_PLANNED,
+                              .delete_ = {.channel = channel_of(A),
+                                          .ranges = &range,
+                                          .ranges_count = 1,
+                                          .planned_for = {.messages = 3, .max_messages = 1}}};
+    struct command block = {.kind = COMMAND_USER_DELETION,
+                            .user_deletion = {.step = USER_DELETION_BEGIN,
+                                              .job = bytes_of_string("job"),
+                                              .selection.from_uid = bytes_of_string("ann"),
+                                              .blocks = true}};
+    case_init(&c);
+    for (int i = 0; i < 3; i++)
+        old_append(&c.old, A, "x", true);
+    set_limit(&c.old, 1, true);
+    old_append(&c.old, A, "LOST", false);
+    set_limit(&c.old, 0, false);
+    old_enter(&c.old, old_slot(A), &planned, false);
+    old_enter(&c.old, old_slot(A), &block, false);
+    old_append(&c.old, A, "x", false);
+    old_close(&c.old);
+    damage_log(&c, "LOST");
+    c.has_journal = false;
+    c.accept = true;
+    assert_built(&c);
+    ck_assert_str_eq(seqs_in(c.into, A), "1,2,3/1003");
+    ck_assert_uint_eq(c.report.slots[old_slot(A)].dropped, 1);
+    ck_assert_ok(file_remove_tree(c.into, why));
+    ck_assert_uint_eq(built_job_state(&c), USER_DELETION_RUNNING);
+    case_done(&c);
+}
+END_TEST
+
+START_TEST(a_job_is_done_only_with_all_its_deletes)
+{
+    struct case_of c;
+    const char *ann = "{\"from_uid\":\"ann\"}";
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    old_close(&c.old);
+    line_mark(&c.lines, 1 - old_slot(A), 0, 30);
+    line_job(&c, "running", 0, ann);
+    line_mark(&c.lines, old_slot(A), 0, 10);
+    ck_assert_uint_eq(built_job_state(&c), USER_DELETION_RUNNING);
+
+    for (uint64_t missing = 0; missing <= 6; missing += 6) { /* the index of a delete that the journal lacks */
+        c.accept = missing > 0;
+        line_job(&c, "done", 2, ann);
+        line_mark(&c.lines, old_slot(A), missing, 20);
+        line_job(&c, "running", 0, ann); /* of an earlier export */
+        line_mark(&c.lines, old_slot(A), 0, 5);
+        line_mark(&c.lines, 1 - old_slot(A), 0, 30);
+        ck_assert_uint_eq(built_job_state(&c), missing == 0 ? USER_DELETION_DONE : USER_DELETION_CANCELLED);
+    }
+
+    const char *invalid[] = {"{\"from_uid\":\"ann\",\"unknown\":1}", "{\"from_uid\":7}", "{}", "null"};
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++) {
+        line_job(&c, "running", 0, invalid[i]);
+        mark_all(&c, 20);
+        ck_assert_int_eq(build(&c), ERR_CORRUPT);
+    }
+    case_done(&c);
+}
+END_TEST
+
+/* The old cluster has given a retry of the send another seq, or a job has found no such message. */
+START_TEST(an_uncommitted_send_escapes_no_delete)
+{
+    enum { NOTHING, DELETE, JOB, KINDS };
+    for (int variant = 0; variant < 2 * KINDS; variant++) {
+        int later = variant % KINDS;
+        struct case_of c;
+        case_init(&c);
+        c.is_recovery = variant >= KINDS;
+        old_append(&c.old, A, "x", false);
+        old_append(&c.old, A, "never committed", false);
+        struct store_batch *batch = store_batch_new(c.old.store);
+        store_put_hard_state(batch, old_slot(A), &(struct raftlog_state){.term = c.old.term, .commit = 1});
+        ck_assert_ok(store_write(c.old.store, batch, true, why));
+        store_batch_free(batch);
+        old_close(&c.old);
+        if (later == DELETE)
+            line_delete(&c.lines, A, 9, 0, 3, 3, 5000);
+        if (later == JOB)
+            line_job(&c, "done", 2, "{\"from_uid\":\"ann\"}");
+        line_mark(&c.lines, old_slot(A), later == DELETE ? 9 : 0, 30);
+        line_mark(&c.lines, 1 - old_slot(A), 0, 30);
+        assert_built(&c);
+        ck_assert_str_eq(seqs_in(c.into, A), later == NOTHING ? "1,2/1002" : later == DELETE ? "1/1003" : "1/1001");
+        ck_assert_uint_eq(c.report.dropped, later != NOTHING);
+        case_done(&c);
+    }
+}
+END_TEST
+
+START_TEST(an_intact_forget_is_repeated)
+{
+    struct case_of c;
+    struct command forget = {.kind = COMMAND_FORGET, .forget = {.channel = channel_of(A), .planned_at = 3}};
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    old_append(&c.old, A, "LOST", false);
+    old_delete(&c.old, A, 1, 2, false);
+    old_enter(&c.old, old_slot(A), &forget, false);
+    old_close(&c.old);
+    damage_log(&c, "LOST");
+    c.has_journal = false;
+    c.accept = true;
+    assert_built(&c);
+    ck_assert_str_eq(seqs_in(c.into, A), "/0");
+    case_done(&c);
+}
+END_TEST
+
+/* The old cluster has created the channel with a later entry than the log of the source. */
+START_TEST(a_channel_of_an_uncommitted_entry_is_forgotten)
+{
+    struct case_of c;
+    case_init(&c);
+    old_append(&c.old, A, "x", false);
+    old_close(&c.old);
+    buf_printf(&c.lines,
+               "{\"channel_type\":2,\"channel_id\":\"\",\"ranges\":[[1,1]],\"deleted_at\":5000,\"slot\":%u,"
+               "\"log_index\":9,\"after_index\":0,\"operator\":\"\",\"reason\":\"\",\"request_id\":\"\","
+               "\"channel_number\":%" PRIu64 ",\"channel_hash\":%u,\"forgets\":true}\n",
+               old_slot(A), message_id_of(0, 5, 0), channel_short_hash(channel_of(A)));
+    line_mark(&c.lines, old_slot(A), 9, 30);
+    line_mark(&c.lines, 1 - old_slot(A), 0, 30);
+    assert_built(&c);
+    ck_assert_str_eq(seqs_in(c.into, A), "/0");
+    case_done(&c);
+}
+END_TEST
+
+/* Another channel in the slot of A. */
+static const char *name_c(void)
+{
+    static char name[] = "c0";
+    while (old_slot(name) != old_slot(A))
+        name[1]++;
+    return name;
+}
+
+/* The old cluster has forgotten the channel. The log of the source names it again, in entries of a deposed leader. */
+START_TEST(an_uncommitted_entry_revives_no_name)
+{
+    enum { LIMIT, DELETE_AFTER_SEND, REPLACED_DELETE, KINDS };
+    for (int kind = 0; kind < KINDS; kind++) {
+        struct case_of c;
+        case_init(&c);
+        old_append(&c.old, A, "x", true);
+        if (kind == DELETE_AFTER_SEND) {
+            old_append(&c.old, A, "never committed", false);
+            old_delete(&c.old, A, 1, 1, false);
+        } else {
+            struct command limit = {.kind = COMMAND_SET_RETENTION,
+                                    .set_retention = {.channel = channel_of(name_c()), .max_messages = 5}};
+            old_enter(&c.old, old_slot(A), &limit, false);
+        }
+        struct store_batch *batch = store_batch_new(c.old.store);
+        store_put_hard_state(batch, old_slot(A), &(struct raftlog_state){.term = c.old.term, .commit = 1});
+        ck_assert_ok(store_write(c.old.store, batch, true, why));
+        store_batch_free(batch);
+        old_close(&c.old);
+        if (kind == REPLACED_DELETE)
+            line_delete(&c.lines, A, 2, 0, 1, 1, 4000);
+        buf_printf(&c.lines,
+                   "{\"channel_type\":2,\"channel_id\":\"\",\"ranges\":[[1,1]],\"deleted_at\":5000,\"slot\":%u,"
+                   "\"log_index\":9,\"after_index\":%d,\"operator\":\"\",\"reason\":\"\",\"request_id\":\"\","
+                   "\"channel_number\":%" PRIu64 ",\"channel_hash\":%u,\"forgets\":true}\n",
+                   old_slot(A), kind == REPLACED_DELETE ? 2 : 0, message_id_of(0, 1, 0),
+                   channel_short_hash(channel_of(A)));
+        line_mark(&c.lines, old_slot(A), 9, 30);
+        line_mark(&c.lines, 1 - old_slot(A), 0, 30);
+        assert_built(&c);
+        ck_assert_str_eq(seqs_in(c.into, A), "/0");
+        ck_assert_uint_eq(c.report.channels, 0);
+        case_done(&c);
+    }
+}
+END_TEST
+
 Suite *suite_build(void)
 {
-    return UNIT_SUITE(
-        "build", 60, state_comes_back_under_another_identity,
-        seqs_that_were_given_out_do_not_return, journal_is_replayed_before_the_first_read,
-        deletes_of_messages_that_the_backup_lacks_are_kept, delete_of_another_leader_is_not_lost,
-        gaps_are_refused, cut_journals_are_refused, foreign_files_are_not_removed,
-        directories_may_be_named_in_any_way, wrong_words_change_nothing,
-        damaged_journal_changes_nothing, half_a_slot_is_no_source,
-        a_slot_that_moved_away_comes_from_another_node, slots_without_a_source_are_refused,
-        a_journal_of_another_cluster_is_refused, table_names_the_new_node_alone,
-        the_last_time_is_kept, backup_is_a_source);
+    return UNIT_SUITE("build", 60, state_comes_back_under_another_identity, seqs_that_were_given_out_do_not_return,
+                      journal_is_replayed_before_the_first_read, deletes_of_messages_that_the_backup_lacks_are_kept,
+                      delete_of_another_leader_is_not_lost, gaps_are_refused, cut_journals_are_refused,
+                      foreign_files_are_not_removed, directories_may_be_named_in_any_way, wrong_words_change_nothing,
+                      damaged_journal_changes_nothing, half_a_slot_is_no_source,
+                      a_slot_that_moved_away_comes_from_another_node, slots_without_a_source_are_refused,
+                      a_journal_of_another_cluster_is_refused, table_names_the_new_node_alone, the_last_time_is_kept,
+                      backup_is_a_source, unknown_channels_begin_above_used_seqs, a_volume_is_filled_in_place,
+                      an_interrupted_restore_cannot_be_opened, an_intact_expiry_is_repeated_without_the_sends_before_it,
+                      intact_entries_after_a_lost_one_are_repeated_or_counted, a_job_is_done_only_with_all_its_deletes,
+                      an_intact_forget_is_repeated, a_channel_of_an_uncommitted_entry_is_forgotten,
+                      an_uncommitted_send_escapes_no_delete, an_uncommitted_entry_revives_no_name);
 }

@@ -47,7 +47,7 @@ START_TEST(lines_are_read)
     ck_assert_uint_eq(record->ranges[0].start, 3);
     ck_assert_uint_eq(record->ranges[0].end, 5);
     ck_assert(bytes_is_equal(record->channel.id, bytes_of_string("a")));
-    ck_assert(bytes_is_equal(record->reason, bytes_of_string("journal")));
+    ck_assert(bytes_is_equal(record->origin.reason, bytes_of_string("journal")));
     ck_assert(!record->is_mark && journal.records[1].is_mark);
     ck_assert_uint_eq(journal.records[1].log_index, 12);
     buf_done(&buf);
@@ -89,8 +89,7 @@ START_TEST(the_largest_delete_of_a_client_is_read)
     buf_append(&buf, line, (size_t)(at - line));
     for (uint64_t i = 0; i < DELETE_RANGES_MAX; i++) {
         uint64_t seq = INT64_MAX - 2 * DELETE_RANGES_MAX + 2 * i;
-        buf_printf(&buf, "%s[%llu,%llu]", i == 0 ? "[" : ",", (unsigned long long)seq,
-                   (unsigned long long)seq);
+        buf_printf(&buf, "%s[%llu,%llu]", i == 0 ? "[" : ",", (unsigned long long)seq, (unsigned long long)seq);
     }
     buf_append_string(&buf, at + strlen("[[3,5]"));
     write_file(path, &buf);
@@ -200,7 +199,6 @@ END_TEST
 
 Suite *suite_journal(void)
 {
-    return UNIT_SUITE("journal", 30, lines_are_read, the_largest_delete_of_a_client_is_read,
-                      bad_lines_are_refused, order_and_overlaps_do_not_matter,
-                      cut_files_are_refused);
+    return UNIT_SUITE("journal", 30, lines_are_read, the_largest_delete_of_a_client_is_read, bad_lines_are_refused,
+                      order_and_overlaps_do_not_matter, cut_files_are_refused);
 }

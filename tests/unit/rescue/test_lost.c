@@ -57,15 +57,16 @@ START_TEST(survey_tells_who_knows_most)
     ck_assert_ptr_nonnull(strstr(buf_string(&out), "node 3 of cluster 'old'"));
     ck_assert_ptr_nonnull(strstr(buf_string(&out), "3*"));
     buf_clear(&out);
+    g.sources[0].dir[0] = '\xe9'; /* a path need not be UTF-8, but JSON must */
     rescue_print_survey_json(g.sources, 3, &out);
+    ck_assert_ptr_nonnull(strstr(buf_string(&out), "{\"node\":1,\"dir\":\"?"));
     char part[200];
     snprintf(part, sizeof(part),
              "{\"slot\":%u,\"state\":\"ok\",\"term\":3,\"last_index\":3,\"hard_term\":3,"
              "\"applied_index\":2,",
              slot);
     ck_assert_ptr_nonnull(strstr(buf_string(&out), part));
-    ck_assert_ptr_nonnull(
-        strstr(buf_string(&out), slot == 0 ? "\"best\":[3,0]" : "\"best\":[0,3]"));
+    ck_assert_ptr_nonnull(strstr(buf_string(&out), slot == 0 ? "\"best\":[3,0]" : "\"best\":[0,3]"));
     buf_done(&out);
     group_done(&g);
 }
@@ -150,12 +151,11 @@ START_TEST(a_slot_that_moved_away_names_no_members)
         snprintf(g.dirs[i], sizeof(g.dirs[i]), "%s/%u", g.base, i + 1);
         old_open(&old, g.base, i + 1);
         old_append(&old, "a", "x", true);
-        for (uint32_t slot = 0; slot < OLD_SLOTS; slot++) {
+        for (uint32_t slot = 0; slot < OLD_SLOTS; slot++)
             if (i == 0)
                 old_move_away(&old, slot);
             else
                 old_config(&old, slot, &later);
-        }
         old_close(&old);
     }
     ck_assert_ok(rescue_open(dirs, 2, &g.sources, why));
@@ -216,8 +216,7 @@ END_TEST
 
 Suite *suite_lost(void)
 {
-    return UNIT_SUITE(
-        "lost", 30, survey_tells_who_knows_most, rows_that_a_moved_slot_left_are_no_source,
-        all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
-        a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source);
+    return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, rows_that_a_moved_slot_left_are_no_source,
+                      all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
+                      a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source);
 }

@@ -71,8 +71,7 @@ void fixture_write(struct fixture *f, bool sync)
     assert_ok(store_write(f->store, f->batch, sync, &f->why));
 }
 
-void fixture_put_raw(struct fixture *f, enum store_family family, struct bytes key,
-                     struct bytes value)
+void fixture_put_raw(struct fixture *f, enum store_family family, struct bytes key, struct bytes value)
 {
     struct engine *engine = f->store->engine;
     struct engine_batch *batch = engine->ops->batch_new(engine);
@@ -98,17 +97,16 @@ struct row_message message_of(uint64_t seq, char text[64])
     struct row_message row = {
         .message_id = message_id_of(3, 1000 + seq, (uint32_t)(seq % 5)),
         .timestamp_ms = 1760000000000 + seq,
-        .from_uid = TEXT("u1"),
-        .payload = bytes_of(text, (size_t)len),
-        .payload_encoding = PAYLOAD_UTF8,
+        .body.from_uid = TEXT("u1"),
+        .body.payload = bytes_of(text, (size_t)len),
+        .body.payload_encoding = PAYLOAD_UTF8,
         .totals = {seq * 10, {seq, seq * 3}},
     };
-    memset(row.salt, (int)(seq & 0xff), sizeof(row.salt));
+    memset(row.body.salt, (int)(seq & 0xff), sizeof(row.body.salt));
     return row;
 }
 
-void put_messages(struct fixture *f, uint32_t slot, struct channel channel, uint64_t from,
-                  uint64_t to)
+void put_messages(struct fixture *f, uint32_t slot, struct channel channel, uint64_t from, uint64_t to)
 {
     for (uint64_t seq = from; seq <= to; seq++) {
         char text[64];

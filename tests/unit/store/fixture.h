@@ -31,13 +31,12 @@ enum err fixture_try(struct fixture *f); /* opens the store again; returns the e
 void fixture_reopen(struct fixture *f);  /* closes and opens the store, which must succeed */
 void fixture_write(struct fixture *f, bool sync);
 /* Stores raw bytes as a row, without encoding them. */
-void fixture_put_raw(struct fixture *f, enum store_family family, struct bytes key,
-                     struct bytes value);
+void fixture_put_raw(struct fixture *f, enum store_family family, struct bytes key, struct bytes value);
 
 /* Creates a suite that runs each test with both engines. */
 Suite *fixture_suite(const char *name, const TTest *const tests[], size_t count);
-#define BOTH_SUITE(name, ...)                                                                      \
-    fixture_suite(name, (const TTest *const[]){__VA_ARGS__},                                       \
+#define BOTH_SUITE(name, ...)                                                                                          \
+    fixture_suite(name, (const TTest *const[]){__VA_ARGS__},                                                           \
                   sizeof((const TTest *const[]){__VA_ARGS__}) / sizeof(const TTest *))
 
 #define assert_ok(call) ck_assert_str_eq(err_slug(call), "ok")
@@ -52,8 +51,7 @@ static inline struct channel channel_of(uint8_t type, const char *id)
 
 /* A message whose fields are determined by seq. */
 struct row_message message_of(uint64_t seq, char text[64]);
-void put_messages(struct fixture *f, uint32_t slot, struct channel channel, uint64_t from,
-                  uint64_t to);
+void put_messages(struct fixture *f, uint32_t slot, struct channel channel, uint64_t from, uint64_t to);
 struct row_deleted deleted_of(uint64_t start, uint64_t end);
 struct raftlog_entry entry_of(uint64_t index, uint64_t term, const char *text);
 

@@ -3,6 +3,7 @@
  * interrupted copies, and backups that are used as data directories. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -25,11 +26,8 @@ static struct backup_manifest example(struct backup_slot slots[2])
                                        .bytes = 77,
                                        .damage = "slot 1: bad",
                                        .slots = slots};
-    slots[0] = (struct backup_slot){.applied = {10, 2, {5, 6}},
-                                    .last_delete = 9,
-                                    .log_index = 12,
-                                    .log_term = 2,
-                                    .hard_term = 3};
+    slots[0] = (struct backup_slot){
+        .applied = {10, 2, {5, 6}}, .last_delete = 9, .log_index = 12, .log_term = 2, .hard_term = 3};
     slots[1] = (struct backup_slot){.state = BACKUP_SLOT_MOVED};
     return manifest;
 }
@@ -225,8 +223,7 @@ START_TEST(a_backup_with_a_fifo_is_refused)
         snprintf(fifo, sizeof(fifo), "%s/%s", path, names[i]);
         ck_assert_int_eq(unlink(fifo), 0);
         ck_assert_int_eq(mkfifo(fifo, 0600), 0);
-        enum err err = i == 0 ? backup_open(path, &copy, &b.f.why)
-                              : backup_read_manifest(path, &manifest, &b.f.why);
+        enum err err = i == 0 ? backup_open(path, &copy, &b.f.why) : backup_read_manifest(path, &manifest, &b.f.why);
         assert_err(err, ERR_IO);
         ck_assert_ptr_nonnull(strstr(b.f.why.text, "is not a regular file"));
     }
@@ -239,8 +236,9 @@ START_TEST(damaged_backups_are_listed_and_incomplete_ones_removed)
     struct backed b;
     char path[800];
     backed_open(&b);
+    const struct store_identity *owner = store_identity(b.f.store);
     struct backup_list list;
-    assert_ok(backup_list(b.dir, &list, NULL)); /* the folder does not exist yet */
+    assert_ok(backup_list(b.dir, owner, &list, NULL)); /* the folder does not exist yet */
     ck_assert_uint_eq(list.count, 0);
     backup_list_done(&list);
     make(&b, "young", 900);
@@ -250,23 +248,96 @@ START_TEST(damaged_backups_are_listed_and_incomplete_ones_removed)
     assert_ok(file_write_atomic(path, TEXT("LETHEBAK and nothing"), 0600, NULL));
     snprintf(path, sizeof(path), "%s/.part-gone/db", b.dir);
     assert_ok(file_make_dirs(path, 0700, NULL));
-    assert_ok(backup_list(b.dir, &list, NULL));
+    assert_ok(backup_list(b.dir, owner, &list, NULL));
     ck_assert_uint_eq(list.count, 3);
     ck_assert_str_eq(list.items[0].id, "bad");
     ck_assert_str_ne(list.items[0].damage, "");
     ck_assert_str_eq(list.items[1].id, "old");
     ck_assert_str_eq(list.items[2].id, "young");
     backup_list_done(&list);
-    assert_ok(backup_remove(b.dir, "bad", NULL));
-    assert_err(backup_remove(b.dir, "bad", NULL), ERR_NOT_FOUND);
-    assert_err(backup_remove(b.dir, ".part-gone", NULL), ERR_NOT_FOUND);
-    assert_err(backup_remove(b.dir, "..", NULL), ERR_NOT_FOUND);
+    assert_err(backup_remove(b.dir, "bad", owner, NULL), ERR_CONFLICT); /* who made it? */
+    assert_ok(backup_remove(b.dir, "old", owner, NULL));
+    assert_err(backup_remove(b.dir, "old", owner, NULL), ERR_NOT_FOUND);
+    assert_err(backup_remove(b.dir, ".part-gone", owner, NULL), ERR_NOT_FOUND);
+    assert_err(backup_remove(b.dir, "..", owner, NULL), ERR_NOT_FOUND);
     assert_ok(backup_sweep(b.dir, NULL));
     struct file_names names;
     assert_ok(file_list(b.dir, &names, NULL));
     ck_assert_uint_eq(names.count, 2);
-    ck_assert_str_eq(names.items[0], "old");
+    ck_assert_str_eq(names.items[0], "bad");
     file_names_done(&names);
+    fixture_done(&b.f);
+}
+END_TEST
+
+/* Each level of a folder needs a descriptor, so a deep one cannot be removed while there are few. */
+START_TEST(a_sweep_continues_after_an_error)
+{
+    enum { FILES_MAX = 64, FOLDERS = 9 };
+    char *dir = unit_temp_dir();
+    for (int i = 0; i < FOLDERS; i++) {
+        struct buf path = BUF_INIT;
+        buf_printf(&path, "%s/.gone-%d", dir, i);
+        for (int k = 0; i % 4 == 0 && k < FILES_MAX; k++)
+            buf_append_string(&path, "/x");
+        ck_assert_int_eq(file_make_dirs(buf_string(&path), 0700, NULL), OK);
+        buf_done(&path);
+    }
+    struct rlimit before;
+    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &before), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){FILES_MAX, before.rlim_max}), 0);
+    enum err all = backup_sweep(dir, NULL), one = backup_sweep_one(dir, "4", NULL);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &before), 0);
+    ck_assert(all != OK && one != OK);
+    struct file_names names;
+    assert_ok(file_list(dir, &names, NULL));
+    ck_assert_uint_eq(names.count, 3);
+    file_names_done(&names);
+    assert_ok(backup_sweep(dir, NULL));
+    free(dir);
+}
+END_TEST
+
+START_TEST(only_own_backups_are_listed_and_removed)
+{
+    struct backed b;
+    struct backup_list list;
+    char path[800];
+    backed_open(&b);
+    make(&b, "one", 500);
+    const struct store_identity *owner = store_identity(b.f.store);
+    struct store_identity others[] = {*owner, *owner, *owner};
+    others[0].cluster_id[0] ^= 1;
+    others[1].node_id++;
+    others[2].incarnation++;
+    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
+        assert_ok(backup_list(b.dir, &others[i], &list, NULL));
+        ck_assert_uint_eq(list.count, 0);
+        backup_list_done(&list);
+        assert_err(backup_remove(b.dir, "one", &others[i], NULL), ERR_NOT_FOUND);
+    }
+    snprintf(path, sizeof(path), "%s/folder", b.dir);
+    assert_ok(file_make_dirs(path, 0700, NULL));
+    snprintf(path, sizeof(path), "%s/file", b.dir);
+    assert_ok(file_write_atomic(path, TEXT("precious"), 0600, NULL));
+    assert_err(backup_remove(b.dir, "folder", owner, NULL), ERR_NOT_FOUND);
+    assert_err(backup_remove(b.dir, "file", owner, NULL), ERR_NOT_FOUND);
+    assert_ok(backup_list(b.dir, owner, &list, NULL));
+    ck_assert_uint_eq(list.count, 1);
+    ck_assert_str_eq(list.items[0].id, "one");
+    backup_list_done(&list);
+    fixture_done(&b.f);
+}
+END_TEST
+
+/* The slot has moved away. Counting up to the position of its log would take hours. */
+START_TEST(a_backup_skips_entries_that_the_log_does_not_have)
+{
+    struct backed b;
+    backed_open(&b);
+    store_reset_log(b.f.batch, 5, 1ull << 40, 2);
+    fixture_write(&b.f, true);
+    make(&b, "one", 500);
     fixture_done(&b.f);
 }
 END_TEST
@@ -285,10 +356,10 @@ END_TEST
 
 Suite *suite_backup(void)
 {
-    return UNIT_SUITE("backup", 60, a_manifest_is_read_as_it_was_written,
-                      damaged_manifests_are_refused, impossible_manifests_are_refused,
-                      invalid_backup_ids_are_refused, a_backup_holds_the_state_at_its_start,
-                      a_backup_cannot_be_started_as_a_node, a_backup_with_a_fifo_is_refused,
-                      damaged_backups_are_listed_and_incomplete_ones_removed,
-                      an_engine_without_checkpoints_makes_no_backup);
+    return UNIT_SUITE("backup", 60, a_manifest_is_read_as_it_was_written, damaged_manifests_are_refused,
+                      impossible_manifests_are_refused, invalid_backup_ids_are_refused,
+                      a_backup_holds_the_state_at_its_start, a_backup_cannot_be_started_as_a_node,
+                      a_backup_with_a_fifo_is_refused, damaged_backups_are_listed_and_incomplete_ones_removed,
+                      a_sweep_continues_after_an_error, only_own_backups_are_listed_and_removed,
+                      a_backup_skips_entries_that_the_log_does_not_have, an_engine_without_checkpoints_makes_no_backup);
 }

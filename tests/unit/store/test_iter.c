@@ -15,10 +15,8 @@ START_TEST(iterators_stay_within_their_bounds)
     put_messages(&f, 1, channel_of(3, "b"), 1, 5);
     put_messages(&f, 2, channel_of(2, "b"), 1, 5);
     struct store *s = f.store;
-    ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 0, UINT64_MAX, false)),
-                     "1,2,3,4,5");
-    ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 0, UINT64_MAX, true)),
-                     "5,4,3,2,1");
+    ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 0, UINT64_MAX, false)), "1,2,3,4,5");
+    ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 0, UINT64_MAX, true)), "5,4,3,2,1");
     ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 2, 4, false)), "2,3,4");
     ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 2, 4, true)), "4,3,2");
     ck_assert_str_eq(seqs_of(store_iter_messages(s, NULL, 1, channel, 5, 5, true)), "5");
@@ -32,7 +30,7 @@ START_TEST(iterators_stay_within_their_bounds)
     ck_assert(store_iter_next(iter));
     ck_assert_uint_eq(store_iter_seq(iter), 3);
     ck_assert(channel_is_equal(store_iter_channel(iter), channel));
-    assert_bytes(store_iter_message(iter)->payload, TEXT("payload 3"));
+    assert_bytes(store_iter_message(iter)->body.payload, TEXT("payload 3"));
     ck_assert(!store_iter_next(iter));
     ck_assert(!store_iter_next(iter));
     assert_ok(store_iter_done(iter));
@@ -82,8 +80,7 @@ START_TEST(iterators_seek_in_their_direction)
     assert_ok(store_find_message_before(f.store, NULL, 1, channel, 6, &value, &seq, &row));
     ck_assert_uint_eq(seq, 3);
     ck_assert_uint_eq(row.totals.bytes, 30);
-    assert_err(store_find_message_before(f.store, NULL, 1, channel, 0, &value, &seq, &row),
-               ERR_NOT_FOUND);
+    assert_err(store_find_message_before(f.store, NULL, 1, channel, 0, &value, &seq, &row), ERR_NOT_FOUND);
     store_value_done(&value);
     fixture_done(&f);
 }
@@ -103,10 +100,8 @@ START_TEST(intervals_that_touch_the_range_are_shown)
     }
     fixture_write(&f, false);
     struct store *s = f.store;
-    ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 0, UINT64_MAX, false)),
-                     "1,10,30,50,60");
-    ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 0, UINT64_MAX, true)),
-                     "60,50,30,10,1");
+    ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 0, UINT64_MAX, false)), "1,10,30,50,60");
+    ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 0, UINT64_MAX, true)), "60,50,30,10,1");
     ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 20, 30, false)), "10,30");
     ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 20, 30, true)), "30,10");
     ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 15, 16, false)), "10");
@@ -117,8 +112,7 @@ START_TEST(intervals_that_touch_the_range_are_shown)
     ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 9, 8, false)), "");
     ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 15, 12, false)), "");
     ck_assert_str_eq(seqs_of(store_iter_deleted(s, NULL, 1, channel, 15, 12, true)), "");
-    ck_assert_str_eq(seqs_of(store_iter_slot_deleted(s, NULL, 1)),
-                     "1,10,30,50,60,1,10,30,50,60,1,10,30,50,60");
+    ck_assert_str_eq(seqs_of(store_iter_slot_deleted(s, NULL, 1)), "1,10,30,50,60,1,10,30,50,60,1,10,30,50,60");
 
     struct store_iter *iter = store_iter_deleted(s, NULL, 1, channel, 0, 100, false);
     ck_assert(store_iter_next(iter));
@@ -149,8 +143,8 @@ static const char *channels_of(struct store_iter *iter)
     while (store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         ck_assert_uint_eq(store_iter_channel_row(iter)->log_index, channel.id.len);
-        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%u:%.*s", len > 0 ? " " : "",
-                                channel.type, (int)channel.id.len, (const char *)channel.id.data);
+        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%u:%.*s", len > 0 ? " " : "", channel.type,
+                                (int)channel.id.len, (const char *)channel.id.data);
     }
     assert_ok(store_iter_done(iter));
     return text;
@@ -173,27 +167,20 @@ START_TEST(channels_are_listed_by_type_prefix_and_start)
     struct channel none = {0, BYTES_NONE};
     ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 2, BYTES_NONE, none)),
                      "2:a 2:ab 2:abc 2:b 2:b\xc3\xa9");
-    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 255, TEXT("ab"), none)),
-                     "255:ab 255:abc");
+    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 255, TEXT("ab"), none)), "255:ab 255:abc");
     ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 3, BYTES_NONE, none)), "");
     ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, -1, TEXT("ab"), none)),
                      "0:ab 0:abc 2:ab 2:abc 255:ab 255:abc");
     ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, -1, TEXT("x"), none)), "");
-    ck_assert_str_eq(
-        channels_of(store_iter_channels(s, NULL, 1, -1, TEXT("ab"), channel_of(2, "ab"))),
-        "2:abc 255:ab 255:abc");
-    ck_assert_str_eq(
-        channels_of(store_iter_channels(s, NULL, 1, -1, BYTES_NONE, channel_of(2, "b"))),
-        "2:b\xc3\xa9 255:a 255:ab 255:abc 255:b 255:b\xc3\xa9");
-    ck_assert_str_eq(
-        channels_of(store_iter_channels(s, NULL, 1, 2, BYTES_NONE, channel_of(2, "aa"))),
-        "2:ab 2:abc 2:b 2:b\xc3\xa9");
-    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 2, TEXT("a"), channel_of(9, "a"))),
-                     "");
+    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, -1, TEXT("ab"), channel_of(2, "ab"))),
+                     "2:abc 255:ab 255:abc");
+    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, -1, BYTES_NONE, channel_of(2, "b"))),
+                     "2:b\xc3\xa9 255:a 255:ab 255:abc 255:b 255:b\xc3\xa9");
+    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 2, BYTES_NONE, channel_of(2, "aa"))),
+                     "2:ab 2:abc 2:b 2:b\xc3\xa9");
+    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 2, TEXT("a"), channel_of(9, "a"))), "");
     uint8_t endless[CHANNEL_ID_MAX_BYTES + 1] = {'a'};
-    ck_assert_str_eq(
-        channels_of(store_iter_channels(s, NULL, 1, 2, bytes_of(endless, sizeof(endless)), none)),
-        "");
+    ck_assert_str_eq(channels_of(store_iter_channels(s, NULL, 1, 2, bytes_of(endless, sizeof(endless)), none)), "");
     fixture_done(&f);
 }
 END_TEST
@@ -227,12 +214,9 @@ START_TEST(a_snapshot_does_not_change)
         assert_ok(store_flush(f.store, &f.why));
 
     ck_assert_str_eq(seqs_of(before), "2,3"); /* the rest of what it saw when it was made */
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, snapshot, 1, channel, 0, 99, false)),
-                     "1,2,3");
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, snapshot, 1, channel, 0, 99, true)),
-                     "3,2,1");
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 99, true)),
-                     "9,8,7,6,5,4,3");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, snapshot, 1, channel, 0, 99, false)), "1,2,3");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, snapshot, 1, channel, 0, 99, true)), "3,2,1");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 99, true)), "9,8,7,6,5,4,3");
     assert_ok(store_get_message(f.store, snapshot, 1, channel, 1, &value, &row));
     assert_err(store_get_message(f.store, NULL, 1, channel, 1, &value, &row), ERR_NOT_FOUND);
     assert_err(store_get_message(f.store, snapshot, 1, channel, 4, &value, &row), ERR_NOT_FOUND);
@@ -250,6 +234,6 @@ END_TEST
 Suite *suite_iter(void)
 {
     return BOTH_SUITE("iter", iterators_stay_within_their_bounds, iterators_seek_in_their_direction,
-                      intervals_that_touch_the_range_are_shown,
-                      channels_are_listed_by_type_prefix_and_start, a_snapshot_does_not_change);
+                      intervals_that_touch_the_range_are_shown, channels_are_listed_by_type_prefix_and_start,
+                      a_snapshot_does_not_change);
 }

@@ -169,8 +169,7 @@ START_TEST(failed_read_is_never_an_absence)
                                "1,2,3 disk_failed", "1,2,3,4 disk_failed", "1,2,3,4"};
         snprintf(expected, sizeof(expected), "%s", shown[n - 1]);
         ck_assert_str_eq(messages(&f), expected);
-        assert_err(store_get_message(f.store, NULL, 1, channel_of(2, "c"), 9, &value, &row),
-                   ERR_DISK_FAILED);
+        assert_err(store_get_message(f.store, NULL, 1, channel_of(2, "c"), 9, &value, &row), ERR_DISK_FAILED);
         struct raftlog_entry entry;
         assert_err(store_get_entry(f.store, 1, 1, &value, &entry), ERR_DISK_FAILED);
         assert_err(store_poll(f.store, &f.why), ERR_DISK_FAILED);
@@ -321,10 +320,9 @@ END_TEST
 
 Suite *suite_memdisk(void)
 {
-    return UNIT_SUITE(
-        "memdisk", 60, crash_loses_only_an_unsynced_suffix, empty_synced_batch_makes_all_durable,
-        unlogged_rows_survive_up_to_a_flush, failed_write_has_an_unknown_outcome,
-        doubtful_batch_needs_those_before_it, failed_read_is_never_an_absence, full_disk_says_so,
-        a_flipped_bit_is_found_in_every_row, refused_log_is_too_short, clone_is_an_older_state,
-        old_versions_are_freed_when_no_reader_needs_them, same_steps_give_the_same_disk);
+    return UNIT_SUITE("memdisk", 60, crash_loses_only_an_unsynced_suffix, empty_synced_batch_makes_all_durable,
+                      unlogged_rows_survive_up_to_a_flush, failed_write_has_an_unknown_outcome,
+                      doubtful_batch_needs_those_before_it, failed_read_is_never_an_absence, full_disk_says_so,
+                      a_flipped_bit_is_found_in_every_row, refused_log_is_too_short, clone_is_an_older_state,
+                      old_versions_are_freed_when_no_reader_needs_them, same_steps_give_the_same_disk);
 }

@@ -93,8 +93,7 @@ START_TEST(starts_are_remembered)
 }
 END_TEST
 
-static void assert_peer(struct fixture *f, uint64_t id, uint64_t incarnation, uint64_t boot,
-                        const char *nonce)
+static void assert_peer(struct fixture *f, uint64_t id, uint64_t incarnation, uint64_t boot, const char *nonce)
 {
     struct row_peer row;
     assert_ok(store_get_peer(f->store, id, &row));
@@ -262,8 +261,7 @@ START_TEST(second_opener_is_locked_out)
 }
 END_TEST
 
-static void promise(struct fixture *f, uint32_t slot, uint64_t term, uint64_t vote, uint64_t index,
-                    uint64_t last_term)
+static void promise(struct fixture *f, uint32_t slot, uint64_t term, uint64_t vote, uint64_t index, uint64_t last_term)
 {
     struct promise *file = store_promise(f->store);
     promise_set(file, slot, &(struct promise_row){term, vote, index, last_term});
@@ -307,12 +305,12 @@ START_TEST(log_behind_its_promise_is_refused)
             f.options.accept_short_log = true;
         }
         assert_ok(fixture_try(&f));
-        assert_err(store_check_promise(f.store, 63, &f.why),
-                   cases[i].refused ? ERR_LOG_TOO_SHORT : OK);
+        assert_err(store_check_promise(f.store, 63, &f.why), cases[i].refused ? ERR_LOG_TOO_SHORT : OK);
         assert_ok(store_check_promise(f.store, 62, &f.why));
         promise_get(store_promise(f.store), 63, &row);
-        ck_assert_uint_eq(row.last_index, cases[i].index);
-        ck_assert_uint_eq(row.term, cases[i].term);
+        /* The open has raised the promise to what the log has. */
+        ck_assert_uint_eq(row.last_index, cases[i].refused ? cases[i].index : 20);
+        ck_assert_uint_eq(row.term, cases[i].refused ? cases[i].term : 6);
         fixture_done(&f);
     }
 }
@@ -409,8 +407,7 @@ START_TEST(promise_file_of_another_folder_is_refused)
         snprintf(to, sizeof(to), "%s/promise", f.dir);
         assert_ok(file_rename(from, to, NULL));
     } else {
-        struct store_identity stranger = {
-            .node_id = 7, .incarnation = 12345, .slot_count = 64, .cluster_id = "test"};
+        struct store_identity stranger = {.node_id = 7, .incarnation = 12345, .slot_count = 64, .cluster_id = "test"};
         struct engine *engine = memdisk_engine(f.disk);
         assert_ok(promise_create(engine, &stranger, NULL));
         engine->ops->close(engine);
@@ -438,14 +435,11 @@ END_TEST
 
 Suite *suite_open(void)
 {
-    return BOTH_SUITE("open", restart_keeps_all_and_counts_boots, starts_are_remembered,
-                      rows_of_peers_survive_restarts, a_damaged_row_of_a_peer_is_reported,
-                      read_only_changes_nothing, a_missing_store_is_created_only_on_request,
-                      options_out_of_range_are_refused,
+    return BOTH_SUITE("open", restart_keeps_all_and_counts_boots, starts_are_remembered, rows_of_peers_survive_restarts,
+                      a_damaged_row_of_a_peer_is_reported, read_only_changes_nothing,
+                      a_missing_store_is_created_only_on_request, options_out_of_range_are_refused,
                       a_store_of_another_node_or_cluster_is_refused, second_opener_is_locked_out,
                       log_behind_its_promise_is_refused, base_counts_as_the_end_of_an_empty_log,
-                      a_database_without_promise_file_or_the_reverse_is_refused,
-                      an_interrupted_creation_is_repeated,
-                      promise_file_of_another_folder_is_refused,
-                      damage_in_rows_that_open_needs_is_refused);
+                      a_database_without_promise_file_or_the_reverse_is_refused, an_interrupted_creation_is_repeated,
+                      promise_file_of_another_folder_is_refused, damage_in_rows_that_open_needs_is_refused);
 }

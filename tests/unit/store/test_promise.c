@@ -143,8 +143,7 @@ START_TEST(a_flipped_bit_is_harmless_or_found)
         f.options.accept_short_log = true;
         enum err err = fixture_try(&f);
         if (err != OK) {
-            ck_assert(err == ERR_LOG_TOO_SHORT || err == ERR_WRONG_FORMAT ||
-                      err == ERR_WRONG_IDENTITY);
+            ck_assert(err == ERR_LOG_TOO_SHORT || err == ERR_WRONG_FORMAT || err == ERR_WRONG_IDENTITY);
             refused++;
         } else if (index_of(&f, 0) != 1) {
             ck_assert_uint_eq(index_of(&f, 0), 0);
@@ -175,8 +174,7 @@ static void number_newest(struct fixture *f, uint64_t number)
     buf_set_le32(&file, newest + NUMBER_AT, (uint32_t)number);
     buf_set_le32(&file, newest + NUMBER_AT + 4, (uint32_t)(number >> 32));
     uint32_t bound = crc32c(bytes_of(file.data + 24, 8)); /* incarnation */
-    buf_set_le32(&file, newest + COVERED,
-                 crc32c_more(bound, bytes_of(file.data + newest, COVERED)));
+    buf_set_le32(&file, newest + COVERED, crc32c_more(bound, bytes_of(file.data + newest, COVERED)));
     assert_ok(engine->ops->replace_promise(engine, buf_bytes(&file), &f->why));
     engine->ops->close(engine);
     buf_done(&file);
@@ -202,8 +200,7 @@ START_TEST(records_with_impossible_numbers_are_ignored)
         fixture_close(&f);
         number_newest(&f, rows[i].number);
         reopen_accepting(&f);
-        ck_assert_msg(index_of(&f, 0) == rows[i].found, "row %zu: found %" PRIu64, i,
-                      index_of(&f, 0));
+        ck_assert_msg(index_of(&f, 0) == rows[i].found, "row %zu: found %" PRIu64, i, index_of(&f, 0));
         set(&f, 0, 10);
         assert_err(promise_write(store_promise(f.store), &f.why), rows[i].err);
         assert_ok(promise_sync(store_promise(f.store), &f.why));
@@ -233,8 +230,7 @@ END_TEST
 
 Suite *suite_promise(void)
 {
-    Suite *suite =
-        BOTH_SUITE("promise", rows_survive_a_restart, promises_that_were_not_written_are_lost);
+    Suite *suite = BOTH_SUITE("promise", rows_survive_a_restart, promises_that_were_not_written_are_lost);
     TCase *memory = tcase_create("promise in memory");
     tcase_set_timeout(memory, 60);
     tcase_add_test(memory, power_cut_leaves_the_synced_record);

@@ -27,7 +27,7 @@ static void plant(struct fixture *f, struct planted *planted, uint32_t slot)
         for (int i = 0; i < PAYLOAD_BYTES; i++)
             payload[i] = (uint8_t)rng_next(&rng);
         struct row_message row = message_of(seq, text);
-        row.payload = bytes_of(payload, PAYLOAD_BYTES);
+        row.body.payload = bytes_of(payload, PAYLOAD_BYTES);
         store_put_message(f->batch, slot, channel_of(2, "a"), seq, &row);
     }
     fixture_write(f, true);
@@ -54,8 +54,7 @@ static int count_left(const struct fixture *f, const struct planted *planted)
         snprintf(path, sizeof(path), "%s/db/%s", f->dir, names.items[i]);
         if (file_read(path, 1 << 26, &file, NULL) == OK)
             for (int m = 0; m < MESSAGES; m++)
-                is_found[m] |=
-                    memmem(file.data, file.len, planted->payloads[m], PAYLOAD_BYTES) != NULL;
+                is_found[m] |= memmem(file.data, file.len, planted->payloads[m], PAYLOAD_BYTES) != NULL;
         buf_done(&file);
     }
     file_names_done(&names);
@@ -65,13 +64,13 @@ static int count_left(const struct fixture *f, const struct planted *planted)
     return count;
 }
 
-/* RocksDB removes an old write-ahead log a moment after the flush has ended, so this waits for that. */
+/* RocksDB removes an old write-ahead log or MANIFEST a moment after the flush has ended, so this waits for that. */
 static const char *purge(struct fixture *f, struct store_purge *purge)
 {
     const char *kept;
     for (int i = 0; i < 500; i++) {
         assert_ok(store_purge(f->store, purge, &kept, &f->why));
-        if (kept == NULL || strcmp(kept, "write_ahead_log") != 0)
+        if (kept == NULL || (strcmp(kept, "write_ahead_log") != 0 && strcmp(kept, "manifest") != 0))
             break;
         usleep(10000);
     }
@@ -92,11 +91,12 @@ START_TEST(purged_messages_are_in_no_file)
     if (_i == 1)
         assert_ok(store_flush(f.store, &f.why));
     ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
-    struct store_purge_range range = {.first_slot = 3, .last_slot = 3};
-    struct store_purge of_slot = {.ranges = &range, .ranges_count = 1};
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     ck_assert_int_eq(count_left(&f, &gone), 0);
     ck_assert_int_eq(count_left(&f, &stays), MESSAGES);
+    store_purge_done(&of_slot);
     fixture_done(&f);
 }
 END_TEST
@@ -112,14 +112,14 @@ START_TEST(several_ranges_are_purged_from_a_common_table)
     assert_ok(store_flush(f.store, &f.why));
     for (uint32_t i = 0; i < 3; i++)
         remove_all(&f, 10 * i);
-    struct store_purge_range ranges[] = {{.first_slot = 0, .last_slot = 0},
-                                         {.first_slot = 8, .last_slot = 10},
-                                         {.first_slot = 20, .last_slot = 20}};
-    struct store_purge of_slots = {.ranges = ranges, .ranges_count = 3};
+    struct store_purge of_slots = {0};
+    for (uint32_t i = 3; i-- > 0;)
+        store_purge_add_messages(&of_slots, 10 * i, channel_of(2, "a"), (struct range){1, MESSAGES});
     ck_assert_str_eq(purge(&f, &of_slots), "nothing");
     for (uint32_t i = 0; i < 3; i++)
         ck_assert_int_eq(count_left(&f, &gone[i]), 0);
     ck_assert_int_eq(count_left(&f, &stays), MESSAGES);
+    store_purge_done(&of_slots);
     fixture_done(&f);
 }
 END_TEST
@@ -133,12 +133,13 @@ START_TEST(a_table_around_the_slot_does_not_block_a_purge)
     plant(&f, &before, 3);
     plant(&f, &after, 5);
     assert_ok(store_flush(f.store, &f.why));
-    struct store_purge_range range = {.first_slot = 4, .last_slot = 4};
-    struct store_purge of_slot = {.ranges = &range, .ranges_count = 1};
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 4);
     const char *kept = purge(&f, &of_slot);
     for (int i = 0; i < 3 && strcmp(kept, "compaction") == 0; i++)
         kept = purge(&f, &of_slot);
     ck_assert_str_eq(kept, "nothing");
+    store_purge_done(&of_slot);
     fixture_done(&f);
 }
 END_TEST
@@ -151,14 +152,15 @@ START_TEST(a_snapshot_keeps_removed_messages)
     plant(&f, &gone, 3);
     struct store_snapshot *snapshot = store_snapshot_new(f.store);
     remove_all(&f, 3);
-    struct store_purge_range range = {.first_slot = 3, .last_slot = 3};
-    struct store_purge of_slot = {.ranges = &range, .ranges_count = 1};
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "snapshot");
     store_snapshot_free(f.store, snapshot);
     snapshot = store_snapshot_new(f.store); /* a newer one does not matter */
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     ck_assert_int_eq(count_left(&f, &gone), 0);
     store_snapshot_free(f.store, snapshot);
+    store_purge_done(&of_slot);
     fixture_done(&f);
 }
 END_TEST
@@ -173,13 +175,14 @@ START_TEST(an_iterator_keeps_removed_messages)
     struct store_iter *iter = store_iter_slot_messages(f.store, NULL, 3);
     ck_assert(store_iter_next(iter));
     remove_all(&f, 3);
-    struct store_purge_range range = {.first_slot = 3, .last_slot = 3};
-    struct store_purge of_slot = {.ranges = &range, .ranges_count = 1};
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
     ck_assert_str_eq(purge(&f, &of_slot), "iterator");
     ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
     assert_ok(store_iter_done(iter));
     ck_assert_str_eq(purge(&f, &of_slot), "nothing");
     ck_assert_int_eq(count_left(&f, &gone), 0);
+    store_purge_done(&of_slot);
     fixture_done(&f);
 }
 END_TEST
@@ -192,8 +195,8 @@ START_TEST(writes_during_a_purge_do_not_keep_it_open)
     fixture_open(&f, ON_ROCKS);
     plant(&f, &gone, 3);
     remove_all(&f, 3);
-    struct store_purge_range range = {.first_slot = 3, .last_slot = 3};
-    struct store_purge of_slot = {.ranges = &range, .ranges_count = 1};
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
     const char *kept = "";
     for (int i = 0; i < 10 && strcmp(kept, "nothing") != 0; i++) {
         kept = purge(&f, &of_slot);
@@ -202,6 +205,33 @@ START_TEST(writes_during_a_purge_do_not_keep_it_open)
     }
     ck_assert_str_eq(kept, "nothing");
     ck_assert_int_eq(count_left(&f, &gone), 0);
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
+/* The keys of a table are also in the MANIFEST. Fails with LETHE_MUTANT=purge_keeps_manifest. */
+START_TEST(names_in_keys_are_in_no_file)
+{
+    struct fixture f;
+    struct planted names;
+    struct rng rng = rng_of(1);
+    fixture_open(&f, ON_ROCKS);
+    for (int m = 0; m < MESSAGES; m++)
+        for (int i = 0; i < PAYLOAD_BYTES; i++)
+            names.payloads[m][i] = (uint8_t)rng_next(&rng);
+    struct bytes name = bytes_of(names.payloads[0], PAYLOAD_BYTES);
+    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"), &(struct row_user_channel){1, 1, 1});
+    fixture_write(&f, true);
+    assert_ok(store_flush(f.store, &f.why));
+    store_remove_user_channel(f.batch, 3, name, channel_of(2, "a"));
+    fixture_write(&f, true);
+    ck_assert_int_eq(count_left(&f, &names), 1);
+    struct store_purge of_slot = {0};
+    store_purge_add_family(&of_slot, 3, STORE_USERS);
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    ck_assert_int_eq(count_left(&f, &names), 0);
+    store_purge_done(&of_slot);
     fixture_done(&f);
 }
 END_TEST
@@ -216,6 +246,7 @@ Suite *suite_purge(void)
     tcase_add_test(tests, a_snapshot_keeps_removed_messages);
     tcase_add_test(tests, an_iterator_keeps_removed_messages);
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
+    tcase_add_test(tests, names_in_keys_are_in_no_file);
     suite_add_tcase(suite, tests);
     return suite;
 }

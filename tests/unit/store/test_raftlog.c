@@ -14,8 +14,7 @@ static void put_entries(struct fixture *f, uint32_t slot, uint64_t from, uint64_
     }
 }
 
-static void assert_bounds(struct fixture *f, uint32_t slot, uint64_t base, uint64_t term,
-                          uint64_t last)
+static void assert_bounds(struct fixture *f, uint32_t slot, uint64_t base, uint64_t term, uint64_t last)
 {
     uint64_t base_index, base_term, last_index;
     assert_ok(store_log_bounds(f->store, slot, &base_index, &base_term, &last_index));
@@ -204,7 +203,7 @@ START_TEST(a_missing_entry_is_refused_unless_it_is_applied)
         fixture_write(&f, true);
         fixture_close(&f);
         /* Before the end are the checksum of the write, and the payload of the third entry. */
-        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - place + 24, 1));
+        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - place + 32, 1));
         if (applied == 0) {
             assert_err(fixture_try(&f), ERR_LOG_TOO_SHORT);
             f.options.accept_short_log = true;
@@ -212,7 +211,40 @@ START_TEST(a_missing_entry_is_refused_unless_it_is_applied)
         assert_ok(fixture_try(&f));
         assert_ok(store_log_bounds(f.store, 4, &base, &term, &last));
         ck_assert_uint_eq(base, applied);
-        ck_assert_uint_eq(last, applied == 0 ? 0 : 9);
+        ck_assert_uint_eq(last, applied == 0 ? 2 : 9);
+        ck_assert_uint_eq(store_log_end(f.store, 4), 9);
+        fixture_done(&f);
+    }
+}
+END_TEST
+
+/* Damage after a restart of the machine. Other slots are suspect only if the promise file may lack promises. */
+START_TEST(only_damage_that_the_promise_file_does_not_cover_is_suspect)
+{
+    for (int is_covered = 0; is_covered <= 1; is_covered++) {
+        struct fixture f;
+        uint64_t place = 0;
+        bool is_suspect;
+        fixture_open(&f, ON_MEMORY);
+        for (uint64_t i = 1; i <= 9; i++) {
+            put_entries(&f, 4, i, i, 1);
+            fixture_write(&f, true);
+            place = i == 3 ? memdisk_log_end(f.disk) : place;
+        }
+        if (is_covered)
+            assert_ok(store_sync_promises(f.store, false, &f.why));
+        fixture_close(&f);
+        ck_assert(memdisk_flip_log(f.disk, memdisk_log_end(f.disk) - place + 32, 1));
+        f.options.accept_short_log = true;
+        f.options.boot_id++;
+        for (int start = 0; start < 2; start++) {
+            assert_ok(fixture_try(&f));
+            assert_ok(store_get_suspect(f.store, 3, &is_suspect));
+            ck_assert(is_suspect == !is_covered);
+            assert_ok(store_check_promise(f.store, 3, NULL));
+            assert_err(store_check_promise(f.store, 4, &f.why), ERR_LOG_TOO_SHORT);
+            fixture_close(&f);
+        }
         fixture_done(&f);
     }
 }
@@ -243,12 +275,12 @@ END_TEST
 
 Suite *suite_raftlog(void)
 {
-    Suite *suite =
-        BOTH_SUITE("raftlog", hard_state_is_not_an_entry, the_log_reports_its_entries_and_bounds,
-                   truncate_suffix_overwrites, compact_prefix_moves_the_base);
+    Suite *suite = BOTH_SUITE("raftlog", hard_state_is_not_an_entry, the_log_reports_its_entries_and_bounds,
+                              truncate_suffix_overwrites, compact_prefix_moves_the_base);
     TCase *tcase = tcase_create("power cuts");
     tcase_add_test(tcase, rows_are_durable_before_the_log_that_needs_them);
     tcase_add_test(tcase, a_missing_entry_is_refused_unless_it_is_applied);
+    tcase_add_test(tcase, only_damage_that_the_promise_file_does_not_cover_is_suspect);
     tcase_add_test(tcase, another_branch_ends_at_the_applied_position);
     tcase_add_test(tcase, files_stay_until_the_new_base_is_durable);
     suite_add_tcase(suite, tcase);

@@ -48,8 +48,7 @@ static void change(struct pair *p)
         else if (what == 9)
             store_remove_delete_record(batch, slot, &record);
         else if (what == 10)
-            store_put_dedup(batch, slot, b % 3, channel, TEXT("u"), bytes_of(&a, 1),
-                            &(struct row_dedup){.seq = a});
+            store_put_dedup(batch, slot, b % 3, channel, (struct hash128){.low = a}, &(struct row_dedup){.seq = a});
         else if (what == 11 && a % 4 == 0)
             store_remove_dedup_generation(batch, slot, b % 3);
         else if (what == 14)
@@ -72,8 +71,7 @@ static void assert_same(struct pair *p, struct store_iter *const iters[ENGINES],
         if (store_iter_seq(iters[0]) != store_iter_seq(iters[1]) ||
             !channel_is_equal(store_iter_channel(iters[0]), store_iter_channel(iters[1])))
             ck_abort_msg("the engines show different rows: seqs %llu and %llu",
-                         (unsigned long long)store_iter_seq(iters[0]),
-                         (unsigned long long)store_iter_seq(iters[1]));
+                         (unsigned long long)store_iter_seq(iters[0]), (unsigned long long)store_iter_seq(iters[1]));
         if (seeks && rng_below(&p->rng, 5) == 0) {
             uint64_t seq = rng_below(&p->rng, SEQS * 2);
             store_iter_seek(iters[0], seq);
@@ -108,8 +106,7 @@ static void look(struct pair *p)
         else if (what == 2)
             iters[i] = store_iter_deleted(s, snapshot, slot, channel, from, to, descending);
         else if (what == 3)
-            iters[i] =
-                store_iter_delete_log(s, snapshot, slot, descending ? &channel : NULL, from, to);
+            iters[i] = store_iter_delete_log(s, snapshot, slot, descending ? &channel : NULL, from, to);
         else if (what == 4)
             iters[i] = store_iter_dedup(s, snapshot, slot);
         else if (what == 5)
@@ -117,8 +114,7 @@ static void look(struct pair *p)
         else if (what == 6)
             iters[i] = store_iter_slot_messages(s, snapshot, slot);
         assert_ok(store_get_applied(s, snapshot, slot, &applied[i]));
-        errs[i] =
-            store_find_message_before(s, snapshot, slot, channel, from, &value, &seqs[i], &message);
+        errs[i] = store_find_message_before(s, snapshot, slot, channel, from, &value, &seqs[i], &message);
         store_value_done(&value);
     }
     ck_assert_int_eq(errs[0], errs[1]);

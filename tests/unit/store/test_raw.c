@@ -16,21 +16,20 @@ static void put_state(struct fixture *f, uint32_t slot)
         char id[16];
         snprintf(id, sizeof(id), "room-%u", (unsigned)i);
         struct range range = {i, i + 1};
-        struct row_delete_record record = {
-            .log_index = i, .channel = channel, .ranges = &range, .ranges_count = 1};
+        struct row_delete_record record = {.log_index = i, .channel = channel, .ranges = &range, .ranges_count = 1};
         struct row_deleted deleted = deleted_of(i * 10, i * 10 + 3);
         store_put_channel(f->batch, slot, channel_of(1, id), &(struct row_channel){.log_index = i});
         store_put_deleted(f->batch, slot, channel, &deleted);
         store_put_delete_record(f->batch, slot, &record);
-        store_put_dedup(f->batch, slot, i % 3, channel, TEXT("u"), bytes_of_string(id),
+        store_put_dedup(f->batch, slot, i % 3, channel, row_dedup_id(channel, TEXT("u"), bytes_of_string(id)),
                         &(struct row_dedup){.seq = i, .log_index = i});
         if (i % 2 == 0)
             store_put_user_channel(f->batch, slot, TEXT("u"), channel_of(1, id),
                                    &(struct row_user_channel){.log_index = i, .first_seq = 1});
         else
-            store_put_user_deletion(f->batch, slot,
-                                    &(struct row_user_deletion){
-                                        .log_index = i, .job = TEXT("j"), .from_uid = TEXT("u")});
+            store_put_user_deletion(
+                f->batch, slot,
+                &(struct row_user_deletion){.log_index = i, .job = TEXT("j"), .selection.from_uid = TEXT("u")});
     }
     fixture_write(f, false);
 }
@@ -51,14 +50,12 @@ START_TEST(raw_rows_are_in_order_and_encode_to_the_same_bytes)
         struct buf after = BUF_INIT;
         uint32_t count = 0;
         for (bool more = true; more;) {
-            struct store_raw_range range = {
-                .family = families[i], .slot = SLOT, .after = buf_bytes(&after)};
+            struct store_raw_range range = {.family = families[i], .slot = SLOT, .after = buf_bytes(&after)};
             struct store_raw *raw = store_raw_open(f.store, NULL, &range);
             more = store_raw_next(raw);
             if (more) {
                 struct store_row row;
-                assert_ok(store_row_decode(families[i], store_raw_key(raw), store_raw_value(raw),
-                                           &extra, &row));
+                assert_ok(store_row_decode(families[i], store_raw_key(raw), store_raw_value(raw), &extra, &row));
                 ck_assert_uint_eq(row.slot, SLOT);
                 store_row_encode(&row, &key, &value);
                 assert_bytes(buf_bytes(&key), store_raw_key(raw));
@@ -85,15 +82,13 @@ START_TEST(raw_retry_rows_are_selected_by_channel_and_generation)
     fixture_open(&f, _i);
     put_state(&f, SLOT);
     struct channel channel = channel_of(2, "room"), other = channel_of(2, "roo");
-    store_put_dedup(f.batch, SLOT, 1, other, TEXT("u"), TEXT("x"), &(struct row_dedup){.seq = 1});
+    store_put_dedup(f.batch, SLOT, 1, other, (struct hash128){0}, &(struct row_dedup){.seq = 1});
     fixture_write(&f, false);
-    struct store_raw_range range = {
-        .family = STORE_DEDUP, .slot = SLOT, .channel = &channel, .generation = 1};
+    struct store_raw_range range = {.family = STORE_DEDUP, .slot = SLOT, .channel = &channel, .generation = 1};
     struct store_raw *raw = store_raw_open(f.store, NULL, &range);
     uint32_t count = 0;
-    while (store_raw_next(raw)) {
+    while (store_raw_next(raw))
         count++;
-    }
     assert_ok(store_raw_done(raw));
     ck_assert_uint_eq(count, ROWS_PER_FAMILY / 3);
     fixture_done(&f);
@@ -106,11 +101,8 @@ START_TEST(rows_that_were_put_raw_can_be_read)
     fixture_open(&f, _i);
     struct channel channel = channel_of(2, "room");
     char text[64];
-    struct store_row row = {.family = STORE_MESSAGES,
-                            .slot = SLOT,
-                            .channel = channel,
-                            .number = 9,
-                            .message = message_of(9, text)};
+    struct store_row row = {
+        .family = STORE_MESSAGES, .slot = SLOT, .channel = channel, .number = 9, .message = message_of(9, text)};
     struct buf key = BUF_INIT, encoded = BUF_INIT;
     store_row_encode(&row, &key, &encoded);
     store_batch_put_raw(f.batch, STORE_MESSAGES, buf_bytes(&key), buf_bytes(&encoded));
@@ -121,7 +113,7 @@ START_TEST(rows_that_were_put_raw_can_be_read)
     struct row_message got;
     store_value_init(&value);
     assert_ok(store_get_message(f.store, NULL, SLOT, channel, 9, &value, &got));
-    assert_bytes(got.payload, row.message.payload);
+    assert_bytes(got.body.payload, row.message.body.payload);
     store_value_done(&value);
     buf_done(&key);
     buf_done(&encoded);
@@ -141,24 +133,20 @@ START_TEST(invalid_raw_rows_are_refused)
     assert_bytes(got.small, row.small);
     for (int family = 0; family <= STORE_FAMILIES; family++) {
         if (family != STORE_SLOTS) {
-            assert_err(store_row_decode((enum store_family)family, buf_bytes(&key),
-                                        buf_bytes(&value), &extra, &got),
+            assert_err(store_row_decode((enum store_family)family, buf_bytes(&key), buf_bytes(&value), &extra, &got),
                        ERR_CORRUPT);
         }
     }
     for (size_t bit = 0; bit < value.len * 8; bit++) {
         value.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
-        ck_assert_int_ne(
-            store_row_decode(STORE_SLOTS, buf_bytes(&key), buf_bytes(&value), &extra, &got), OK);
+        ck_assert_int_ne(store_row_decode(STORE_SLOTS, buf_bytes(&key), buf_bytes(&value), &extra, &got), OK);
         value.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
     }
     row.number = STORE_SLOT_INSTALLING; /* not part of the state */
     store_row_encode(&row, &key, &value);
-    assert_err(store_row_decode(STORE_SLOTS, buf_bytes(&key), buf_bytes(&value), &extra, &got),
-               ERR_CORRUPT);
+    assert_err(store_row_decode(STORE_SLOTS, buf_bytes(&key), buf_bytes(&value), &extra, &got), ERR_CORRUPT);
     for (size_t len = 0; len < 4; len++) {
-        assert_err(store_row_decode(STORE_DELETE_LOG, bytes_of("\0\3\1x", len), buf_bytes(&value),
-                                    &extra, &got),
+        assert_err(store_row_decode(STORE_DELETE_LOG, bytes_of("\0\3\1x", len), buf_bytes(&value), &extra, &got),
                    ERR_CORRUPT);
     }
     buf_done(&key);
@@ -178,13 +166,11 @@ START_TEST(a_scan_can_continue_after_any_bytes)
     for (size_t len = 1; len < sizeof(longest); len = len * 2 + 1) {
         for (int byte = 0; byte < 256; byte += 255) {
             memset(longest, byte, len);
-            struct store_raw_range range = {
-                .family = STORE_DEDUP, .slot = SLOT, .after = bytes_of(longest, len)};
+            struct store_raw_range range = {.family = STORE_DEDUP, .slot = SLOT, .after = bytes_of(longest, len)};
             struct store_raw *raw = store_raw_open(f.store, NULL, &range);
             uint32_t count = 0;
-            while (store_raw_next(raw)) {
+            while (store_raw_next(raw))
                 count++;
-            }
             enum err err = store_raw_done(raw);
             ck_assert(err == ERR_BAD_FORMAT || (err == OK && (count == 0) == (byte == 255)));
         }
@@ -196,7 +182,6 @@ END_TEST
 Suite *suite_raw(void)
 {
     return BOTH_SUITE("raw", raw_rows_are_in_order_and_encode_to_the_same_bytes,
-                      raw_retry_rows_are_selected_by_channel_and_generation,
-                      rows_that_were_put_raw_can_be_read, invalid_raw_rows_are_refused,
-                      a_scan_can_continue_after_any_bytes);
+                      raw_retry_rows_are_selected_by_channel_and_generation, rows_that_were_put_raw_can_be_read,
+                      invalid_raw_rows_are_refused, a_scan_can_continue_after_any_bytes);
 }

@@ -32,9 +32,9 @@ START_TEST(keys_are_as_documented)
     key_delete_index(&key, 258, channel, 9);
     assert_key(&key, TEXT("\x01\x02\x02\x02"
                           "ab\0\0\0\0\0\0\0\0\x09"));
-    key_dedup(&key, 258, 9, channel, TEXT("u"), TEXT("no"));
+    key_dedup(&key, 258, 9, channel, (struct hash128){.low = 2, .high = 1});
     assert_key(&key, TEXT("\x01\x02\0\0\0\0\0\0\0\x09\x02"
-                          "ab\0\0\x01uno"));
+                          "ab\0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02"));
     key_identity(&key);
     assert_key(&key, TEXT("identity"));
     key_boot(&key);
@@ -74,18 +74,18 @@ START_TEST(values_are_as_documented)
                                                            "cfg"));
     struct row_message message = {.message_id = message_id_of(258, 1, 3),
                                   .timestamp_ms = 2,
-                                  .from_uid = TEXT("u"),
-                                  .payload = TEXT("pp"),
-                                  .payload_encoding = PAYLOAD_UTF8,
-                                  .setting = 7,
-                                  .salt = "0123456789abcde",
+                                  .body.from_uid = TEXT("u"),
+                                  .body.payload = TEXT("pp"),
+                                  .body.payload_encoding = PAYLOAD_UTF8,
+                                  .body.setting = 7,
+                                  .body.salt = "0123456789abcde",
                                   .totals = {5, {6, 7}}};
     record_message_encode(&value, TEXT("\x01\x02"), 258, &message);
-    assert_bytes(bytes_of(value.data, value.len - 4),
-                 TEXT("\x01\x19\x83\x10\x02"
-                      "0123456789abcde\0"
-                      "\x05\x06\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0"
-                      "\x01u\0\0\0\x07\0pp"));
+    assert_bytes(bytes_of(value.data, value.len - 4), TEXT("\x01\x83\x10\x02"
+                                                           "\x05\x06\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0"
+                                                           "\x9b\x01"
+                                                           "0123456789abcde\0"
+                                                           "\x01u\x01\x02pp\x07"));
     struct row_peer peer = {.incarnation = 2, .boot = 300, .nonce = "0123456789abcde"};
     record_peer_encode(&value, TEXT("peer\0\x03"), &peer);
     assert_bytes(bytes_of(value.data, value.len - 4), TEXT("\x01\x02\xac\x02"
@@ -153,8 +153,8 @@ START_TEST(an_unknown_version_is_not_reported_as_damage)
 }
 END_TEST
 
-static void seal_numbers(struct buf *value, enum store_family family, struct bytes key,
-                         struct bytes before, uint64_t number, struct bytes behind)
+static void seal_numbers(struct buf *value, enum store_family family, struct bytes key, struct bytes before,
+                         uint64_t number, struct bytes behind)
 {
     buf_clear(value);
     buf_append_bytes(value, before);
@@ -168,7 +168,7 @@ START_TEST(numbers_out_of_range_are_damage)
 {
     struct buf value = BUF_INIT, ranges = BUF_INIT;
     struct store_key key;
-    struct row_message message = {.message_id = message_id_of(3, 1, 0), .expire_s = 1}, got;
+    struct row_message message = {.message_id = message_id_of(3, 1, 0), .body.expire_s = 1}, got;
     struct row_dedup dedup = {.position = 1}, found;
     struct row_delete_record record;
     uint8_t head[64];
@@ -180,21 +180,20 @@ START_TEST(numbers_out_of_range_are_damage)
     memcpy(head, value.data, before.len);
     seal_numbers(&value, STORE_MESSAGES, k, before, UINT32_MAX, BYTES_NONE);
     assert_ok(record_message_decode(k, buf_bytes(&value), &got));
-    ck_assert_uint_eq(got.expire_s, UINT32_MAX);
+    ck_assert_uint_eq(got.body.expire_s, UINT32_MAX);
     seal_numbers(&value, STORE_MESSAGES, k, before, (uint64_t)UINT32_MAX + 1, BYTES_NONE);
     assert_err(record_message_decode(k, buf_bytes(&value), &got), ERR_CORRUPT);
 
-    record_dedup_encode(&value, k, &dedup); /* version, three zeros, position, hash */
-    seal_numbers(&value, STORE_DEDUP, k, TEXT("\x01\0\0\0"), UINT32_MAX, TEXT("0123456789abcdef"));
+    record_dedup_encode(&value, k, &dedup); /* version, three zeros, position */
+    seal_numbers(&value, STORE_DEDUP, k, TEXT("\x01\0\0\0"), UINT32_MAX, BYTES_NONE);
     assert_ok(record_dedup_decode(k, buf_bytes(&value), &found));
-    seal_numbers(&value, STORE_DEDUP, k, TEXT("\x01\0\0\0"), (uint64_t)UINT32_MAX + 2,
-                 TEXT("0123456789abcdef"));
+    seal_numbers(&value, STORE_DEDUP, k, TEXT("\x01\0\0\0"), (uint64_t)UINT32_MAX + 2, BYTES_NONE);
     assert_err(record_dedup_decode(k, buf_bytes(&value), &found), ERR_CORRUPT);
 
     key_delete_record(&key, 3, 5);
     k = key_bytes(&key);
     struct bytes fields = TEXT("\x01\0\x02\x01"
-                               "c\0\0\0\0\0\x01\x05");
+                               "c\0\0\0\x01\x05");
     seal_numbers(&value, STORE_DELETE_LOG, k, fields, UINT64_MAX - 5, BYTES_NONE);
     assert_ok(record_delete_record_decode(k, buf_bytes(&value), &ranges, &record));
     ck_assert(record.ranges[0].start == 5 && record.ranges[0].end == UINT64_MAX);
@@ -216,9 +215,8 @@ START_TEST(invalid_fields_with_a_right_checksum_are_damage)
     key_delete_record(&record_key, 3, 5);
     uint32_t refused = 0;
     for (int i = 0; i < 20000; i++) {
-        const enum store_family families[] = {STORE_MESSAGES,   STORE_CHANNELS, STORE_DELETED,
-                                              STORE_DELETE_LOG, STORE_DEDUP,    STORE_USERS,
-                                              STORE_SLOTS,      STORE_DEFAULT};
+        const enum store_family families[] = {STORE_MESSAGES, STORE_CHANNELS, STORE_DELETED, STORE_DELETE_LOG,
+                                              STORE_DEDUP,    STORE_USERS,    STORE_SLOTS,   STORE_DEFAULT};
         enum store_family family = families[i % 8];
         struct bytes k = key_bytes(family == STORE_DELETE_LOG ? &record_key : &key);
         buf_clear(&value);
@@ -270,25 +268,25 @@ START_TEST(row_hashes_cover_every_field)
     /* This constant is part of the format, because replicas with other versions compare it. */
     char hex[HASH128_HEX_SIZE];
     hash128_hex(hash, hex);
-    ck_assert_str_eq(hex, "4c539a5a3c3b1fad3f6ca3df978a1e8a");
-#define DIFFERS(change)                                                                            \
-    do {                                                                                           \
-        other = row;                                                                               \
-        change;                                                                                    \
-        ck_assert(!hash128_is_equal(hash, row_message_hash(3, channel, 5, &other)));               \
+    ck_assert_str_eq(hex, "14069e54ed096bb707f768ee71e953e6");
+#define DIFFERS(change)                                                                                                \
+    do {                                                                                                               \
+        other = row;                                                                                                   \
+        change;                                                                                                        \
+        ck_assert(!hash128_is_equal(hash, row_message_hash(3, channel, 5, &other)));                                   \
     } while (0)
     DIFFERS(other.message_id++);
     DIFFERS(other.timestamp_ms++);
-    DIFFERS(other.from_uid = TEXT("u2"));
-    DIFFERS(other.client_msg_no = other.from_uid; other.from_uid = BYTES_NONE);
-    DIFFERS(other.payload.len--);
-    DIFFERS(other.payload_encoding++);
-    DIFFERS(other.header[0]++);
-    DIFFERS(other.header[2]++);
-    DIFFERS(other.setting++);
-    DIFFERS(other.expire_s++);
-    DIFFERS(other.topic = TEXT("t"));
-    DIFFERS(other.salt[15]++);
+    DIFFERS(other.body.from_uid = TEXT("u2"));
+    DIFFERS(other.body.client_msg_no = other.body.from_uid; other.body.from_uid = BYTES_NONE);
+    DIFFERS(other.body.payload.len--);
+    DIFFERS(other.body.payload_encoding++);
+    DIFFERS(other.body.header[0]++);
+    DIFFERS(other.body.header[2]++);
+    DIFFERS(other.body.setting++);
+    DIFFERS(other.body.expire_s++);
+    DIFFERS(other.body.topic = TEXT("t"));
+    DIFFERS(other.body.salt[15]++);
 #undef DIFFERS
     other = row;
     other.totals.bytes++; /* totals contain hashes and are not hashed themselves */
@@ -318,15 +316,17 @@ START_TEST(row_hashes_cover_every_field)
     deleted.at_end.digest.high++;
     ck_assert(!hash128_is_equal(hash, row_deleted_hash(3, channel, &deleted)));
     struct row_dedup dedup = {.seq = 1};
-    hash = row_dedup_hash(3, 1, channel, TEXT("a"), TEXT("bc"), &dedup);
+    hash = row_dedup_hash(3, 1, channel, row_dedup_id(channel, TEXT("a"), TEXT("bc")), &dedup);
     ck_assert(
-        !hash128_is_equal(hash, row_dedup_hash(3, 1, channel, TEXT("ab"), TEXT("c"), &dedup)));
+        !hash128_is_equal(hash, row_dedup_hash(3, 1, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &dedup)));
     ck_assert(
-        !hash128_is_equal(hash, row_dedup_hash(3, 2, channel, TEXT("a"), TEXT("bc"), &dedup)));
+        !hash128_is_equal(hash, row_dedup_hash(3, 2, channel, row_dedup_id(channel, TEXT("a"), TEXT("bc")), &dedup)));
     struct row_user_channel user = {.first_seq = 1};
     hash = row_user_channel_hash(3, channel, TEXT("a"), &user);
     ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("b"), &user)));
     user.first_seq = 2;
+    ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("a"), &user)));
+    user = (struct row_user_channel){.first_seq = 1, .first_index = 1};
     ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("a"), &user)));
     struct row_user_deletion deletion = {.job = TEXT("j")};
     hash = row_user_deletion_hash(3, &deletion);
@@ -358,12 +358,9 @@ START_TEST(a_damaged_row_is_reported)
     fixture_put_raw(&f, STORE_MESSAGES, key_bytes(&key), buf_bytes(&raw));
     assert_err(store_get_message(f.store, NULL, 1, channel, 3, &value, &row), ERR_CORRUPT);
     assert_ok(store_get_message(f.store, NULL, 1, channel, 2, &value, &row));
-    assert_err(store_find_message_before(f.store, NULL, 1, channel, 3, &value, &seq, &row),
-               ERR_CORRUPT);
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 9, false)),
-                     "1,2 corrupt");
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 9, true)),
-                     "5,4 corrupt");
+    assert_err(store_find_message_before(f.store, NULL, 1, channel, 3, &value, &seq, &row), ERR_CORRUPT);
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 9, false)), "1,2 corrupt");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 9, true)), "5,4 corrupt");
 
     /* An intact row under a wrong key. */
     raw.data[raw.len - 6] ^= 1;
@@ -383,8 +380,7 @@ START_TEST(a_delete_log_index_without_its_record_is_damage)
     struct store_key key;
     struct channel channel = channel_of(2, "c");
     const struct range range = {1, 2};
-    struct row_delete_record row = {
-        .log_index = 5, .channel = channel, .ranges = &range, .ranges_count = 1};
+    struct row_delete_record row = {.log_index = 5, .channel = channel, .ranges = &range, .ranges_count = 1};
     fixture_open(&f, _i);
     store_put_delete_record(f.batch, 1, &row);
     fixture_write(&f, true);
@@ -401,8 +397,7 @@ END_TEST
 
 Suite *suite_record(void)
 {
-    Suite *suite = BOTH_SUITE("record", a_damaged_row_is_reported,
-                              a_delete_log_index_without_its_record_is_damage);
+    Suite *suite = BOTH_SUITE("record", a_damaged_row_is_reported, a_delete_log_index_without_its_record_is_damage);
     TCase *pure = tcase_create("record, pure");
     tcase_set_timeout(pure, 60);
     tcase_add_test(pure, keys_are_as_documented);

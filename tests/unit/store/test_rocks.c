@@ -10,6 +10,7 @@
 
 #include "fixture.h"
 #include "store/internal.h"
+#include "store/rocks.h"
 #include "sys/file.h"
 
 /* ---- settings ------------------------------------------------------------------------------------ */
@@ -52,7 +53,8 @@ START_TEST(all_settings_are_in_force)
 {
     static const char *const of_database[] = {
         "wal_recovery_mode=kPointInTimeRecovery",
-        "track_and_verify_wals_in_manifest=true",
+        "track_and_verify_wals_in_manifest=false",
+        "max_manifest_file_size=1",
         "bytes_per_sync=262144",
         "recycle_log_file_num=0",
         "WAL_ttl_seconds=0",
@@ -66,6 +68,7 @@ START_TEST(all_settings_are_in_force)
         "max_background_jobs=2",
         "use_direct_reads=false",
         "use_direct_io_for_flush_and_compaction=false",
+        "allow_fallocate=false",
         "allow_mmap_reads=false",
         "allow_mmap_writes=false",
         "info_log_level=WARN_LEVEL",
@@ -74,7 +77,7 @@ START_TEST(all_settings_are_in_force)
         "db_write_buffer_size=134217728",
     };
     static const char *const of_family[] = {
-        "paranoid_file_checks=true",
+        "paranoid_file_checks=false",
         "force_consistency_checks=true",
         "memtable_protection_bytes_per_key=8",
         "periodic_compaction_seconds=604800",
@@ -90,8 +93,8 @@ START_TEST(all_settings_are_in_force)
         "max_bytes_for_level_base=268435456",
         "prefix_extractor=lethe.lookups",
     };
-    static const char *const of_table[] = {"checksum=kXXH3", "format_version=5",
-                                           "whole_key_filtering=false"};
+    static const char *const of_table[] = {"checksum=kXXH3", "format_version=5", "whole_key_filtering=false",
+                                           "partition_filters=true"};
     const struct {
         const char *head;
         const char *const *lines;
@@ -127,8 +130,7 @@ static void write_until_killed(const struct store_options *options, int out)
         store_put_applied(f.batch, 1, &(struct row_applied){i, 1, {0, 0}});
         fixture_write(&f, true);
         promise_set(store_promise(f.store), 1, &(struct promise_row){0, 0, i, 1});
-        if (promise_write(store_promise(f.store), NULL) != OK ||
-            write(out, &i, sizeof(i)) != sizeof(i))
+        if (promise_write(store_promise(f.store), NULL) != OK || write(out, &i, sizeof(i)) != sizeof(i))
             _exit(2);
     }
 }
@@ -264,8 +266,7 @@ START_TEST(the_newest_log_may_end_early)
     struct promise *promise;
     uint64_t bytes, base, term, last;
     leave_log(&f);
-    struct store_identity identity = {
-        .node_id = 7, .incarnation = f.options.new_incarnation, .slot_count = 64};
+    struct store_identity identity = {.node_id = 7, .incarnation = f.options.new_incarnation, .slot_count = 64};
     struct engine *engine = rocks_new(f.dir);
     assert_ok(promise_open(engine, &identity, &promise, NULL));
     promise_set(promise, 1, &(struct promise_row){0, 0, 400, 1});
@@ -377,8 +378,7 @@ START_TEST(rows_are_flushed_near_a_thousand_range_tombstones)
         store_stats(f.store, &stats);
     }
     ck_assert_uint_gt(stats.live_sst_bytes, 0);
-    struct store_iter *iter =
-        store_iter_messages(f.store, NULL, 1, channel_of(2, "c"), 890, 2000, false);
+    struct store_iter *iter = store_iter_messages(f.store, NULL, 1, channel_of(2, "c"), 890, 2000, false);
     ck_assert_str_eq(seqs_of(iter), "890,891,892,893,894,895,896,897,898,899");
     fixture_done(&f);
 }
@@ -412,9 +412,8 @@ START_TEST(the_store_reports_metrics)
     assert_ok(store_poll(f.store, &f.why));
     store_stats(f.store, &stats);
     ck_assert_uint_gt(stats.live_sst_bytes, 10000);
-    ck_assert_str_eq(
-        seqs_of(store_iter_messages(f.store, NULL, 1, channel_of(2, "c"), 998, 9999, false)),
-        "998,999,1000");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel_of(2, "c"), 998, 9999, false)),
+                     "998,999,1000");
     fixture_done(&f);
 }
 END_TEST
@@ -434,12 +433,93 @@ START_TEST(foreign_database_is_refused)
 }
 END_TEST
 
+static enum err get_message(struct fixture *f, struct channel channel, uint64_t seq)
+{
+    struct store_value value;
+    struct row_message row;
+    store_value_init(&value);
+    enum err err = store_get_message(f->store, NULL, 0, channel, seq, &value, &row);
+    store_value_done(&value);
+    return err;
+}
+
+START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
+{
+    struct fixture f;
+    struct channel old = channel_of(1, "old"), fresh = channel_of(1, "fresh");
+    fixture_open(&f, ON_ROCKS);
+    put_messages(&f, 0, old, 1, 2000);
+    fixture_write(&f, false);
+    assert_ok(store_flush(f.store, NULL));
+    put_messages(&f, 0, fresh, 1, 1);
+    fixture_write(&f, false);
+    store_forget_cached(f.store);
+    atomic_store(&rocks_of(f.store->engine)->avoids_files_until_us, UINT64_MAX);
+
+    ck_assert(!store_forbid_waiting(true));
+    assert_ok(get_message(&f, fresh, 1));
+    ck_assert(!store_would_have_waited());
+    assert_err(get_message(&f, old, 1), ERR_WOULD_WAIT);
+    ck_assert(store_would_have_waited());
+    ck_assert_ptr_nonnull(strstr(seqs_of(store_iter_messages(f.store, NULL, 0, old, 1, 2, false)), "would_wait"));
+    ck_assert(store_forbid_waiting(false));
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 0, old, 1, 2, false)), "1,2");
+
+    store_forbid_waiting(true);
+    assert_ok(get_message(&f, old, 1));
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 0, old, 1, 2, false)), "1,2");
+    struct store_iter *iter = store_iter_messages(f.store, NULL, 0, old, 1, 2000, false);
+    uint64_t count = 0;
+    while (store_iter_next(iter))
+        ck_assert_uint_eq(store_iter_seq(iter), ++count);
+    assert_err(store_iter_done(iter), ERR_WOULD_WAIT);
+    ck_assert(count >= 2 && count < 2000);
+
+    atomic_store(&rocks_of(f.store->engine)->avoids_files_until_us, 1); /* long ago */
+    assert_ok(get_message(&f, old, 2000));
+    store_forbid_waiting(false);
+    fixture_done(&f);
+}
+END_TEST
+
+static struct hash128 id_of(uint64_t number)
+{
+    return hash128_of(bytes_of(&number, sizeof(number)), 0);
+}
+
+/* The filter of these rows alone is larger than the cache. */
+START_TEST(indexes_and_filters_are_inside_the_cache)
+{
+    enum { ROWS = 60000, CACHE_BYTES = 96 << 10 };
+    struct fixture f;
+    struct row_dedup row = {.seq = 1};
+    struct store_stats before, stats;
+    bool is_cut_short;
+    fixture_prepare(&f, ON_ROCKS);
+    f.options.block_cache_bytes = CACHE_BYTES;
+    assert_ok(fixture_try(&f));
+    for (uint64_t i = 0; i < ROWS; i++)
+        store_put_dedup(f.batch, 1, 0, channel_of(2, "c"), id_of(i), &row);
+    fixture_write(&f, false);
+    assert_ok(store_compact(f.store, STORE_DEDUP, &is_cut_short, &f.why));
+    store_stats(f.store, &before);
+    for (uint64_t i = ROWS - 1000; i < ROWS + 3000; i++)
+        ck_assert_int_eq(store_get_dedup(f.store, NULL, 1, 0, channel_of(2, "c"), id_of(i), &row),
+                         i < ROWS ? OK : ERR_NOT_FOUND);
+    store_stats(f.store, &stats);
+    ck_assert_uint_le(stats.block_cache_bytes + stats.table_readers_bytes, CACHE_BYTES + CACHE_BYTES / 8);
+    ck_assert_uint_gt(stats.block_hits, before.block_hits);
+    ck_assert_uint_gt(stats.block_misses, before.block_misses);
+    fixture_done(&f);
+}
+END_TEST
+
 Suite *suite_rocks(void)
 {
-    Suite *suite = UNIT_SUITE("rocks", 60, all_settings_are_in_force,
-                              a_flipped_bit_inside_the_log_costs_nothing,
-                              rows_are_flushed_near_a_thousand_range_tombstones,
-                              the_store_reports_metrics, foreign_database_is_refused);
+    Suite *suite = UNIT_SUITE("rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
+                              rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
+                              indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
+                              a_thread_that_must_not_wait_reads_only_what_is_in_memory);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);

@@ -13,15 +13,15 @@ START_TEST(a_message_is_read_as_it_was_written)
     struct row_message row = {
         .message_id = message_id_of(5, ((uint64_t)1 << 40) - 1, 2047),
         .timestamp_ms = 1760000000123,
-        .from_uid = TEXT("alice"),
-        .client_msg_no = TEXT("c-1"),
-        .payload = every_byte,
-        .payload_encoding = PAYLOAD_JSON,
-        .header = {1, 0, 255},
-        .setting = 9,
-        .expire_s = UINT32_MAX,
-        .topic = TEXT("t"),
-        .salt = {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
+        .body.from_uid = TEXT("alice"),
+        .body.client_msg_no = TEXT("c-1"),
+        .body.payload = every_byte,
+        .body.payload_encoding = PAYLOAD_JSON,
+        .body.header = {1, 0, 255},
+        .body.setting = 9,
+        .body.expire_s = UINT32_MAX,
+        .body.topic = TEXT("t"),
+        .body.salt = {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
         .totals = {UINT64_MAX, {UINT64_MAX, 42}},
     };
     store_put_message(f.batch, 5, channel, 41, &row);
@@ -36,30 +36,29 @@ START_TEST(a_message_is_read_as_it_was_written)
     assert_ok(store_get_message(f.store, NULL, 5, channel, 41, &value, &got));
     ck_assert_uint_eq(got.message_id, row.message_id);
     ck_assert_uint_eq(got.timestamp_ms, row.timestamp_ms);
-    assert_bytes(got.from_uid, row.from_uid);
-    assert_bytes(got.client_msg_no, row.client_msg_no);
-    assert_bytes(got.payload, row.payload);
-    assert_bytes(got.topic, row.topic);
-    ck_assert_uint_eq(got.payload_encoding, PAYLOAD_JSON);
-    ck_assert_mem_eq(got.header, row.header, 3);
-    ck_assert_mem_eq(got.salt, row.salt, sizeof(row.salt));
-    ck_assert_uint_eq(got.setting, 9);
-    ck_assert_uint_eq(got.expire_s, UINT32_MAX);
+    assert_bytes(got.body.from_uid, row.body.from_uid);
+    assert_bytes(got.body.client_msg_no, row.body.client_msg_no);
+    assert_bytes(got.body.payload, row.body.payload);
+    assert_bytes(got.body.topic, row.body.topic);
+    ck_assert_uint_eq(got.body.payload_encoding, PAYLOAD_JSON);
+    ck_assert_mem_eq(got.body.header, row.body.header, 3);
+    ck_assert_mem_eq(got.body.salt, row.body.salt, sizeof(row.body.salt));
+    ck_assert_uint_eq(got.body.setting, 9);
+    ck_assert_uint_eq(got.body.expire_s, UINT32_MAX);
     ck_assert_uint_eq(got.totals.bytes, UINT64_MAX);
     ck_assert(hash128_is_equal(got.totals.digest, row.totals.digest));
     assert_err(store_get_message(f.store, NULL, 5, channel, 42, &value, &got), ERR_NOT_FOUND);
     assert_err(store_get_message(f.store, NULL, 4, channel, 41, &value, &got), ERR_NOT_FOUND);
-    assert_err(store_get_message(f.store, NULL, 5, channel_of(2, "room-"), 41, &value, &got),
-               ERR_NOT_FOUND);
+    assert_err(store_get_message(f.store, NULL, 5, channel_of(2, "room-"), 41, &value, &got), ERR_NOT_FOUND);
 
     /* The smallest row: all optional fields are missing. */
-    struct row_message bare = {.message_id = message_id_of(5, 9, 0), .payload = BYTES_NONE};
+    struct row_message bare = {.message_id = message_id_of(5, 9, 0), .body.payload = BYTES_NONE};
     store_put_message(f.batch, 5, channel, 43, &bare);
     ck_assert_uint_lt(store_batch_bytes(f.batch), 80);
     fixture_write(&f, false);
     assert_ok(store_get_message(f.store, NULL, 5, channel, 43, &value, &got));
     ck_assert_uint_eq(got.message_id, bare.message_id);
-    ck_assert_uint_eq(got.payload.len + got.from_uid.len + got.topic.len, 0);
+    ck_assert_uint_eq(got.body.payload.len + got.body.from_uid.len + got.body.topic.len, 0);
     store_value_done(&value);
     fixture_done(&f);
 }
@@ -69,8 +68,7 @@ START_TEST(a_channel_is_read_as_it_was_written)
 {
     struct fixture f;
     fixture_open(&f, _i);
-    struct row_channel row = {11, 12, 13, 14,          {15, {16, 17}},
-                              18, 19, 20, TEXT("ret"), TEXT("skip")};
+    struct row_channel row = {11, 12, 13, 14, {15, {16, 17}}, 18, 19, 20, TEXT("ret"), TEXT("skip"), 21};
     struct row_channel got;
     struct store_value value;
     store_value_init(&value);
@@ -88,8 +86,7 @@ START_TEST(a_channel_is_read_as_it_was_written)
     ck_assert_uint_eq(got.delete_version, 20);
     assert_bytes(got.retention, row.retention);
     assert_bytes(got.skipped, row.skipped);
-    assert_err(store_get_channel(f.store, NULL, 63, channel_of(254, "c"), &value, &got),
-               ERR_NOT_FOUND);
+    assert_err(store_get_channel(f.store, NULL, 63, channel_of(254, "c"), &value, &got), ERR_NOT_FOUND);
     store_value_done(&value);
     fixture_done(&f);
 }
@@ -115,8 +112,7 @@ START_TEST(deleted_intervals_are_written_found_and_removed)
     assert_ok(store_find_deleted_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
     ck_assert_uint_eq(got.start, 300);
     ck_assert_uint_eq(got.end, UINT64_MAX);
-    assert_err(store_find_deleted_before(f.store, NULL, 1, channel_of(1, "b"), 500, &got),
-               ERR_NOT_FOUND);
+    assert_err(store_find_deleted_before(f.store, NULL, 1, channel_of(1, "b"), 500, &got), ERR_NOT_FOUND);
     store_remove_deleted(f.batch, 1, channel, &(uint64_t){300}, 1);
     fixture_write(&f, false);
     assert_ok(store_find_deleted_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
@@ -125,8 +121,8 @@ START_TEST(deleted_intervals_are_written_found_and_removed)
 }
 END_TEST
 
-static struct row_delete_record record_of(uint64_t log_index, struct channel channel,
-                                          const struct range *ranges, uint32_t count)
+static struct row_delete_record record_of(uint64_t log_index, struct channel channel, const struct range *ranges,
+                                          uint32_t count)
 {
     return (struct row_delete_record){.log_index = log_index,
                                       .deleted_at_ms = 1760000000000,
@@ -135,9 +131,9 @@ static struct row_delete_record record_of(uint64_t log_index, struct channel cha
                                       .ranges_count = count,
                                       .deleted_count = 101,
                                       .already_deleted = 2,
-                                      .operator_name = TEXT("op"),
-                                      .reason = TEXT("why"),
-                                      .request_id = TEXT("r-1")};
+                                      .origin.operator_name = TEXT("op"),
+                                      .origin.reason = TEXT("why"),
+                                      .origin.request_id = TEXT("r-1")};
 }
 
 START_TEST(a_delete_record_is_read_as_it_was_written)
@@ -158,9 +154,9 @@ START_TEST(a_delete_record_is_read_as_it_was_written)
     ck_assert_mem_eq(got.ranges, ranges, sizeof(ranges));
     ck_assert_uint_eq(got.deleted_count, 101);
     ck_assert_uint_eq(got.already_deleted, 2);
-    assert_bytes(got.operator_name, row.operator_name);
-    assert_bytes(got.reason, row.reason);
-    assert_bytes(got.request_id, row.request_id);
+    assert_bytes(got.origin.operator_name, row.origin.operator_name);
+    assert_bytes(got.origin.reason, row.origin.reason);
+    assert_bytes(got.origin.request_id, row.origin.request_id);
     store_remove_delete_record(f.batch, 9, &row);
     fixture_write(&f, false);
     assert_err(store_get_delete_record(f.store, NULL, 9, 77, &value, &got), ERR_NOT_FOUND);
@@ -177,19 +173,16 @@ START_TEST(delete_log_is_read_by_index_and_by_channel)
     fixture_open(&f, _i);
     const struct range range = {5, 6};
     for (uint64_t i = 1; i <= 6; i++) {
-        struct row_delete_record row =
-            record_of(i * 10, channel_of(2, i % 2 ? "x" : "xy"), &range, 1);
+        struct row_delete_record row = record_of(i * 10, channel_of(2, i % 2 ? "x" : "xy"), &range, 1);
         store_put_delete_record(f.batch, 9, &row);
     }
     struct row_delete_record other = record_of(15, channel_of(2, "x"), &range, 1);
     store_put_delete_record(f.batch, 8, &other);
     fixture_write(&f, false);
     struct channel x = channel_of(2, "x"), xy = channel_of(2, "xy");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, NULL, 0, UINT64_MAX)),
-                     "10,20,30,40,50,60");
+    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, NULL, 0, UINT64_MAX)), "10,20,30,40,50,60");
     ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, NULL, 20, 50)), "20,30,40,50");
-    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, &x, 0, UINT64_MAX)),
-                     "10,30,50");
+    ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, &x, 0, UINT64_MAX)), "10,30,50");
     ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, 9, &xy, 21, 40)), "40");
     struct store_iter *iter = store_iter_delete_log(f.store, NULL, 9, &xy, 0, UINT64_MAX);
     ck_assert(store_iter_next(iter));
@@ -205,47 +198,44 @@ START_TEST(retry_rows_are_removed_with_their_generation)
     struct fixture f;
     fixture_open(&f, _i);
     struct channel channel = channel_of(2, "room");
-    struct row_dedup row = {1, 2, 3, 4, {5, 6}}, got;
+    struct row_dedup row = {1, 2, 3, 4}, got;
     /* The two names are separate, and both may contain any byte. */
-    store_put_dedup(f.batch, 4, 1, channel, TEXT("ab"), TEXT("c"), &row);
+    store_put_dedup(f.batch, 4, 1, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &row);
     row.seq = 10;
-    store_put_dedup(f.batch, 4, 1, channel, TEXT("a"), TEXT("bc"), &row);
+    store_put_dedup(f.batch, 4, 1, channel, row_dedup_id(channel, TEXT("a"), TEXT("bc")), &row);
     row.seq = 20;
-    store_put_dedup(f.batch, 4, 2, channel, every_byte, every_byte, &row);
+    store_put_dedup(f.batch, 4, 2, channel, row_dedup_id(channel, every_byte, every_byte), &row);
     row.seq = 30;
-    store_put_dedup(f.batch, 4, 2, channel, BYTES_NONE, TEXT("z"), &row);
+    store_put_dedup(f.batch, 4, 2, channel, row_dedup_id(channel, BYTES_NONE, TEXT("z")), &row);
     row.seq = 40;
-    store_put_dedup(f.batch, 5, 1, channel, TEXT("ab"), TEXT("c"), &row);
+    store_put_dedup(f.batch, 5, 1, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &row);
     fixture_write(&f, false);
-    assert_ok(store_get_dedup(f.store, NULL, 4, 1, channel, TEXT("ab"), TEXT("c"), &got));
+    assert_ok(store_get_dedup(f.store, NULL, 4, 1, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &got));
     ck_assert_uint_eq(got.seq, 1);
     ck_assert_uint_eq(got.log_index, 2);
     ck_assert_uint_eq(got.timestamp_ms, 3);
     ck_assert_uint_eq(got.position, 4);
-    ck_assert(hash128_is_equal(got.request, row.request));
-    assert_ok(store_get_dedup(f.store, NULL, 4, 1, channel, TEXT("a"), TEXT("bc"), &got));
+    assert_ok(store_get_dedup(f.store, NULL, 4, 1, channel, row_dedup_id(channel, TEXT("a"), TEXT("bc")), &got));
     ck_assert_uint_eq(got.seq, 10);
-    assert_err(store_get_dedup(f.store, NULL, 4, 3, channel, TEXT("ab"), TEXT("c"), &got),
+    assert_err(store_get_dedup(f.store, NULL, 4, 3, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &got),
                ERR_NOT_FOUND);
-    ck_assert_str_eq(seqs_of(store_iter_dedup(f.store, NULL, 4)), "10,1,30,20");
+    ck_assert_str_eq(seqs_of(store_iter_dedup(f.store, NULL, 4)), "10,1,20,30");
 
     store_remove_dedup_generation(f.batch, 4, 1);
     fixture_write(&f, false);
-    assert_err(store_get_dedup(f.store, NULL, 4, 1, channel, TEXT("ab"), TEXT("c"), &got),
+    assert_err(store_get_dedup(f.store, NULL, 4, 1, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &got),
                ERR_NOT_FOUND);
-    assert_ok(store_get_dedup(f.store, NULL, 5, 1, channel, TEXT("ab"), TEXT("c"), &got));
+    assert_ok(store_get_dedup(f.store, NULL, 5, 1, channel, row_dedup_id(channel, TEXT("ab"), TEXT("c")), &got));
     struct store_iter *iter = store_iter_dedup(f.store, NULL, 4);
     uint64_t generation;
-    struct bytes from_uid, client_msg_no;
+    struct hash128 id;
     ck_assert(store_iter_next(iter));
-    ck_assert(store_iter_next(iter));
-    const struct row_dedup *seen =
-        store_iter_dedup_row(iter, &generation, &from_uid, &client_msg_no);
+    const struct row_dedup *seen = store_iter_dedup_row(iter, &generation, &id);
     ck_assert_uint_eq(seen->seq, 20);
     ck_assert_uint_eq(generation, 2);
-    assert_bytes(from_uid, every_byte);
-    assert_bytes(client_msg_no, every_byte);
+    ck_assert(hash128_is_equal(id, row_dedup_id(channel, every_byte, every_byte)));
     ck_assert(channel_is_equal(store_iter_channel(iter), channel));
+    ck_assert(store_iter_next(iter));
     ck_assert(!store_iter_next(iter));
     assert_ok(store_iter_done(iter));
     fixture_done(&f);
@@ -302,8 +292,7 @@ START_TEST(slot_values_and_configs)
     struct bytes got;
     uint64_t term;
     store_value_init(&value);
-    assert_err(store_get_slot_value(f.store, NULL, 3, STORE_SLOT_FLOOR, &value, &got),
-               ERR_NOT_FOUND);
+    assert_err(store_get_slot_value(f.store, NULL, 3, STORE_SLOT_FLOOR, &value, &got), ERR_NOT_FOUND);
     store_put_slot_value(f.batch, 3, STORE_SLOT_FLOOR, TEXT("floor"));
     store_put_slot_value(f.batch, 3, STORE_SLOT_INSTALLING, every_byte);
     store_put_config(f.batch, 3, 300, 4, TEXT("second"));
@@ -314,8 +303,7 @@ START_TEST(slot_values_and_configs)
     assert_bytes(got, every_byte);
     store_put_slot_value(f.batch, 3, STORE_SLOT_INSTALLING, BYTES_NONE);
     fixture_write(&f, true);
-    assert_err(store_get_slot_value(f.store, NULL, 3, STORE_SLOT_INSTALLING, &value, &got),
-               ERR_NOT_FOUND);
+    assert_err(store_get_slot_value(f.store, NULL, 3, STORE_SLOT_INSTALLING, &value, &got), ERR_NOT_FOUND);
     struct store_iter *iter = store_iter_configs(f.store, 3);
     ck_assert(store_iter_next(iter));
     ck_assert_uint_eq(store_iter_seq(iter), 0);
@@ -349,7 +337,7 @@ START_TEST(removing_a_slots_state_keeps_its_log)
         store_put_channel(f.batch, slot, channel, &row);
         store_put_deleted(f.batch, slot, channel, &deleted);
         store_put_delete_record(f.batch, slot, &record);
-        store_put_dedup(f.batch, slot, 1, channel, TEXT("u"), TEXT("n"), &dedup);
+        store_put_dedup(f.batch, slot, 1, channel, row_dedup_id(channel, TEXT("u"), TEXT("n")), &dedup);
         store_put_user_deletion(f.batch, slot, &(struct row_user_deletion){.log_index = 8});
         store_put_entry(f.batch, slot, &entry);
         store_put_slot_value(f.batch, slot, STORE_SLOT_FLOOR, TEXT("f"));
@@ -364,26 +352,21 @@ START_TEST(removing_a_slots_state_keeps_its_log)
         struct bytes got;
         struct channel nothing = {0, BYTES_NONE};
         store_value_init(&value);
-        ck_assert_str_eq(seqs_of(store_iter_slot_messages(f.store, NULL, slot)),
-                         kept ? "1,2,3" : "9");
+        ck_assert_str_eq(seqs_of(store_iter_slot_messages(f.store, NULL, slot)), kept ? "1,2,3" : "9");
         ck_assert_str_eq(seqs_of(store_iter_slot_deleted(f.store, NULL, slot)), kept ? "1" : "");
         ck_assert_str_eq(seqs_of(store_iter_dedup(f.store, NULL, slot)), kept ? "3" : "");
         ck_assert_str_eq(seqs_of(store_iter_user_deletions(f.store, NULL, slot)), kept ? "8" : "");
-        ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, slot, NULL, 0, 99)),
-                         kept ? "5" : "");
-        ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, slot, &channel, 0, 99)),
-                         kept ? "5" : "");
+        ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, slot, NULL, 0, 99)), kept ? "5" : "");
+        ck_assert_str_eq(seqs_of(store_iter_delete_log(f.store, NULL, slot, &channel, 0, 99)), kept ? "5" : "");
         struct store_iter *iter = store_iter_channels(f.store, NULL, slot, -1, BYTES_NONE, nothing);
         ck_assert(store_iter_next(iter) == kept);
         assert_ok(store_iter_done(iter));
         ck_assert_str_eq(seqs_of(store_iter_entries(f.store, slot, 0, 9)), "1");
-        ck_assert((store_get_slot_value(f.store, NULL, slot, STORE_SLOT_FLOOR, &value, &got) ==
-                   OK) == kept);
+        ck_assert((store_get_slot_value(f.store, NULL, slot, STORE_SLOT_FLOOR, &value, &got) == OK) == kept);
         assert_ok(store_get_slot_value(f.store, NULL, slot, STORE_SLOT_INSTALLING, &value, &got));
         store_value_done(&value);
     }
-    ck_assert_str_eq(seqs_of(store_iter_slot_messages(f.store, NULL, STORE_ALL_SLOTS)),
-                     "1,2,3,9,1,2,3");
+    ck_assert_str_eq(seqs_of(store_iter_slot_messages(f.store, NULL, STORE_ALL_SLOTS)), "1,2,3,9,1,2,3");
     fixture_done(&f);
 }
 END_TEST
@@ -406,13 +389,11 @@ START_TEST(messages_are_removed_one_by_one_or_by_range)
     fixture_write(&f, false);
     store_stats(f.store, &stats);
     ck_assert_uint_eq(stats.range_tombstones_in_memtables, 1);
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, a, 0, 203, false)),
-                     "1,201,202,203");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, a, 0, 203, false)), "1,201,202,203");
     store_remove_messages(f.batch, 1, a, 0, UINT64_MAX);
     fixture_write(&f, false);
     ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, a, 0, UINT64_MAX, false)), "");
-    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, b, 0, UINT64_MAX, false)),
-                     "1,2,3");
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, b, 0, UINT64_MAX, false)), "1,2,3");
     put_messages(&f, 1, a, UINT64_MAX - 1, UINT64_MAX - 1);
     store_remove_messages(f.batch, 1, a, UINT64_MAX - 1, UINT64_MAX);
     fixture_write(&f, false);
@@ -423,10 +404,9 @@ END_TEST
 
 Suite *suite_rows(void)
 {
-    return BOTH_SUITE(
-        "rows", a_message_is_read_as_it_was_written, a_channel_is_read_as_it_was_written,
-        deleted_intervals_are_written_found_and_removed, a_delete_record_is_read_as_it_was_written,
-        delete_log_is_read_by_index_and_by_channel, retry_rows_are_removed_with_their_generation,
-        each_slot_has_an_applied_position, slot_values_and_configs,
-        removing_a_slots_state_keeps_its_log, messages_are_removed_one_by_one_or_by_range);
+    return BOTH_SUITE("rows", a_message_is_read_as_it_was_written, a_channel_is_read_as_it_was_written,
+                      deleted_intervals_are_written_found_and_removed, a_delete_record_is_read_as_it_was_written,
+                      delete_log_is_read_by_index_and_by_channel, retry_rows_are_removed_with_their_generation,
+                      each_slot_has_an_applied_position, slot_values_and_configs, removing_a_slots_state_keeps_its_log,
+                      messages_are_removed_one_by_one_or_by_range);
 }

@@ -52,8 +52,8 @@ static void read_snapshots(void *arg)
         struct store_snapshot *snapshot = store_snapshot_new(crew->f.store);
         struct row_applied applied;
         assert_ok(store_get_applied(crew->f.store, snapshot, 18, &applied));
-        struct store_iter *iter = store_iter_messages(crew->f.store, snapshot, 1,
-                                                      channel_of(2, "c"), 0, UINT64_MAX, false);
+        struct store_iter *iter =
+            store_iter_messages(crew->f.store, snapshot, 1, channel_of(2, "c"), 0, UINT64_MAX, false);
         uint64_t expected = applied.index > 10 ? applied.index - 9 : 1;
         while (store_iter_next(iter))
             ck_assert_uint_eq(store_iter_seq(iter), expected++);

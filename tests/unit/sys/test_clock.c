@@ -27,8 +27,9 @@ START_TEST(clocks_agree)
     const struct timespec pause = {0, 20000000};
     nanosleep(&pause, NULL);
     ck_assert_uint_ge(clock_mono_us() - us, 20000);
-    uint64_t wall_ms = clock_wall_ms();
-    ck_assert_uint_le((uint64_t)time(NULL) - wall_ms / 1000, 5);
+    uint64_t before = (uint64_t)time(NULL), wall = clock_wall_ms() / 1000;
+    ck_assert_uint_ge(wall, before);
+    ck_assert_uint_le(wall, (uint64_t)time(NULL) + 1); /* time() is coarse, and may lag */
 }
 END_TEST
 
@@ -52,6 +53,5 @@ END_TEST
 
 Suite *suite_clock(void)
 {
-    return UNIT_SUITE("clock", 20, monotonic_clock_never_goes_back, clocks_agree,
-                      format_is_rfc_3339);
+    return UNIT_SUITE("clock", 20, monotonic_clock_never_goes_back, clocks_agree, format_is_rfc_3339);
 }

@@ -36,9 +36,8 @@ static int status_of(const char *value, char *output, size_t size)
     close(pipes[1]);
     size_t len = 0;
     ssize_t got;
-    while ((got = read(pipes[0], output + len, size - 1 - len)) > 0) {
+    while ((got = read(pipes[0], output + len, size - 1 - len)) > 0)
         len += (size_t)got;
-    }
     output[len] = '\0';
     close(pipes[0]);
     int status = 0;
@@ -50,8 +49,7 @@ static void exits_with(const char *value, int code, const char *text)
 {
     char output[4096];
     int status = status_of(value, output, sizeof(output));
-    ck_assert_msg(WIFEXITED(status) && WEXITSTATUS(status) == code, "%s: status %x: %s", value,
-                  status, output);
+    ck_assert_msg(WIFEXITED(status) && WEXITSTATUS(status) == code, "%s: status %x: %s", value, status, output);
     ck_assert_msg(strstr(output, text) != NULL, "%s: printed '%s', not '%s'", value, output, text);
 }
 
@@ -92,9 +90,8 @@ START_TEST(invalid_actions_are_refused)
         "test.plain",         "test.plain:",        "test.plain:burn",  "test.plain:error",
         "test.none:abort",    "test.plain:abort:0", ":abort",           "test.plain:abort:x",
         "test.plain:sleep=0", "test.plain:sleep=x", "test.plain:sleepy"};
-    for (size_t i = 0; i < ARRAY_LEN(values); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(values); i++)
         exits_with(values[i], 78, "LETHE_FAIL=list prints all failpoints");
-    }
 }
 END_TEST
 
@@ -107,7 +104,6 @@ END_TEST
 
 Suite *suite_failpoint(void)
 {
-    return UNIT_SUITE("failpoint", 30, nothing_happens_without_lethe_fail,
-                      error_from_the_nth_time_on, abort_kills_the_process, sleep_waits_once,
-                      invalid_actions_are_refused, list_prints_all_names);
+    return UNIT_SUITE("failpoint", 30, nothing_happens_without_lethe_fail, error_from_the_nth_time_on,
+                      abort_kills_the_process, sleep_waits_once, invalid_actions_are_refused, list_prints_all_names);
 }

@@ -242,8 +242,7 @@ END_TEST
 
 Suite *suite_file(void)
 {
-    return UNIT_SUITE("file", 60, write_and_read, errors_have_codes_and_texts,
-                      only_regular_files_are_read, failed_replacement_keeps_the_old_file,
-                      mode_is_kept, directories_are_created_listed_and_removed,
+    return UNIT_SUITE("file", 60, write_and_read, errors_have_codes_and_texts, only_regular_files_are_read,
+                      failed_replacement_keeps_the_old_file, mode_is_kept, directories_are_created_listed_and_removed,
                       read_and_write_at_offsets, disk_space_is_reported_and_reserved);
 }

@@ -209,21 +209,18 @@ START_TEST(json_lines)
                      "\",\"level\":\"info\",\"module\":\"store\",\"message\":\"opened the store\","
                      "\"dir\":\"my data\",\"ms\":17,\"ok\":true}\n");
     log_info("net", "none");
-    ck_assert_str_eq(after_json_time(written()),
-                     "\",\"level\":\"info\",\"module\":\"net\",\"message\":\"none\"}\n");
+    ck_assert_str_eq(after_json_time(written()), "\",\"level\":\"info\",\"module\":\"net\",\"message\":\"none\"}\n");
     /* Numbers that JSON does not have, or that lose precision as a double, are strings. */
     log_info("net", "numbers", "a=-5 b=007 c=12345678901234567890 d=1.5 e=0x1f f=0 g= h=-");
-    ck_assert_ptr_nonnull(strstr(written(),
-                                 ",\"a\":-5,\"b\":\"007\",\"c\":\"12345678901234567890\","
-                                 "\"d\":\"1.5\",\"e\":\"0x1f\",\"f\":0,\"g\":\"\","
-                                 "\"h\":\"-\"}\n"));
+    ck_assert_ptr_nonnull(strstr(written(), ",\"a\":-5,\"b\":\"007\",\"c\":\"12345678901234567890\","
+                                            "\"d\":\"1.5\",\"e\":\"0x1f\",\"f\":0,\"g\":\"\","
+                                            "\"h\":\"-\"}\n"));
     log_info("net", "escapes", "a=%s b=%s c=x\"y\\z", LOG_QUOTED("q\"\\\n\x01\xff"), "caf\xc3\xa9");
     ck_assert_ptr_nonnull(strstr(written(), ",\"a\":\"q\\\"\\\\\\n\\u0001\\u00ff\","
                                             "\"b\":\"caf\xc3\xa9\",\"c\":\"x\\\"y\\\\z\"}\n"));
     log_info("net", "taken names", "time=1 level=2 module=3 message=4 text=5");
-    ck_assert_ptr_nonnull(strstr(written(),
-                                 ",\"field_time\":1,\"field_level\":2,\"field_module\":3,"
-                                 "\"field_message\":4,\"field_text\":5}\n"));
+    ck_assert_ptr_nonnull(strstr(written(), ",\"field_time\":1,\"field_level\":2,\"field_module\":3,"
+                                            "\"field_message\":4,\"field_text\":5}\n"));
     stop();
 }
 END_TEST
@@ -353,10 +350,9 @@ START_TEST(suppressed_lines_are_reported)
     ck_assert_str_eq(after_time(written()), "warn net: often i=0\n");
     log_report_repeats(false);
     const char *report = written();
-    if (clock_mono_ms() - began_ms < INTERVAL_MS) {
+    if (clock_mono_ms() - began_ms < INTERVAL_MS)
         ck_assert_str_eq(report, ""); /* more lines may follow */
-    }
-    if (report[0] == '\0') { /* on a slow machine the interval may have ended already */
+    if (report[0] == '\0') {          /* on a slow machine the interval may have ended already */
         wait_for_interval();
         log_report_repeats(false);
         report = written();
@@ -367,8 +363,7 @@ START_TEST(suppressed_lines_are_reported)
     log_often(3);
     (void)written();
     log_report_repeats(true);
-    ck_assert_str_eq(after_time(written()),
-                     "warn net: a line was repeated sentence=often times=2\n");
+    ck_assert_str_eq(after_time(written()), "warn net: a line was repeated sentence=often times=2\n");
     stop();
 }
 END_TEST
@@ -412,8 +407,7 @@ START_TEST(dropped_lines_are_counted)
     ssize_t len = read(ends[0], all, sizeof(all) - 1);
     ck_assert_int_gt(len, 0);
     all[len] = '\0';
-    ck_assert_ptr_nonnull(
-        strstr(all, "warn sys: log lines were dropped because stderr is blocked lines="));
+    ck_assert_ptr_nonnull(strstr(all, "warn sys: log lines were dropped because stderr is blocked lines="));
     ck_assert_ptr_nonnull(strstr(all, "info net: works again\n"));
     log_set_fd(-1);
     log_info("net", "written nowhere");
@@ -438,8 +432,7 @@ static void change_settings(void *arg)
 {
     (void)arg;
     for (unsigned i = 0; !atomic_load(&is_over); i++) {
-        log_set(i % 2 == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG,
-                i % 3 == 0 ? LOG_FORMAT_JSON : LOG_FORMAT_TEXT);
+        log_set(i % 2 == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG, i % 3 == 0 ? LOG_FORMAT_JSON : LOG_FORMAT_TEXT);
         char room[16];
         snprintf(room, sizeof(room), "room%u", i % 20);
         log_set_module(room, LOG_LEVEL_ERROR);
@@ -479,8 +472,7 @@ Suite *suite_log(void)
 {
     return UNIT_SUITE("log", 120, text_lines, general_level_and_levels_of_modules, names_are_parsed,
                       values_are_quoted_if_necessary, control_characters_and_long_lines, json_lines,
-                      malformed_fields_give_valid_json, random_fields_give_valid_json,
-                      repeats_are_counted, suppressed_lines_are_reported,
-                      general_level_does_not_silence_audit, dropped_lines_are_counted,
+                      malformed_fields_give_valid_json, random_fields_give_valid_json, repeats_are_counted,
+                      suppressed_lines_are_reported, general_level_does_not_silence_audit, dropped_lines_are_counted,
                       threads_do_not_mix_lines);
 }

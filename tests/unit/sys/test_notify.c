@@ -108,7 +108,6 @@ END_TEST
 
 Suite *suite_notify(void)
 {
-    return UNIT_SUITE("notify", 30, sends_to_a_path, sends_to_an_abstract_name,
-                      does_nothing_without_notify_socket, invalid_addresses_are_errors,
-                      full_socket_does_not_block);
+    return UNIT_SUITE("notify", 30, sends_to_a_path, sends_to_an_abstract_name, does_nothing_without_notify_socket,
+                      invalid_addresses_are_errors, full_socket_does_not_block);
 }

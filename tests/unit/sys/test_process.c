@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "sys/clock.h"
+#include "sys/file.h"
 #include "sys/process.h"
 
 START_TEST(metrics_are_plausible)
@@ -57,8 +58,42 @@ START_TEST(cpu_time_and_memory_grow)
 }
 END_TEST
 
+static void put_file(const char *root, const char *dir, const char *name, const char *text)
+{
+    struct buf path = BUF_INIT;
+    buf_printf(&path, "%s/%s", root, dir);
+    ck_assert_int_eq(file_make_dirs(buf_string(&path), 0700, NULL), OK);
+    buf_printf(&path, "/%s", name);
+    ck_assert_int_eq(file_write_atomic(buf_string(&path), bytes_of_string(text), 0600, NULL), OK);
+    buf_done(&path);
+}
+
+START_TEST(the_lowest_limit_of_memory_counts)
+{
+    char *root = unit_temp_dir();
+    uint64_t machine = process_memory_limit(root);
+    ck_assert_uint_gt(machine, 64 << 20);
+    put_file(root, "proc/self", "cgroup", "0::/a/b\n");
+    put_file(root, "sys/fs/cgroup/a/b", "memory.max", "max\n");
+    put_file(root, "sys/fs/cgroup/a/bc", "memory.max", "1000\n");
+    ck_assert_uint_eq(process_memory_limit(root), machine);
+    put_file(root, "sys/fs/cgroup/a", "memory.max", "9000\n");
+    ck_assert_uint_eq(process_memory_limit(root), 9000);
+    put_file(root, "sys/fs/cgroup/a/b", "memory.high", "8000\n");
+    ck_assert_uint_eq(process_memory_limit(root), 8000);
+
+    put_file(root, "proc/self", "cgroup", "5:cpu:/a\n4:memory:/docker/c\n0::/\n");
+    put_file(root, "sys/fs/cgroup/memory", "memory.limit_in_bytes", "9223372036854771712\n");
+    ck_assert_uint_eq(process_memory_limit(root), machine);
+    put_file(root, "sys/fs/cgroup/memory", "memory.limit_in_bytes", "7000\n"); /* as a container sees its group */
+    ck_assert_uint_eq(process_memory_limit(root), 7000);
+    ck_assert_int_eq(file_remove_tree(root, NULL), OK);
+    free(root);
+}
+END_TEST
+
 Suite *suite_process(void)
 {
-    return UNIT_SUITE("process", 20, metrics_are_plausible, open_files_are_counted,
-                      cpu_time_and_memory_grow);
+    return UNIT_SUITE("process", 20, metrics_are_plausible, open_files_are_counted, cpu_time_and_memory_grow,
+                      the_lowest_limit_of_memory_counts);
 }

@@ -185,7 +185,6 @@ END_TEST
 
 Suite *suite_queue(void)
 {
-    return UNIT_SUITE("queue", 120, order_and_wake_up, max_items_and_max_bytes,
-                      max_bytes_can_change, closed_queue_accepts_no_more_items, many_threads_push,
-                      freeing_a_queue_with_items_aborts);
+    return UNIT_SUITE("queue", 120, order_and_wake_up, max_items_and_max_bytes, max_bytes_can_change,
+                      closed_queue_accepts_no_more_items, many_threads_push, freeing_a_queue_with_items_aborts);
 }

@@ -99,6 +99,6 @@ END_TEST
 
 Suite *suite_random(void)
 {
-    return UNIT_SUITE("random", 60, fill_sets_every_byte, bits_are_evenly_distributed,
-                      salts_differ_in_all_threads, salts_of_any_length);
+    return UNIT_SUITE("random", 60, fill_sets_every_byte, bits_are_evenly_distributed, salts_differ_in_all_threads,
+                      salts_of_any_length);
 }

@@ -66,6 +66,5 @@ END_TEST
 
 Suite *suite_signal(void)
 {
-    return UNIT_SUITE("signal", 30, signals_are_events, threads_do_not_receive_signals,
-                      broken_pipe_is_an_error_code);
+    return UNIT_SUITE("signal", 30, signals_are_events, threads_do_not_receive_signals, broken_pipe_is_an_error_code);
 }

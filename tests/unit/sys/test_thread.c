@@ -136,7 +136,6 @@ END_TEST
 
 Suite *suite_thread(void)
 {
-    return UNIT_SUITE("thread", 60, start_name_and_join, owner_is_one_thread,
-                      assert_thread_aborts_in_other_threads, conditions_wake_threads,
-                      a_thread_lowers_only_its_own_priority);
+    return UNIT_SUITE("thread", 60, start_name_and_join, owner_is_one_thread, assert_thread_aborts_in_other_threads,
+                      conditions_wake_threads, a_thread_lowers_only_its_own_priority);
 }

@@ -4,6 +4,6 @@
 
 #include "unit.h"
 
-unit_suite suite_base64, suite_jvalue, suite_times, suite_words;
+unit_suite suite_base64, suite_flags, suite_jtree, suite_jvalue, suite_times, suite_words;
 
 #endif

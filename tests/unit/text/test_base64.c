@@ -37,9 +37,8 @@ END_TEST
 
 START_TEST(refuses_other_variants)
 {
-    static const char *const bad[] = {
-        "Z",     "Zg",   "Zg=",  "Zg===",    "=",    "====",    "Zh==",  "Zm9=", "Zm9v\n",
-        " Zm9v", "Zm-v", "Zm_v", "Zg==Zg==", "Z===", "Zm\x80v", "Zm9vZ", "Z=g="};
+    static const char *const bad[] = {"Z",     "Zg",   "Zg=",  "Zg===",    "=",    "====",    "Zh==",  "Zm9=", "Zm9v\n",
+                                      " Zm9v", "Zm-v", "Zm_v", "Zg==Zg==", "Z===", "Zm\x80v", "Zm9vZ", "Z=g="};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(!decodes(bad[i], NULL), "accepted '%s'", bad[i]);
     arena_done(&arena);

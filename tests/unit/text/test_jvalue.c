@@ -84,11 +84,10 @@ END_TEST
 START_TEST(reads_values)
 {
     const struct jvalue *value;
-    ck_assert_int_eq(
-        parse(" {\"a\" : [1, -2, 3.5, 1e2], \"b\\n\":\"x\\u00e9\\ud83d\\ude00\\u0000\","
-              "\"c\":null,\"d\":true,\"e\":false,\"f\":{}} ",
-              &value),
-        OK);
+    ck_assert_int_eq(parse(" {\"a\" : [1, -2, 3.5, 1e2], \"b\\n\":\"x\\u00e9\\ud83d\\ude00\\u0000\","
+                           "\"c\":null,\"d\":true,\"e\":false,\"f\":{}} ",
+                           &value),
+                     OK);
     ck_assert_int_eq(value->kind, JVALUE_OBJECT);
     ck_assert_uint_eq(value->count, 6);
     const struct jvalue *a = jvalue_find(value, "a");
@@ -96,8 +95,7 @@ START_TEST(reads_values)
     ck_assert(a->first->is_integer && a->first->integer == 1);
     ck_assert(a->first->next->is_integer && a->first->next->integer == -2);
     ck_assert(!a->first->next->next->is_integer && !a->first->next->next->next->is_integer);
-    ck_assert(bytes_is_equal(jvalue_find(value, "b\n")->string,
-                             bytes_of("x\xc3\xa9\xf0\x9f\x98\x80\0", 8)));
+    ck_assert(bytes_is_equal(jvalue_find(value, "b\n")->string, bytes_of("x\xc3\xa9\xf0\x9f\x98\x80\0", 8)));
     ck_assert_int_eq(jvalue_find(value, "c")->kind, JVALUE_NULL);
     ck_assert_int_eq(jvalue_find(value, "d")->kind, JVALUE_TRUE);
     ck_assert_int_eq(jvalue_find(value, "e")->kind, JVALUE_FALSE);
@@ -168,8 +166,8 @@ START_TEST(keeps_text_of_values_without_nodes)
     const struct jvalue *payload = jvalue_find(value, "payload");
     ck_assert_ptr_null(payload->first);
     ck_assert_uint_eq(payload->count, 2);
-    ck_assert(bytes_is_equal(jvalue_compact(payload->raw, &arena),
-                             bytes_of_string("{\"n\":0.1,\"s\":\" a \\\" b \"}")));
+    ck_assert(
+        bytes_is_equal(jvalue_compact(payload->raw, &arena), bytes_of_string("{\"n\":0.1,\"s\":\" a \\\" b \"}")));
     arena_done(&arena);
 }
 END_TEST
@@ -221,8 +219,7 @@ static void check_same(const struct jvalue *ours, const json_t *theirs)
         break;
     case JSON_STRING:
         ck_assert_int_eq(ours->kind, JVALUE_STRING);
-        ck_assert(bytes_is_equal(ours->string,
-                                 bytes_of(json_string_value(theirs), json_string_length(theirs))));
+        ck_assert(bytes_is_equal(ours->string, bytes_of(json_string_value(theirs), json_string_length(theirs))));
         break;
     case JSON_INTEGER:
         ck_assert(ours->kind == JVALUE_NUMBER && ours->is_integer);
@@ -260,8 +257,8 @@ static void compare(struct bytes text)
                                 JSON_REJECT_DUPLICATES | JSON_DECODE_ANY | JSON_ALLOW_NUL, &error);
     enum err err = jvalue_parse(text, 64, &arena, &ours, NULL);
     if (theirs == NULL)
-        ck_assert_msg(err != OK || is_known_difference(&error), "jansson refuses '%.*s': %s",
-                      (int)text.len, (const char *)text.data, error.text);
+        ck_assert_msg(err != OK || is_known_difference(&error), "jansson refuses '%.*s': %s", (int)text.len,
+                      (const char *)text.data, error.text);
     else
         ck_assert_msg(err == OK, "jansson takes '%.*s'", (int)text.len, (const char *)text.data);
     if (theirs != NULL)
@@ -362,7 +359,6 @@ END_TEST
 
 Suite *suite_jvalue(void)
 {
-    return UNIT_SUITE("jvalue", 60, refuses_invalid_json, reads_values, limits_of_integers,
-                      limits_of_depth_and_values, keeps_text_of_values_without_nodes, indents,
-                      agrees_with_jansson, many_members);
+    return UNIT_SUITE("jvalue", 60, refuses_invalid_json, reads_values, limits_of_integers, limits_of_depth_and_values,
+                      keeps_text_of_values_without_nodes, indents, agrees_with_jansson, many_members);
 }

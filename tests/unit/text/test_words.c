@@ -10,8 +10,7 @@ START_TEST(finds_whole_words)
     ck_assert(words_has("limit", bytes_of_string("limit")));
     static const char *const others[] = {"", "limi", "limits", "cursor order", " ", "Limit"};
     for (size_t i = 0; i < ARRAY_LEN(others); i++)
-        ck_assert_msg(!words_has("limit cursor order", bytes_of_string(others[i])), "'%s'",
-                      others[i]);
+        ck_assert_msg(!words_has("limit cursor order", bytes_of_string(others[i])), "'%s'", others[i]);
     ck_assert(!words_has("", bytes_of_string("")));
 }
 END_TEST
@@ -31,8 +30,8 @@ START_TEST(finds_the_nearest_word)
                 {"", "to", ""}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct bytes nearest = words_nearest(rows[i].words, bytes_of_string(rows[i].wrong));
-        ck_assert_msg(bytes_is_equal(nearest, bytes_of_string(rows[i].nearest)), "'%s': '%.*s'",
-                      rows[i].wrong, (int)nearest.len, (const char *)nearest.data);
+        ck_assert_msg(bytes_is_equal(nearest, bytes_of_string(rows[i].nearest)), "'%s': '%.*s'", rows[i].wrong,
+                      (int)nearest.len, (const char *)nearest.data);
     }
     char long_name[1000];
     memset(long_name, 'x', sizeof(long_name));

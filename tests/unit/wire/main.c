@@ -13,5 +13,5 @@ Suite *suite_members(void);
 Suite *suite_identity(void);
 Suite *suite_packet(void);
 
-UNIT_MAIN(suite_command, suite_config, suite_frame, suite_packet, suite_call, suite_hello,
-          suite_chunk, suite_digest, suite_members, suite_identity, suite_golden)
+UNIT_MAIN(suite_command, suite_config, suite_frame, suite_packet, suite_call, suite_hello, suite_chunk, suite_digest,
+          suite_members, suite_identity, suite_golden)

@@ -127,6 +127,6 @@ END_TEST
 Suite *suite_call(void);
 Suite *suite_call(void)
 {
-    return UNIT_SUITE("call", 120, round_trip_requests, round_trip_responses,
-                      truncated_calls_are_refused, errors_are_encoded_as_slugs, long_texts_are_cut);
+    return UNIT_SUITE("call", 120, round_trip_requests, round_trip_responses, truncated_calls_are_refused,
+                      errors_are_encoded_as_slugs, long_texts_are_cut);
 }

@@ -37,8 +37,7 @@ END_TEST
 
 static bool same_row(const struct chunk_row *a, const struct chunk_row *b)
 {
-    return a->family == b->family && bytes_is_equal(a->key, b->key) &&
-           bytes_is_equal(a->value, b->value);
+    return a->family == b->family && bytes_is_equal(a->key, b->key) && bytes_is_equal(a->value, b->value);
 }
 
 START_TEST(round_trip_of_rows)
@@ -196,7 +195,6 @@ END_TEST
 Suite *suite_chunk(void);
 Suite *suite_chunk(void)
 {
-    return UNIT_SUITE("chunk", 120, round_trip_without_rows, round_trip_of_rows,
-                      damaged_rows_are_refused, full_chunks_accept_no_more_rows,
-                      invalid_chunks_are_refused);
+    return UNIT_SUITE("chunk", 120, round_trip_without_rows, round_trip_of_rows, damaged_rows_are_refused,
+                      full_chunks_accept_no_more_rows, invalid_chunks_are_refused);
 }

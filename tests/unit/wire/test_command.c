@@ -106,10 +106,9 @@ START_TEST(set_time_updates_the_checksum)
 }
 END_TEST
 
-static const struct command_message one_message = {.payload = {(const uint8_t *)"x", 1}};
+static const struct message_body one_message = {.payload = {(const uint8_t *)"x", 1}};
 
-static struct command append_of(struct command_part *part, const struct command_message *messages,
-                                uint32_t count)
+static struct command append_of(struct command_part *part, const struct message_body *messages, uint32_t count)
 {
     *part = (struct command_part){.channel = {2, bytes_of_string("room")}};
     part->messages = messages;
@@ -122,7 +121,7 @@ static struct command append_of(struct command_part *part, const struct command_
 
 START_TEST(limits_of_appends)
 {
-    struct command_message *many = alloc_array(ENTRY_MESSAGES_MAX + 1, sizeof(*many));
+    struct message_body *many = alloc_array(ENTRY_MESSAGES_MAX + 1, sizeof(*many));
     struct command_part part, two[2];
     struct command command = append_of(&part, many, ENTRY_MESSAGES_MAX);
     ck_assert(command_check(&command, NULL) == OK);
@@ -155,16 +154,16 @@ START_TEST(limits_of_messages)
 {
     static const uint8_t zeros[COMMAND_MAX_BYTES];
     struct command_part part;
-    struct command_message message = one_message;
+    struct message_body message = one_message;
     struct command command = append_of(&part, &message, 1);
     ck_assert_int_eq(command_check(&command, NULL), OK);
-    message.from_uid = bytes_of(zeros, COMMAND_FROM_UID_MAX_BYTES + 1);
+    message.from_uid = bytes_of(zeros, MESSAGE_FROM_UID_MAX_BYTES + 1);
     ck_assert_int_eq(command_check(&command, NULL), ERR_BAD_PARAMETER);
     message = one_message;
-    message.client_msg_no = bytes_of(zeros, COMMAND_CLIENT_MSG_NO_MAX_BYTES + 1);
+    message.client_msg_no = bytes_of(zeros, MESSAGE_CLIENT_MSG_NO_MAX_BYTES + 1);
     ck_assert_int_eq(command_check(&command, NULL), ERR_BAD_PARAMETER);
     message = one_message;
-    message.topic = bytes_of(zeros, COMMAND_TOPIC_MAX_BYTES + 1);
+    message.topic = bytes_of(zeros, MESSAGE_TOPIC_MAX_BYTES + 1);
     ck_assert_int_eq(command_check(&command, NULL), ERR_BAD_PARAMETER);
     message = one_message;
     message.payload_encoding = 3;
@@ -253,9 +252,8 @@ START_TEST(wrong_counts_allocate_nothing)
         struct command command;
         struct why why;
         arena_init(&arena);
-        ck_assert_int_eq(
-            command_decode(bytes_of(bytes, COMMAND_HEADER_BYTES + len), &arena, &command, &why),
-            ERR_BAD_FORMAT);
+        ck_assert_int_eq(command_decode(bytes_of(bytes, COMMAND_HEADER_BYTES + len), &arena, &command, &why),
+                         ERR_BAD_FORMAT);
         ck_assert_uint_lt(arena.used, 4096);
         arena_done(&arena);
         free(bytes);
@@ -275,16 +273,15 @@ START_TEST(limit_of_messages_includes_all_parts)
     memset(buf_extend(&buf, COMMAND_HEADER_BYTES - 2), 0, COMMAND_HEADER_BYTES - 2);
     buf_put_varint(&buf, 3);
     for (int part = 0; part < 3; part++) {
-        buf_put_u8(&buf, 0);
         buf_put_u8(&buf, 1);
         buf_put_block(&buf, bytes_of_string("c"));
+        buf_put_le16(&buf, 0); /* no conditions */
         buf_put_varint(&buf, ENTRY_MESSAGES_MAX);
-        size_t len = (size_t)ENTRY_MESSAGES_MAX * (1 + COMMAND_SALT_BYTES + 1);
-        memset(buf_extend(&buf, len), 0, len);
+        memset(buf_extend(&buf, ENTRY_MESSAGES_MAX), 0, ENTRY_MESSAGES_MAX); /* empty messages */
     }
     probe_seal_command(buf.data, buf.len);
     ck_assert_int_eq(command_decode(buf_bytes(&buf), &arena, &command, NULL), ERR_BAD_FORMAT);
-    ck_assert_uint_lt(arena.used, ENTRY_MESSAGES_MAX * sizeof(struct command_message) + 4096);
+    ck_assert_uint_lt(arena.used, ENTRY_MESSAGES_MAX * sizeof(struct message_body) + 4096);
     arena_done(&arena);
     buf_done(&buf);
 }
@@ -298,15 +295,15 @@ START_TEST(invalid_bodies_are_refused)
         const char *body;
         bool good;
     } rows[] = {
-        {COMMAND_DELETE, "0101630101ffffffffffffffffff01000000", false},
-        {COMMAND_DELETE, "0101630101feffffffffffffffff01000000", true},
-        {COMMAND_DELETE, "0101630201feffffffffffffffff010100000000", false},
-        {COMMAND_DELETE, "0101630201feffffffffffffffff010500000000", false},
-        {COMMAND_APPEND, "0101016300000100000102030405060708090a0b0c0d0e0f00", true},
-        {COMMAND_APPEND, "0101016302000100000102030405060708090a0b0c0d0e0f00", false},
-        {COMMAND_APPEND, "0101016300000180000102030405060708090a0b0c0d0e0f00", false},
-        {COMMAND_APPEND, "0101016300000103000102030405060708090a0b0c0d0e0f00", false},
-        {COMMAND_APPEND, "0101016300000100000102030405060708090a0b0c0d0e0f0000", false},
+        {COMMAND_DELETE, "0101630101ffffffffffffffffff0100", false},
+        {COMMAND_DELETE, "0101630101feffffffffffffffff0100", true},
+        {COMMAND_DELETE, "0101630201feffffffffffffffff01010000", false},
+        {COMMAND_DELETE, "0101630201feffffffffffffffff01050000", false},
+        {COMMAND_APPEND, "010101630000010802", true},
+        {COMMAND_APPEND, "010101630200010802", false},
+        {COMMAND_APPEND, "010101630000018080808008", false},
+        {COMMAND_APPEND, "010101630000010803", false},
+        {COMMAND_APPEND, "01010163000001080200", false},
         {COMMAND_RAISE_FLOOR, "0501", true},
         {COMMAND_RAISE_FLOOR, "0502", false},
     };
@@ -318,8 +315,7 @@ START_TEST(invalid_bodies_are_refused)
         bytes[1] = rows[i].kind;
         memcpy(bytes + COMMAND_HEADER_BYTES, body, len);
         probe_seal_command(bytes, COMMAND_HEADER_BYTES + len);
-        ck_assert_msg(probe_command(bytes_of(bytes, COMMAND_HEADER_BYTES + len)) == rows[i].good,
-                      "row %zu", i);
+        ck_assert_msg(probe_command(bytes_of(bytes, COMMAND_HEADER_BYTES + len)) == rows[i].good, "row %zu", i);
         free(bytes);
         free(body);
     }
@@ -341,8 +337,7 @@ START_TEST(unknown_versions_kinds_and_flags_are_refused)
         uint8_t before = blob->data[rows[i].at];
         blob->data[rows[i].at] = rows[i].value;
         probe_seal_command(blob->data, blob->len);
-        ck_assert_int_eq(command_decode(blob_bytes(blob), &arena, &command, &why),
-                         ERR_WRONG_FORMAT);
+        ck_assert_int_eq(command_decode(blob_bytes(blob), &arena, &command, &why), ERR_WRONG_FORMAT);
         if (rows[i].at < 2)
             ck_assert_uint_eq(command_kind_of(blob_bytes(blob)), 0);
         blob->data[rows[i].at] = before;
@@ -359,9 +354,8 @@ END_TEST
 Suite *suite_command(void);
 Suite *suite_command(void)
 {
-    return UNIT_SUITE("command", 120, round_trip, damage_is_refused, damage_with_a_valid_checksum,
-                      set_time_updates_the_checksum, limits_of_appends, limits_of_messages,
-                      ranges_must_be_ascending_and_merged, wrong_counts_allocate_nothing,
-                      limit_of_messages_includes_all_parts, invalid_bodies_are_refused,
-                      unknown_versions_kinds_and_flags_are_refused);
+    return UNIT_SUITE(
+        "command", 120, round_trip, damage_is_refused, damage_with_a_valid_checksum, set_time_updates_the_checksum,
+        limits_of_appends, limits_of_messages, ranges_must_be_ascending_and_merged, wrong_counts_allocate_nothing,
+        limit_of_messages_includes_all_parts, invalid_bodies_are_refused, unknown_versions_kinds_and_flags_are_refused);
 }

@@ -206,8 +206,7 @@ END_TEST
 Suite *suite_frame(void);
 Suite *suite_frame(void)
 {
-    return UNIT_SUITE("frame", 120, frames_do_not_depend_on_splits, frames_round_trip,
-                      damage_is_refused, only_hello_before_the_handshake,
-                      invalid_headers_are_refused_without_the_body,
+    return UNIT_SUITE("frame", 120, frames_do_not_depend_on_splits, frames_round_trip, damage_is_refused,
+                      only_hello_before_the_handshake, invalid_headers_are_refused_without_the_body,
                       memory_of_large_frames_is_released);
 }

@@ -26,9 +26,8 @@ static void put_command(struct buf *buf, const struct command *command)
 
 static void write_append(struct buf *buf)
 {
-    static const uint8_t salt[COMMAND_SALT_BYTES] = {1, 2,  3,  4,  5,  6,  7,  8,
-                                                     9, 10, 11, 12, 13, 14, 15, 16};
-    struct command_message messages[2] = {
+    static const uint8_t salt[MESSAGE_SALT_BYTES] = {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16};
+    struct message_body messages[2] = {
         {.from_uid = bytes_of_string("u1"),
          .client_msg_no = bytes_of_string("n-1"),
          .topic = bytes_of_string("t"),
@@ -59,9 +58,9 @@ static void write_delete(struct buf *buf)
     command.delete_.channel = (struct channel){1, bytes_of_string("c")};
     command.delete_.ranges = ranges;
     command.delete_.ranges_count = 2;
-    command.delete_.operator_name = bytes_of_string("ann");
-    command.delete_.reason = bytes_of_string("gdpr");
-    command.delete_.request_id = bytes_of_string("r-1");
+    command.delete_.origin.operator_name = bytes_of_string("ann");
+    command.delete_.origin.reason = bytes_of_string("gdpr");
+    command.delete_.origin.request_id = bytes_of_string("r-1");
     put_command(buf, &command);
 }
 
@@ -118,12 +117,10 @@ static void write_members(struct buf *buf)
     members.operation.rows = alloc_array(1, sizeof(*members.operation.rows));
     members.operation.rows[0] = (struct members_was){.id = 1, .state = 2, .learner = true};
     members.operation.moves = alloc_array(1, sizeof(*members.operation.moves));
-    members.operation.moves[0] =
-        (struct members_moved){.slot = 0, .from = {.count = 2, .ids = {1, 2}}};
+    members.operation.moves[0] = (struct members_moved){.slot = 0, .from = {.count = 2, .ids = {1, 2}}};
     struct buf table = BUF_INIT;
     members_encode(&table, &members);
-    struct command command = {.kind = COMMAND_MEMBERS,
-                              .members = {.expected_revision = 4, .table = buf_bytes(&table)}};
+    struct command command = {.kind = COMMAND_MEMBERS, .members = {.expected_revision = 4, .table = buf_bytes(&table)}};
     put_command(buf, &command);
     buf_done(&table);
     members_done(&members);
@@ -134,12 +131,12 @@ static void write_user_deletion(struct buf *buf)
     struct command command = {.kind = COMMAND_USER_DELETION, .time_ms = 9};
     command.user_deletion = (struct command_user_deletion){.step = USER_DELETION_BEGIN,
                                                            .job = bytes_of_string("user-1"),
-                                                           .from_uid = bytes_of_string("ann"),
+                                                           .selection.from_uid = bytes_of_string("ann"),
                                                            .blocks = true,
-                                                           .reason = bytes_of_string("gdpr"),
-                                                           .before_ms = 1000,
-                                                           .channel_types = 3,
-                                                           .channel_prefix = bytes_of_string("r")};
+                                                           .origin.reason = bytes_of_string("gdpr"),
+                                                           .selection.before_ms = 1000,
+                                                           .selection.channel_types = 3,
+                                                           .selection.channel_prefix = bytes_of_string("r")};
     put_command(buf, &command);
 }
 
@@ -299,8 +296,7 @@ static void write_rows(struct buf *buf)
 {
     struct chunk_out out;
     chunk_out_init(&out, 17, 0x0000000500000001, 9, 3);
-    ck_assert(chunk_out_add(
-        &out, &(struct chunk_row){1, bytes_of_string("key"), bytes_of_string("value")}));
+    ck_assert(chunk_out_add(&out, &(struct chunk_row){1, bytes_of_string("key"), bytes_of_string("value")}));
     ck_assert(chunk_out_add(&out, &(struct chunk_row){2, bytes_of_string("k"), BYTES_NONE}));
     chunk_out_end(&out, bytes_of_string("cursor"), buf);
     chunk_out_done(&out);
@@ -355,17 +351,14 @@ static const struct sample {
     const char *hex;
 } samples[] = {
     {"append", write_append, probe_command,
-     "01010100a08f5e120068e5cf8b010000010204726f6f6d01ac0200027d027531036e2d3101740100"
-     "0105901c0102030405060708090a0b0c0d0e0f100568656c6c6f0200000000000000000000000000"
-     "000000027b7d"},
+     "010101009d5d1d2a0068e5cf8b010000010204726f6f6d01ac020002ff030102030405060708090a"
+     "0b0c0d0e0f10027531036e2d31010568656c6c6f017401000105901c1802027b7d"},
     {"delete", write_delete, probe_command,
-     "01020200af7d35150168e5cf8b010000010163026464640003616e6e046764707203722d31"},
-    {"dedup_generation", write_dedup_generation, probe_command,
-     "0103000089127721050000000000000080b89929"},
+     "0102020052d43f0e0168e5cf8b01000001016302646464000703722d3103616e6e0467647072"},
+    {"dedup_generation", write_dedup_generation, probe_command, "0103000089127721050000000000000080b89929"},
     {"raise_floor", write_raise_floor, probe_command, "010400007d2df0eb0000000000000000e80701"},
     {"check", write_check, probe_command, "01050000d7adff3000000000000000004d"},
-    {"set_retention", write_set_retention, probe_command,
-     "01060000d141bd8a00000000000000000904726f6f6de80700808040"},
+    {"set_retention", write_set_retention, probe_command, "01060000d141bd8a00000000000000000904726f6f6de80700808040"},
     {"config", write_config, probe_config, "019b9f9fc90301020302010201ac020102"},
     {"packets", write_packets, probe_known_frames,
      "4c45544801030000b3000000f0f53dfd0d001101440102050908e8076511026701020509010608e8"
@@ -400,17 +393,16 @@ static const struct sample {
      "067261636b2d3102040088ef99abc5e88c9111000000000101010102050102e80700010102010100"
      "02010200"},
     {"user_deletion", write_user_deletion, probe_command,
-     "01080000f7ffa86a09000000000000000106757365722d3103616e6e0100000467647072030172e807000000"},
-    {"fetch", write_fetch, probe_known_frames,
-     "4c4554480107000011000000e0e963690111818080805009030406637572736f72"},
+     "0108000066cba93609000000000000000106757365722d3101000f03616e6ee80703017204046764"
+     "7072000000"},
+    {"fetch", write_fetch, probe_known_frames, "4c4554480107000011000000e0e963690111818080805009030406637572736f72"},
     {"rows", write_rows, probe_known_frames,
      "4c4554480107000025000000f04cf9ed021181808080500903a193dbbe0606637572736f72020103"
      "6b65790576616c756502016b00"},
     {"end", write_end, probe_known_frames,
      "4c45544801070000340000002733a3a403118180808050090409e807030c11019b9f9fc903010203"
      "02010201ac0201021111111111111111222222222222222202ac0201"},
-    {"stop", write_stop, probe_known_frames,
-     "4c455448010700001300000040fbbcc304118180808050090a6e6f745f6c6561646572"},
+    {"stop", write_stop, probe_known_frames, "4c455448010700001300000040fbbcc304118180808050090a6e6f745f6c6561646572"},
     {"digests", write_digests, probe_known_frames,
      "4c4554480108000029000000f62c1637021100e807010000000000000002000000000000001203e9"
      "0703000000000000000400000000000000"},
@@ -427,8 +419,8 @@ START_TEST(this_build_writes_the_samples)
         if (getenv("GOLDEN") != NULL)
             printf("%s %s\n", samples[i].name, hex);
         else
-            ck_assert_msg(strcmp(hex, samples[i].hex) == 0, "%s is now %s, not %s", samples[i].name,
-                          hex, samples[i].hex);
+            ck_assert_msg(strcmp(hex, samples[i].hex) == 0, "%s is now %s, not %s", samples[i].name, hex,
+                          samples[i].hex);
         free(hex);
         buf_done(&buf);
     }
@@ -440,8 +432,7 @@ START_TEST(this_build_reads_the_samples)
     for (size_t i = 0; i < sizeof(samples) / sizeof(samples[0]); i++) {
         size_t len;
         uint8_t *bytes = damage_unhex(samples[i].hex, &len);
-        ck_assert_msg(len > 0 && samples[i].probe(bytes_of(bytes, len)), "%s is not read",
-                      samples[i].name);
+        ck_assert_msg(len > 0 && samples[i].probe(bytes_of(bytes, len)), "%s is not read", samples[i].name);
         free(bytes);
     }
 }

@@ -123,6 +123,6 @@ END_TEST
 Suite *suite_hello(void);
 Suite *suite_hello(void)
 {
-    return UNIT_SUITE("hello", 120, round_trip, later_versions_may_append_fields,
-                      invalid_hellos_are_refused, highest_common_version_is_chosen);
+    return UNIT_SUITE("hello", 120, round_trip, later_versions_may_append_fields, invalid_hellos_are_refused,
+                      highest_common_version_is_chosen);
 }

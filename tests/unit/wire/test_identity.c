@@ -7,10 +7,9 @@ START_TEST(dates_are_right)
     static const struct {
         uint64_t days;
         const char *date;
-    } rows[] = {{0, "1970-01-01"},     {58, "1970-02-28"},     {59, "1970-03-01"},
-                {11016, "2000-02-29"}, {11017, "2000-03-01"},  {20807, "2026-12-20"},
-                {47540, "2100-02-28"}, {47541, "2100-03-01"},  {20453, "2025-12-31"},
-                {20454, "2026-01-01"}, {2932896, "9999-12-31"}};
+    } rows[] = {{0, "1970-01-01"},     {58, "1970-02-28"},    {59, "1970-03-01"},     {11016, "2000-02-29"},
+                {11017, "2000-03-01"}, {20807, "2026-12-20"}, {47540, "2100-02-28"},  {47541, "2100-03-01"},
+                {20453, "2025-12-31"}, {20454, "2026-01-01"}, {2932896, "9999-12-31"}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct cluster_identity identity = {.id = {0xab}, .began_ms = rows[i].days * 86400000 + 5};
         struct cluster_identity_text text = cluster_identity_text(&identity);
@@ -54,8 +53,7 @@ START_TEST(rows_are_decoded_or_refused)
         ck_assert_int_eq(cluster_identity_decode_row(cut, &found, &table, NULL), ERR_BAD_FORMAT);
     }
     memset(buf.data, 0, CLUSTER_IDENTITY_BYTES);
-    ck_assert_int_eq(cluster_identity_decode_row(buf_bytes(&buf), &found, &table, NULL),
-                     ERR_BAD_FORMAT);
+    ck_assert_int_eq(cluster_identity_decode_row(buf_bytes(&buf), &found, &table, NULL), ERR_BAD_FORMAT);
     members_done(&first);
     buf_done(&buf);
 }

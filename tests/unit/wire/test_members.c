@@ -10,16 +10,14 @@
 
 static bool is_same_order(const struct members_operation *a, const struct members_operation *b)
 {
-    if (a->state != b->state || a->what != b->what || a->revision != b->revision ||
-        a->node != b->node || a->replaced != b->replaced || a->started_ms != b->started_ms ||
-        a->ended_ms != b->ended_ms || a->rows_count != b->rows_count ||
-        a->moves_count != b->moves_count)
+    if (a->state != b->state || a->what != b->what || a->revision != b->revision || a->node != b->node ||
+        a->replaced != b->replaced || a->started_ms != b->started_ms || a->ended_ms != b->ended_ms ||
+        a->rows_count != b->rows_count || a->moves_count != b->moves_count)
         return false;
-    for (uint32_t i = 0; i < a->rows_count; i++) {
+    for (uint32_t i = 0; i < a->rows_count; i++)
         if (a->rows[i].id != b->rows[i].id || a->rows[i].state != b->rows[i].state ||
             a->rows[i].learner != b->rows[i].learner)
             return false;
-    }
     for (uint32_t i = 0; i < a->moves_count; i++) {
         const struct members_place *x = &a->moves[i].from, *y = &b->moves[i].from;
         if (a->moves[i].slot != b->moves[i].slot || x->count != y->count ||
@@ -37,18 +35,15 @@ static bool is_same(const struct members *a, const struct members *b)
         return false;
     for (uint32_t i = 0; i < a->rows_count; i++) {
         const struct members_row *x = &a->rows[i], *y = &b->rows[i];
-        if (x->id != y->id || x->state != y->state || x->learner != y->learner ||
-            x->incarnation != y->incarnation || x->feature_level != y->feature_level ||
-            strcmp(x->address, y->address) != 0 || strcmp(x->http_address, y->http_address) != 0 ||
-            strcmp(x->zone, y->zone) != 0)
+        if (x->id != y->id || x->state != y->state || x->learner != y->learner || x->incarnation != y->incarnation ||
+            x->feature_level != y->feature_level || strcmp(x->address, y->address) != 0 ||
+            strcmp(x->http_address, y->http_address) != 0 || strcmp(x->zone, y->zone) != 0)
             return false;
     }
-    for (uint32_t i = 0; i < a->places_count; i++) {
+    for (uint32_t i = 0; i < a->places_count; i++)
         if (a->places[i].count != b->places[i].count ||
-            memcmp(a->places[i].ids, b->places[i].ids,
-                   a->places[i].count * sizeof(a->places[i].ids[0])) != 0)
+            memcmp(a->places[i].ids, b->places[i].ids, a->places[i].count * sizeof(a->places[i].ids[0])) != 0)
             return false;
-    }
     return true;
 }
 

@@ -106,8 +106,7 @@ START_TEST(config_without_payload)
     encode_one(&buf, &packet);
     ck_assert_int_eq(packet_in_decode(body_of(&buf), &in, NULL), OK);
     ck_assert(same_config(in.packets[0].entries[0].config, &config));
-    ck_assert_int_eq(wire_config_decode(blob_bytes(in.packets[0].entries[0].payload), &again, NULL),
-                     OK);
+    ck_assert_int_eq(wire_config_decode(blob_bytes(in.packets[0].entries[0].payload), &again, NULL), OK);
     ck_assert(same_config(&again, &config));
     packet_in_done(&in);
     buf_done(&buf);
@@ -165,8 +164,7 @@ START_TEST(full_frames_accept_no_more_packets)
     ck_assert_uint_eq(buf.len, len);
     packet_out_end(&out);
     ck_assert_int_eq(packet_in_decode(body_of(&buf), &in, NULL), OK);
-    ck_assert(
-        bytes_is_equal(blob_bytes(in.packets[0].entries[0].payload), blob_bytes(entry.payload)));
+    ck_assert(bytes_is_equal(blob_bytes(in.packets[0].entries[0].payload), blob_bytes(entry.payload)));
     packet_in_done(&in);
     blob_unref(entry.payload);
     buf_done(&buf);
@@ -300,7 +298,7 @@ Suite *suite_packet(void);
 Suite *suite_packet(void)
 {
     return UNIT_SUITE("packet", 120, round_trip, payloads_outlive_the_frame, config_without_payload,
-                      heartbeats_are_small, full_frames_accept_no_more_packets,
-                      frames_have_a_limit_of_entries, damaged_bodies_are_refused_or_valid,
-                      invalid_packets_are_refused, overflowing_terms_and_indexes_are_refused);
+                      heartbeats_are_small, full_frames_accept_no_more_packets, frames_have_a_limit_of_entries,
+                      damaged_bodies_are_refused_or_valid, invalid_packets_are_refused,
+                      overflowing_terms_and_indexes_are_refused);
 }

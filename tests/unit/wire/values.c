@@ -59,15 +59,15 @@ static struct channel gen_channel(struct rng *rng, struct arena *arena)
     return ret;
 }
 
-static void gen_message(struct rng *rng, struct arena *arena, struct command_message *ret)
+static void gen_message(struct rng *rng, struct arena *arena, struct message_body *ret)
 {
-    *ret = (struct command_message){0};
+    *ret = (struct message_body){0};
     if (gen_bool(rng))
-        ret->from_uid = gen_bytes(rng, arena, 0, COMMAND_FROM_UID_MAX_BYTES);
+        ret->from_uid = gen_bytes(rng, arena, 0, MESSAGE_FROM_UID_MAX_BYTES);
     if (gen_bool(rng))
-        ret->client_msg_no = gen_bytes(rng, arena, 0, COMMAND_CLIENT_MSG_NO_MAX_BYTES);
+        ret->client_msg_no = gen_bytes(rng, arena, 0, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
     if (gen_bool(rng))
-        ret->topic = gen_bytes(rng, arena, 0, COMMAND_TOPIC_MAX_BYTES);
+        ret->topic = gen_bytes(rng, arena, 0, MESSAGE_TOPIC_MAX_BYTES);
     ret->payload = gen_bytes(rng, arena, 0, rng_below(rng, 20) == 0 ? 3000 : 100);
     ret->payload_encoding = (uint8_t)rng_below(rng, 3);
     if (gen_bool(rng)) {
@@ -76,7 +76,7 @@ static void gen_message(struct rng *rng, struct arena *arena, struct command_mes
         ret->setting = (uint8_t)rng_next(rng);
     }
     ret->expire_s = gen_bool(rng) ? (uint32_t)rng_next(rng) : 0;
-    for (int i = 0; i < COMMAND_SALT_BYTES; i++)
+    for (int i = 0; i < MESSAGE_SALT_BYTES; i++)
         ret->salt[i] = (uint8_t)rng_next(rng);
 }
 
@@ -93,7 +93,7 @@ static void gen_append(struct rng *rng, struct arena *arena, struct command *ret
         if (parts[i].has_expected_delete_version)
             parts[i].expected_delete_version = gen_number(rng);
         uint32_t count = (uint32_t)rng_between(rng, 1, 6);
-        struct command_message *messages = arena_alloc(arena, count * sizeof(*messages));
+        struct message_body *messages = arena_alloc(arena, count * sizeof(*messages));
         for (uint32_t k = 0; k < count; k++)
             gen_message(rng, arena, &messages[k]);
         parts[i].messages = messages;
@@ -132,14 +132,14 @@ static void gen_delete(struct rng *rng, struct arena *arena, struct command *ret
         delete_->ranges_count = gen_ranges(rng, ranges, max);
     } while (delete_->ranges_count == 0);
     delete_->ranges = ranges;
-    delete_->operator_name = gen_bytes(rng, arena, 0, COMMAND_TEXT_MAX_BYTES);
-    delete_->reason = gen_bytes(rng, arena, 0, COMMAND_TEXT_MAX_BYTES);
-    delete_->request_id = gen_bytes(rng, arena, 0, 40);
+    delete_->origin.operator_name = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+    delete_->origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+    delete_->origin.request_id = gen_bytes(rng, arena, 0, 40);
     ret->flags = gen_bool(rng) ? COMMAND_CLAMP : 0;
     ret->flags |= gen_bool(rng) ? COMMAND_ERASE : 0;
     if (gen_bool(rng)) {
         ret->flags |= COMMAND_PLANNED;
-        delete_->planned_for = (struct command_limits){gen_number(rng), gen_number(rng),
+        delete_->planned_for = (struct command_limits){gen_number(rng), gen_number(rng), gen_number(rng),
                                                        gen_number(rng), gen_number(rng)};
     }
 }
@@ -156,19 +156,14 @@ static void gen_order(struct rng *rng, struct members *members)
         .started_ms = gen_number(rng),
         .ended_ms = gen_number(rng)};
     operation->rows = alloc_array(members->rows_count + 1, sizeof(*operation->rows));
-    for (uint32_t i = 0; i < members->rows_count; i++) {
+    for (uint32_t i = 0; i < members->rows_count; i++)
         if (gen_bool(rng))
-            operation->rows[operation->rows_count++] =
-                (struct members_was){.id = members->rows[i].id,
-                                     .state = (uint8_t)rng_below(rng, MEMBERS_REMOVED),
-                                     .learner = gen_bool(rng)};
-    }
+            operation->rows[operation->rows_count++] = (struct members_was){
+                .id = members->rows[i].id, .state = (uint8_t)rng_below(rng, MEMBERS_REMOVED), .learner = gen_bool(rng)};
     operation->moves = alloc_array(members->places_count + 1, sizeof(*operation->moves));
-    for (uint32_t i = 0; i < members->places_count; i++) {
+    for (uint32_t i = 0; i < members->places_count; i++)
         if (gen_bool(rng))
-            operation->moves[operation->moves_count++] =
-                (struct members_moved){.slot = i, .from = members->places[i]};
-    }
+            operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = members->places[i]};
 }
 
 void gen_members(struct rng *rng, struct members *ret)
@@ -180,8 +175,7 @@ void gen_members(struct rng *rng, struct members *ret)
         if (members_find(ret, id) != NULL)
             continue;
         struct members_row *row = members_insert(ret, id);
-        row->state =
-            (uint8_t)rng_between(rng, MEMBERS_ACTIVE, i == 0 ? MEMBERS_LEAVING : MEMBERS_REMOVED);
+        row->state = (uint8_t)rng_between(rng, MEMBERS_ACTIVE, i == 0 ? MEMBERS_LEAVING : MEMBERS_REMOVED);
         row->learner = gen_bool(rng);
         row->incarnation = gen_number(rng);
         row->feature_level = (uint32_t)rng_below(rng, 9);
@@ -192,10 +186,9 @@ void gen_members(struct rng *rng, struct members *ret)
     ret->places = alloc_array(ret->places_count + 1, sizeof(*ret->places));
     for (uint32_t i = 0; i < ret->places_count; i++) {
         struct members_place *place = &ret->places[i];
-        for (uint32_t k = 0; k < ret->rows_count && place->count < RAFT_MEMBERS_MAX; k++) {
+        for (uint32_t k = 0; k < ret->rows_count && place->count < RAFT_MEMBERS_MAX; k++)
             if (k == 0 || gen_bool(rng))
                 place->ids[place->count++] = ret->rows[k].id;
-        }
     }
     ret->feature_level = (uint32_t)rng_below(rng, 9);
     if (gen_bool(rng))
@@ -214,21 +207,23 @@ static struct bytes gen_table(struct rng *rng, struct arena *arena)
     return ret;
 }
 
-static void gen_user_deletion(struct rng *rng, struct arena *arena,
-                              struct command_user_deletion *ret)
+static void gen_user_deletion(struct rng *rng, struct arena *arena, struct command_user_deletion *ret)
 {
     ret->step = (uint8_t)rng_between(rng, USER_DELETION_BEGIN, USER_DELETION_STEP_LAST);
     if (ret->step != USER_DELETION_UNBLOCK)
-        ret->job = gen_bytes(rng, arena, 1, COMMAND_TEXT_MAX_BYTES);
-    if (ret->step == USER_DELETION_BEGIN || ret->step == USER_DELETION_UNBLOCK)
-        ret->from_uid = gen_bytes(rng, arena, 1, COMMAND_FROM_UID_MAX_BYTES);
+        ret->job = gen_bytes(rng, arena, 1, DELETE_TEXT_MAX_BYTES);
+    static const char *const users[] = {"ann", "", "ann\nbob"};
     ret->blocks = gen_bool(rng);
+    bool needs_one = ret->blocks || ret->step == USER_DELETION_UNBLOCK;
+    ret->selection.from_uid = bytes_of_string(users[needs_one ? 0 : rng_below(rng, ARRAY_LEN(users))]);
+    ret->selection.forget_channels = gen_bool(rng);
     ret->erases = gen_bool(rng);
-    ret->operator_name = gen_bytes(rng, arena, 0, COMMAND_TEXT_MAX_BYTES);
-    ret->reason = gen_bytes(rng, arena, 0, COMMAND_TEXT_MAX_BYTES);
-    ret->before_ms = gen_number(rng);
-    ret->channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
-    ret->channel_prefix = gen_bytes(rng, arena, 0, CHANNEL_ID_MAX_BYTES);
+    ret->origin.operator_name = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+    ret->origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+    ret->selection.before_ms = gen_number(rng);
+    ret->selection.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
+    *(gen_bool(rng) ? &ret->selection.channel_prefix : &ret->selection.channel_id) =
+        gen_bytes(rng, arena, 0, CHANNEL_ID_MAX_BYTES);
     ret->deletes = gen_number(rng);
     ret->messages = gen_number(rng);
     ret->last_index = gen_number(rng);
@@ -262,6 +257,22 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
     case COMMAND_USER_DELETION:
         gen_user_deletion(rng, arena, &ret->user_deletion);
         break;
+    case COMMAND_CONSUMER:
+        ret->consumer.stated = (struct consumer){.name = bytes_of_string("search"), .owner = bytes_of_string("app")};
+        ret->consumer.stated.channel_prefix = gen_channel(rng, arena).id;
+        ret->consumer.stated.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
+        ret->consumer.stated.index = gen_number(rng);
+        ret->consumer.removes = gen_bool(rng);
+        break;
+    case COMMAND_FORGET: {
+        static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
+        ret->forget.channel = gen_channel(rng, arena);
+        ret->forget.planned_at = gen_number(rng);
+        ret->forget.users = users;
+        ret->forget.users_count = (uint32_t)rng_below(rng, ARRAY_LEN(users) + 1);
+        ret->forget.has_more_users = gen_bool(rng);
+        break;
+    }
     default:
         ret->set_retention.channel = gen_channel(rng, arena);
         ret->set_retention.max_age_ms = gen_number(rng);
@@ -473,10 +484,9 @@ void gen_digest(struct rng *rng, struct wire_digest *ret)
 
 /* ---- comparison ----------------------------------------------------------------------------- */
 
-static bool same_message(const struct command_message *a, const struct command_message *b)
+static bool same_message(const struct message_body *a, const struct message_body *b)
 {
-    return bytes_is_equal(a->from_uid, b->from_uid) &&
-           bytes_is_equal(a->client_msg_no, b->client_msg_no) &&
+    return bytes_is_equal(a->from_uid, b->from_uid) && bytes_is_equal(a->client_msg_no, b->client_msg_no) &&
            bytes_is_equal(a->payload, b->payload) && bytes_is_equal(a->topic, b->topic) &&
            a->payload_encoding == b->payload_encoding && a->setting == b->setting &&
            memcmp(a->header, b->header, sizeof(a->header)) == 0 && a->expire_s == b->expire_s &&
@@ -489,36 +499,31 @@ static bool same_append(const struct command_append *a, const struct command_app
         return false;
     for (uint32_t i = 0; i < a->parts_count; i++) {
         const struct command_part *p = &a->parts[i], *q = &b->parts[i];
-        if (!channel_is_equal(p->channel, q->channel) ||
-            p->has_expected_last_seq != q->has_expected_last_seq ||
+        if (!channel_is_equal(p->channel, q->channel) || p->has_expected_last_seq != q->has_expected_last_seq ||
             p->expected_last_seq != q->expected_last_seq ||
             p->has_expected_delete_version != q->has_expected_delete_version ||
-            p->expected_delete_version != q->expected_delete_version ||
-            p->messages_count != q->messages_count)
+            p->expected_delete_version != q->expected_delete_version || p->messages_count != q->messages_count)
             return false;
-        for (uint32_t k = 0; k < p->messages_count; k++) {
+        for (uint32_t k = 0; k < p->messages_count; k++)
             if (!same_message(&p->messages[k], &q->messages[k]))
                 return false;
-        }
     }
     return true;
 }
 
-static bool same_ranges(const struct range *a, uint32_t a_count, const struct range *b,
-                        uint32_t b_count)
+static bool same_ranges(const struct range *a, uint32_t a_count, const struct range *b, uint32_t b_count)
 {
     if (a_count != b_count)
         return false;
-    for (uint32_t i = 0; i < a_count; i++) {
+    for (uint32_t i = 0; i < a_count; i++)
         if (a[i].start != b[i].start || a[i].end != b[i].end)
             return false;
-    }
     return true;
 }
 
 static bool same_limits(const struct command_limits *a, const struct command_limits *b)
 {
-    return a->delete_version == b->delete_version && a->max_age_ms == b->max_age_ms &&
+    return a->messages == b->messages && a->bytes == b->bytes && a->max_age_ms == b->max_age_ms &&
            a->max_messages == b->max_messages && a->max_bytes == b->max_bytes;
 }
 
@@ -526,20 +531,21 @@ static bool same_delete(const struct command_delete *a, const struct command_del
 {
     return channel_is_equal(a->channel, b->channel) &&
            same_ranges(a->ranges, a->ranges_count, b->ranges, b->ranges_count) &&
-           bytes_is_equal(a->operator_name, b->operator_name) &&
-           bytes_is_equal(a->reason, b->reason) && bytes_is_equal(a->request_id, b->request_id) &&
-           same_limits(&a->planned_for, &b->planned_for);
+           bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
+           bytes_is_equal(a->origin.reason, b->origin.reason) &&
+           bytes_is_equal(a->origin.request_id, b->origin.request_id) && same_limits(&a->planned_for, &b->planned_for);
 }
 
-static bool same_user_deletion(const struct command_user_deletion *a,
-                               const struct command_user_deletion *b)
+static bool same_user_deletion(const struct command_user_deletion *a, const struct command_user_deletion *b)
 {
     return a->step == b->step && bytes_is_equal(a->job, b->job) &&
-           bytes_is_equal(a->from_uid, b->from_uid) && a->blocks == b->blocks &&
-           a->erases == b->erases && bytes_is_equal(a->operator_name, b->operator_name) &&
-           bytes_is_equal(a->reason, b->reason) && a->before_ms == b->before_ms &&
-           a->channel_types == b->channel_types &&
-           bytes_is_equal(a->channel_prefix, b->channel_prefix) && a->deletes == b->deletes &&
+           bytes_is_equal(a->selection.from_uid, b->selection.from_uid) && a->blocks == b->blocks &&
+           a->erases == b->erases && bytes_is_equal(a->origin.operator_name, b->origin.operator_name) &&
+           bytes_is_equal(a->origin.reason, b->origin.reason) && a->selection.before_ms == b->selection.before_ms &&
+           a->selection.channel_types == b->selection.channel_types &&
+           bytes_is_equal(a->selection.channel_id, b->selection.channel_id) &&
+           a->selection.forget_channels == b->selection.forget_channels &&
+           bytes_is_equal(a->selection.channel_prefix, b->selection.channel_prefix) && a->deletes == b->deletes &&
            a->messages == b->messages && a->last_index == b->last_index;
 }
 
@@ -555,8 +561,7 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_DEDUP_GENERATION:
         return a->dedup_generation.window_ms == b->dedup_generation.window_ms;
     case COMMAND_RAISE_FLOOR:
-        return a->raise_floor.floor == b->raise_floor.floor &&
-               a->raise_floor.forced == b->raise_floor.forced;
+        return a->raise_floor.floor == b->raise_floor.floor && a->raise_floor.forced == b->raise_floor.forced;
     case COMMAND_CHECK:
         return a->check.id == b->check.id;
     case COMMAND_MEMBERS:
@@ -564,6 +569,14 @@ bool same_command(const struct command *a, const struct command *b)
                bytes_is_equal(a->members.table, b->members.table);
     case COMMAND_USER_DELETION:
         return same_user_deletion(&a->user_deletion, &b->user_deletion);
+    case COMMAND_CONSUMER:
+        return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
+               consumer_check_same(&a->consumer.stated, &b->consumer.stated) == OK &&
+               a->consumer.stated.index == b->consumer.stated.index && a->consumer.removes == b->consumer.removes;
+    case COMMAND_FORGET:
+        return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
+               a->forget.users_count == b->forget.users_count && a->forget.has_more_users == b->forget.has_more_users &&
+               (a->forget.users_count == 0 || bytes_is_equal(a->forget.users[0], b->forget.users[0]));
     default:
         return channel_is_equal(a->set_retention.channel, b->set_retention.channel) &&
                a->set_retention.max_age_ms == b->set_retention.max_age_ms &&
@@ -582,8 +595,7 @@ bool same_config(const struct raft_config *a, const struct raft_config *b)
     return same_nodes(a->voters, a->voters_count, b->voters, b->voters_count) &&
            same_nodes(a->voters_old, a->voters_old_count, b->voters_old, b->voters_old_count) &&
            same_nodes(a->learners, a->learners_count, b->learners, b->learners_count) &&
-           same_nodes(a->learners_next, a->learners_next_count, b->learners_next,
-                      b->learners_next_count);
+           same_nodes(a->learners_next, a->learners_next_count, b->learners_next, b->learners_next_count);
 }
 
 static bool same_pos(struct raft_pos a, struct raft_pos b)
@@ -593,9 +605,8 @@ static bool same_pos(struct raft_pos a, struct raft_pos b)
 
 static bool same_install(const struct raft_install *a, const struct raft_install *b)
 {
-    return a->session == b->session && a->kind == b->kind && a->base == b->base &&
-           same_pos(a->target, b->target) && same_pos(a->config_pos, b->config_pos) &&
-           same_config(&a->config, &b->config);
+    return a->session == b->session && a->kind == b->kind && a->base == b->base && same_pos(a->target, b->target) &&
+           same_pos(a->config_pos, b->config_pos) && same_config(&a->config, &b->config);
 }
 
 static bool same_entry(const struct raft_entry *a, const struct raft_entry *b)
@@ -609,18 +620,16 @@ static bool same_entry(const struct raft_entry *a, const struct raft_entry *b)
 
 bool same_packet(const struct raft_packet *a, const struct raft_packet *b)
 {
-    if (a->slot != b->slot || a->from != b->from || a->to != b->to ||
-        a->from_boot != b->from_boot || a->to_boot != b->to_boot || a->kind != b->kind ||
-        a->flags != b->flags || a->term != b->term || !same_pos(a->pos, b->pos) ||
-        !same_pos(a->hint, b->hint) || a->commit != b->commit || a->applied != b->applied ||
-        a->number != b->number || a->tick != b->tick || a->echo != b->echo ||
+    if (a->slot != b->slot || a->from != b->from || a->to != b->to || a->from_boot != b->from_boot ||
+        a->to_boot != b->to_boot || a->kind != b->kind || a->flags != b->flags || a->term != b->term ||
+        !same_pos(a->pos, b->pos) || !same_pos(a->hint, b->hint) || a->commit != b->commit ||
+        a->applied != b->applied || a->number != b->number || a->tick != b->tick || a->echo != b->echo ||
         a->disk_free_mb != b->disk_free_mb || !same_install(&a->install, &b->install) ||
         a->entries_count != b->entries_count)
         return false;
-    for (uint32_t i = 0; i < a->entries_count; i++) {
+    for (uint32_t i = 0; i < a->entries_count; i++)
         if (!same_entry(&a->entries[i], &b->entries[i]))
             return false;
-    }
     return true;
 }
 
@@ -633,23 +642,21 @@ bool same_request(const struct call_request *a, const struct call_request *b)
 
 bool same_response(const struct call_response *a, const struct call_response *b)
 {
-    return a->id == b->id && a->err == b->err && a->leader == b->leader &&
-           a->served_by == b->served_by && a->applied_index == b->applied_index &&
-           bytes_is_equal(a->text, b->text) && bytes_is_equal(a->result, b->result);
+    return a->id == b->id && a->err == b->err && a->leader == b->leader && a->served_by == b->served_by &&
+           a->applied_index == b->applied_index && bytes_is_equal(a->text, b->text) &&
+           bytes_is_equal(a->result, b->result);
 }
 
 bool same_hello(const struct hello *a, const struct hello *b)
 {
-    return a->version_min == b->version_min && a->version_max == b->version_max &&
-           a->lane == b->lane && a->node == b->node && a->to == b->to &&
-           a->incarnation == b->incarnation && a->boot == b->boot &&
-           memcmp(a->nonce, b->nonce, sizeof(a->nonce)) == 0 &&
-           a->feature_level == b->feature_level && a->slot_count == b->slot_count &&
-           bytes_is_equal(a->starts, b->starts) && bytes_is_equal(a->cluster_id, b->cluster_id) &&
-           bytes_is_equal(a->peer_address, b->peer_address) &&
+    return a->version_min == b->version_min && a->version_max == b->version_max && a->lane == b->lane &&
+           a->node == b->node && a->to == b->to && a->incarnation == b->incarnation && a->boot == b->boot &&
+           memcmp(a->nonce, b->nonce, sizeof(a->nonce)) == 0 && a->feature_level == b->feature_level &&
+           a->slot_count == b->slot_count && bytes_is_equal(a->starts, b->starts) &&
+           bytes_is_equal(a->cluster_id, b->cluster_id) && bytes_is_equal(a->peer_address, b->peer_address) &&
            bytes_is_equal(a->http_address, b->http_address) &&
-           memcmp(&a->identity, &b->identity, sizeof(a->identity)) == 0 &&
-           bytes_is_equal(a->software, b->software) && bytes_is_equal(a->zone, b->zone);
+           memcmp(&a->identity, &b->identity, sizeof(a->identity)) == 0 && bytes_is_equal(a->software, b->software) &&
+           bytes_is_equal(a->zone, b->zone);
 }
 
 bool same_hello_reply(const struct hello_reply *a, const struct hello_reply *b)
@@ -660,9 +667,9 @@ bool same_hello_reply(const struct hello_reply *a, const struct hello_reply *b)
 
 static bool same_end(const struct chunk_end *a, const struct chunk_end *b)
 {
-    return a->number == b->number && same_pos(a->target, b->target) &&
-           same_pos(a->config_pos, b->config_pos) && same_config(&a->config, &b->config) &&
-           hash128_is_equal(a->digest, b->digest) && a->counts_count == b->counts_count &&
+    return a->number == b->number && same_pos(a->target, b->target) && same_pos(a->config_pos, b->config_pos) &&
+           same_config(&a->config, &b->config) && hash128_is_equal(a->digest, b->digest) &&
+           a->counts_count == b->counts_count &&
            memcmp(a->counts, b->counts, a->counts_count * sizeof(a->counts[0])) == 0;
 }
 
@@ -675,9 +682,8 @@ bool same_chunk(const struct chunk *a, const struct chunk *b)
         return a->fetch.number == b->fetch.number && a->fetch.credits == b->fetch.credits &&
                bytes_is_equal(a->fetch.cursor, b->fetch.cursor);
     case CHUNK_ROWS:
-        return a->rows.number == b->rows.number && a->rows.count == b->rows.count &&
-               a->rows.crc32c == b->rows.crc32c && bytes_is_equal(a->rows.cursor, b->rows.cursor) &&
-               bytes_is_equal(a->rows.rows, b->rows.rows);
+        return a->rows.number == b->rows.number && a->rows.count == b->rows.count && a->rows.crc32c == b->rows.crc32c &&
+               bytes_is_equal(a->rows.cursor, b->rows.cursor) && bytes_is_equal(a->rows.rows, b->rows.rows);
     case CHUNK_END:
         return same_end(&a->end, &b->end);
     default:

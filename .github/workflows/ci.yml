@@ -1,0 +1,28 @@
+# Each job creates a new Debian system on the runner, and tests there as an ordinary user (scripts/mk/platform.mk).
+name: CI
+on: [push, pull_request]
+permissions:
+  contents: read
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [bookworm, trixie]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: make platform-check SUITE=${{ matrix.suite }} GOALS="demo test deb"
+  libraries:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: make platform-check
+  arm64:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: make arm64-check

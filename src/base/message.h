@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The body of a message: what its sender gives. The log command, the stored row and the answer to a query all
+ * contain this struct. Thread: any. */
+#ifndef BASE_MESSAGE_H
+#define BASE_MESSAGE_H
+
+#include "base/fields.h"
+
+enum {
+    MESSAGE_PAYLOAD_MAX_BYTES = 8 * 1024 * 1024,
+    MESSAGE_FROM_UID_MAX_BYTES = 255,
+    MESSAGE_CLIENT_MSG_NO_MAX_BYTES = 128,
+    MESSAGE_TOPIC_MAX_BYTES = 255,
+    MESSAGE_SALT_BYTES = 16
+};
+
+enum payload_encoding { PAYLOAD_BASE64 = 0, PAYLOAD_UTF8 = 1, PAYLOAD_JSON = 2 };
+
+struct message_body {
+    struct bytes payload; /* bytes, or compact UTF-8 JSON */
+    struct bytes from_uid, client_msg_no, topic;
+    uint8_t salt[MESSAGE_SALT_BYTES]; /* random, so that a hash reveals nothing about a deleted message */
+    uint8_t payload_encoding;         /* enum payload_encoding of the request, used in replies */
+    uint8_t header[3];                /* WuKongIM: no_persist, red_dot, sync_once */
+    uint8_t setting;
+    uint32_t expire_s;
+};
+
+static inline struct fields message_fields(const struct message_body *body)
+{
+    static const struct field table[] = {
+        {"salt", FIELD_ARRAY, FIELD_AT(message_body, salt), 0},
+        {"from_uid", FIELD_BYTES, FIELD_AT(message_body, from_uid), MESSAGE_FROM_UID_MAX_BYTES},
+        {"client_msg_no", FIELD_BYTES, FIELD_AT(message_body, client_msg_no), MESSAGE_CLIENT_MSG_NO_MAX_BYTES},
+        {"encoding", FIELD_NUMBER, FIELD_AT(message_body, payload_encoding), PAYLOAD_JSON},
+        {"payload", FIELD_BYTES, FIELD_AT(message_body, payload), MESSAGE_PAYLOAD_MAX_BYTES},
+        {"topic", FIELD_BYTES, FIELD_AT(message_body, topic), MESSAGE_TOPIC_MAX_BYTES},
+        {"header", FIELD_ARRAY, FIELD_AT(message_body, header), 0},
+        {"setting", FIELD_NUMBER, FIELD_AT(message_body, setting), UINT8_MAX},
+        {"expire", FIELD_NUMBER, FIELD_AT(message_body, expire_s), UINT32_MAX},
+    };
+    return (struct fields){table, ARRAY_LEN(table), (void *)body};
+}
+
+#endif

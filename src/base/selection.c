@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/selection.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static enum err check_users(struct bytes users, struct why *why)
+{
+    struct bytes name, last = BYTES_NONE;
+    if (users.len > 0 && users.data[users.len - 1] == SELECTION_SEPARATOR)
+        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' has an empty name");
+    for (uint32_t count = 1; selection_next_user(&users, &name); count++, last = name)
+        if (count > SELECTION_USERS_MAX || name.len > MESSAGE_FROM_UID_MAX_BYTES || bytes_compare(last, name) >= 0)
+            return why_set(why, ERR_BAD_PARAMETER, "'from_uid' must have at most %d different names of 1 to %d bytes",
+                           SELECTION_USERS_MAX, MESSAGE_FROM_UID_MAX_BYTES);
+    return OK;
+}
+
+enum err selection_check(const struct selection *selection, struct why *why)
+{
+    if (selection->withheld != 0)
+        return why_set(why, ERR_BAD_PARAMETER, "the selection is that of an ended job, and lacks its names");
+    if (selection->channel_id.len > 0 && selection->channel_prefix.len > 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' exclude each other");
+    enum err err = fields_check(selection_fields(selection), why);
+    return err == OK ? check_users(selection->from_uid, why) : err;
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+struct bytes selection_join_users(struct bytes *names, uint32_t count, struct arena *arena)
+{
+    size_t size = 0, len = 0;
+    assert(count > 0);
+    qsort(names, count, sizeof(*names), compare_names);
+    for (uint32_t i = 0; i < count; i++)
+        size += names[i].len + 1;
+    uint8_t *joined = arena_alloc(arena, size);
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0 && bytes_is_equal(names[i], names[i - 1]))
+            continue;
+        memcpy(joined + len, names[i].data, names[i].len);
+        len += names[i].len;
+        joined[len++] = SELECTION_SEPARATOR;
+    }
+    return bytes_of(joined, len - 1);
+}
+
+bool selection_next_user(struct bytes *users, struct bytes *ret_name)
+{
+    if (users->len == 0)
+        return false;
+    const uint8_t *end = memchr(users->data, SELECTION_SEPARATOR, users->len);
+    *ret_name = end == NULL ? *users : bytes_of(users->data, (size_t)(end - users->data));
+    *users = end == NULL ? BYTES_NONE : bytes_of(end + 1, users->len - ret_name->len - 1);
+    return true;
+}
+
+uint32_t selection_count_users(const struct selection *selection)
+{
+    uint32_t count = 0;
+    for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
+        count++;
+    return count;
+}
+
+bool selection_has_channel(const struct selection *selection, struct channel channel)
+{
+    return (selection->channel_types == 0 || selection->channel_types == channel.type + 1u) &&
+           (selection->channel_id.len == 0 || bytes_is_equal(channel.id, selection->channel_id)) &&
+           bytes_has_prefix(channel.id, selection->channel_prefix);
+}
+
+static void withhold(struct selection *selection, struct bytes *name, uint8_t condition)
+{
+    selection->withheld |= name->len > 0 ? condition : 0;
+    *name = BYTES_NONE;
+}
+
+void selection_withhold(struct selection *selection)
+{
+    withhold(selection, &selection->from_uid, SELECTION_FROM_UID);
+    withhold(selection, &selection->channel_id, SELECTION_CHANNEL_ID);
+    if (selection->forget_channels) /* it may be the whole name of one of them */
+        withhold(selection, &selection->channel_prefix, SELECTION_CHANNEL_PREFIX);
+}

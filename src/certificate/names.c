@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Hashes that tie a certificate to texts that it does not have: the names of a job, and the question about backups. */
+#include <openssl/evp.h>
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "certificate/certificate.h"
+#include "sys/random.h"
+
+/* ret_text has room for 2 * count digits and a NUL. */
+static void format_hex(const uint8_t *bytes, size_t count, char *ret_text)
+{
+    for (size_t i = 0; i < count; i++)
+        (void)snprintf(&ret_text[2 * i], 3, "%02x", bytes[i]);
+}
+
+static struct bytes hash_of(struct bytes text, struct arena *arena)
+{
+    uint8_t hash[SHA256_DIGEST_LENGTH];
+    if (EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL) != 1)
+        abort(); /* out of memory */
+    static_assert(2 * sizeof(hash) == SELECTION_HASH_DIGITS, "the hash must fit into a selection");
+    static_assert(2 * sizeof(hash) == CERTIFICATE_HASH_DIGITS, "and into a list");
+    char *digits = arena_alloc(arena, CERTIFICATE_HASH_DIGITS + 1);
+    format_hex(hash, sizeof(hash), digits);
+    return bytes_of(digits, CERTIFICATE_HASH_DIGITS);
+}
+
+void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1])
+{
+    uint8_t secret[CERTIFICATE_SALT_DIGITS / 2];
+    random_fill(secret, sizeof(secret));
+    format_hex(secret, sizeof(secret), ret_salt);
+}
+
+/* Names have no control characters, so different selections have different lines. */
+static void put_line(struct buf *text, const char *condition, struct bytes name)
+{
+    if (name.len == 0)
+        return;
+    buf_printf(text, "%s=", condition);
+    buf_append_bytes(text, name);
+    buf_put_u8(text, '\n');
+}
+
+struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena)
+{
+    struct buf text = BUF_INIT;
+    buf_printf(&text, "%s\n", salt);
+    for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
+        put_line(&text, "from_uid", name);
+    put_line(&text, "channel_id", selection->channel_id);
+    put_line(&text, "channel_prefix", selection->channel_prefix);
+    struct bytes digits = hash_of(buf_bytes(&text), arena);
+    buf_done(&text);
+    return digits;
+}
+
+struct bytes certificate_hash_question(struct bytes question, struct arena *arena)
+{
+    return hash_of(question, arena);
+}

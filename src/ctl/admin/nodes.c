@@ -1,0 +1,339 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The node, upgrade and leader balance commands. A change of nodes is first planned by the server
+ * (dry_run) and shown; after confirmation it is requested, and its job is followed. */
+#include "client/url.h"
+#include "ctl/common/jobs.h"
+#include "ctl/common/show.h"
+#include "text/number.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { SHOWN_MOVES = 12, ADDRESS_MAX_BYTES = 255 };
+
+/* An admin request about nodes. */
+struct change {
+    enum client_method method;
+    struct buf path;
+    json_t *body; /* owned; NULL with DELETE */
+    const char *harm, *question;
+};
+
+/* Parses "4@host:11110": the id and the peer address. */
+static int parse_member(const char *text, uint64_t *ret_id, const char **ret_address)
+{
+    size_t len = strcspn(text, "@");
+    const char *address = text + len + (text[len] == '@'), *port = strrchr(address, ':');
+    uint64_t number = 0;
+    if (text[len] != '@' || port == NULL || port == address || strlen(address) > ADDRESS_MAX_BYTES ||
+        !number_parse(bytes_of_string(port + 1), UINT16_MAX, &number) || number == 0 ||
+        !number_parse(bytes_of(text, len), UINT16_MAX, ret_id) || *ret_id == 0)
+        return ctl_fail(CTL_USAGE,
+                        "'%s' is not ID@HOST:PORT, as in 4@host4:11110, with the port of "
+                        "cluster.listen",
+                        text);
+    *ret_address = address;
+    return CTL_OK;
+}
+
+/* ---- the placement ------------------------------------------------------------------------------- */
+
+static void add_moves(const json_t *moves, struct buf *out)
+{
+    static const char *const heads[] = {">SLOT", "FROM NODES", "TO NODES"};
+    size_t count = json_array_size(moves);
+    if (count == 0)
+        return;
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    size_t shown = 0;
+    JTREE_EACH (move, moves) {
+        if (shown++ == SHOWN_MOVES)
+            break;
+        ctl_add_u64(table, move, "slot");
+        ctl_add_value(table, json_object_get(move, "from"));
+        ctl_add_value(table, json_object_get(move, "to"));
+    }
+    client_table_print(table, out);
+    client_table_free(table);
+    if (count > SHOWN_MOVES)
+        buf_printf(out, "and %zu more, see -o json\n", count - SHOWN_MOVES);
+}
+
+static void print_placement(const json_t *root, struct buf *out)
+{
+    static const char *const heads[] = {">NODE", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
+    const json_t *nodes = json_object_get(root, "nodes");
+    size_t moves = json_array_size(json_object_get(root, "moves"));
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    JTREE_EACH (node, nodes) {
+        ctl_add_u64(table, node, "id");
+        ctl_add_text(table, node, "state");
+        ctl_add_text(table, node, "zone");
+        ctl_add_u64(table, node, "slots_before");
+        ctl_add_u64(table, node, "slots_after");
+    }
+    client_table_print(table, out);
+    client_table_free(table);
+    if (moves > 0)
+        buf_printf(out, "%zu slots to move\n", moves);
+    else
+        buf_append_string(out, "no slots to move\n");
+    add_moves(json_object_get(root, "moves"), out);
+}
+
+static int show_placement(struct ctl *ctl, const json_t *root)
+{
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, root, NULL);
+    struct buf out = BUF_INIT;
+    print_placement(root, &out);
+    return ctl_write_take(&out);
+}
+
+int ctl_run_node_placement(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    int code = ctl_get(ctl, "/v1/admin/placement", &root);
+    if (code == CTL_OK)
+        code = show_placement(ctl, root);
+    json_decref(root);
+    return code;
+}
+
+/* ---- changes ------------------------------------------------------------------------------------- */
+
+/* *ret_job: the path of the job, such as "/v1/jobs/members-12"; empty if the change is complete. */
+static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, struct buf *ret_job, json_t **ret_root)
+{
+    struct buf path = BUF_INIT;
+    buf_clear(ret_job);
+    buf_append_bytes(&path, buf_bytes(&change->path));
+    if (change->body != NULL)
+        json_object_set_new(change->body, "dry_run", json_boolean(is_dry_run));
+    else if (is_dry_run)
+        client_url_append_query(&path, "dry_run", "true");
+    int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job, ret_root);
+    buf_done(&path);
+    return code;
+}
+
+/* Waits for the job of the change, if one is running, and shows what it did. plan: the reply to the change. */
+static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *plan)
+{
+    json_t *job = NULL;
+    struct buf out = BUF_INIT;
+    size_t moves = json_array_size(json_object_get(plan, "moves"));
+    int code = CTL_OK;
+    if (job_path->len > 0)
+        code = ctl_job_follow(ctl, buf_string(job_path), &job);
+    if (code == CTL_OK && ctl->is_json) {
+        code = ctl_write_tree(ctl, job != NULL ? job : plan, NULL);
+    } else if (code == CTL_OK) {
+        uint64_t started_ms = jtree_get_u64(job, "started_at", 0);
+        buf_printf(&out, "done: %zu slots moved", moves);
+        if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
+            buf_append_string(&out, " in ");
+            ctl_print_duration(jtree_get_u64(job, "ended_at", 0) - started_ms, &out);
+        }
+        buf_append_string(&out, "\n");
+        code = ctl_write(buf_bytes(&out));
+    }
+    json_decref(job);
+    buf_done(&out);
+    return code;
+}
+
+static int preview(struct ctl *ctl, struct change *change)
+{
+    json_t *plan = NULL;
+    struct buf job = BUF_INIT;
+    int code = send_change(ctl, change, true, &job, &plan);
+    buf_done(&job);
+    if (code == CTL_OK && ctl->flags.is_dry_run) {
+        code = show_placement(ctl, plan);
+    } else if (code == CTL_OK) {
+        struct buf text = BUF_INIT;
+        print_placement(plan, &text);
+        fputs(buf_string(&text), stderr);
+        buf_done(&text);
+        code = ctl_confirm(ctl, change->harm, change->question);
+    }
+    json_decref(plan);
+    return code;
+}
+
+/* Shows the plan, asks for confirmation, sends the request and follows its job. Frees the request. */
+static int run_change(struct ctl *ctl, struct change *change)
+{
+    json_t *root = NULL;
+    struct buf job = BUF_INIT;
+    int code = CTL_OK;
+    if (ctl->flags.is_dry_run || !ctl->flags.is_yes)
+        code = preview(ctl, change);
+    if (code == CTL_OK && !ctl->flags.is_dry_run) {
+        code = send_change(ctl, change, false, &job, &root);
+        if (code == CTL_OK)
+            code = ctl->flags.is_no_wait ? show_placement(ctl, root) : follow_change(ctl, &job, root);
+    }
+    json_decref(root);
+    buf_done(&job);
+    buf_done(&change->path);
+    json_decref(change->body);
+    return code;
+}
+
+static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
+{
+    uint64_t id = 0;
+    const char *address = NULL;
+    int code = parse_member(member, &id, &address);
+    if (code != CTL_OK)
+        return code;
+    if (id == replaces)
+        return ctl_fail(CTL_USAGE,
+                        "node %llu cannot replace itself: node ids are never reused; "
+                        "choose an unused id",
+                        (unsigned long long)id);
+    struct change change = {
+        .method = CLIENT_POST,
+        .path = BUF_INIT,
+        .harm = replaces != 0 ? "The old node is removed permanently: its id and its data cannot be used again."
+                              : "The new node receives copies of its share of the slots.",
+        .question = replaces != 0 ? "Replace the node?" : "Add the node?"};
+    buf_append_string(&change.path, "/v1/admin/nodes");
+    change.body = JTREE_OBJECT({"id", jtree_u64(id)}, {"address", jtree_text(address)},
+                               {"zone", ctl->flags.zone != NULL ? jtree_text(ctl->flags.zone) : NULL},
+                               {"replaces", replaces != 0 ? jtree_u64(replaces) : NULL},
+                               {"learner", ctl->flags.is_learner ? json_true() : NULL});
+    return run_change(ctl, &change);
+}
+
+int ctl_run_node_add(struct ctl *ctl)
+{
+    return add_node(ctl, 0, ctl->words[0]);
+}
+
+int ctl_run_node_replace(struct ctl *ctl)
+{
+    uint64_t old = 0;
+    int code = ctl_parse_node(ctl->words[0], &old);
+    return code == CTL_OK ? add_node(ctl, old, ctl->words[1]) : code;
+}
+
+static int change_node(struct ctl *ctl, const char *verb, const char *harm, const char *question)
+{
+    uint64_t id = 0;
+    int code = ctl_parse_node(ctl->words[0], &id);
+    if (code != CTL_OK)
+        return code;
+    struct change change = {.method = verb != NULL ? CLIENT_POST : CLIENT_DELETE,
+                            .path = BUF_INIT,
+                            .body = verb != NULL ? json_object() : NULL,
+                            .harm = harm,
+                            .question = question};
+    buf_printf(&change.path, "/v1/admin/nodes/%llu%s%s", (unsigned long long)id, verb != NULL ? ":" : "",
+               verb != NULL ? verb : "");
+    return run_change(ctl, &change);
+}
+
+int ctl_run_node_drain(struct ctl *ctl)
+{
+    return change_node(ctl, "drain",
+                       "Leaders and replicas move away from the node, as far as other nodes can hold "
+                       "them.",
+                       "Drain the node?");
+}
+
+int ctl_run_node_undrain(struct ctl *ctl)
+{
+    return change_node(ctl, "undrain", "The node receives copies of its share of the slots.", "Undrain the node?");
+}
+
+int ctl_run_node_promote(struct ctl *ctl)
+{
+    return change_node(ctl, "promote", "The learner becomes a voting member and receives its share of the slots.",
+                       "Promote the node?");
+}
+
+int ctl_run_node_remove(struct ctl *ctl)
+{
+    return change_node(ctl, NULL, "The node is removed permanently: its id and its data cannot be used again.",
+                       "Remove the node?");
+}
+
+/* ---- upgrades --------------------------------------------------------------------------------------- */
+
+static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
+{
+    json_decref(*ret_root);
+    *ret_root = NULL;
+    json_t *body = JTREE_OBJECT({"dry_run", json_boolean(is_dry_run)});
+    return ctl_send(ctl, CLIENT_POST, "/v1/admin/upgrade:finalize", body, NULL, ret_root);
+}
+
+int ctl_run_upgrade_finalize(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    struct buf out = BUF_INIT;
+    int code = finalize_upgrade(ctl, true, &root);
+    if (code == CTL_OK && !ctl->flags.is_dry_run) {
+        code = ctl_confirm(ctl,
+                           "You cannot return to the previous version after this: nodes that run it "
+                           "can no longer join.",
+                           "Finalize the upgrade?");
+        if (code == CTL_OK)
+            code = finalize_upgrade(ctl, false, &root);
+    }
+    if (code == CTL_OK && ctl->is_json) {
+        code = ctl_write_tree(ctl, root, NULL);
+    } else if (code == CTL_OK) {
+        buf_printf(&out, "feature level %llu %s enabled\n", (unsigned long long)jtree_get_u64(root, "feature_level", 0),
+                   ctl->flags.is_dry_run ? "would be" : "is");
+        code = ctl_write(buf_bytes(&out));
+    }
+    json_decref(root);
+    buf_done(&out);
+    return code;
+}
+
+/* ---- leader balance ------------------------------------------------------------------------------- */
+
+static int show_balance(struct ctl *ctl, const json_t *root)
+{
+    static const char *const heads[] = {">SLOT", ">FROM", ">TO", "RESULT"};
+    const json_t *moves = json_object_get(root, "moves");
+    bool is_plan = jtree_get_bool(root, "dry_run", false);
+    size_t failed = 0;
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, root, NULL);
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    JTREE_EACH (move, moves) {
+        bool is_done = jtree_get_bool(move, "done", true);
+        const char *why = jtree_get_text(move, "detail", "failed");
+        failed += !is_done;
+        ctl_add_u64(table, move, "slot");
+        ctl_add_u64(table, move, "from");
+        ctl_add_u64(table, move, "to");
+        client_table_addf(table, "%s", is_plan ? "planned" : is_done ? "done" : why);
+    }
+    struct buf out = BUF_INIT;
+    if (json_array_size(moves) > 0)
+        client_table_print(table, &out);
+    else
+        buf_append_string(&out, "leaderships are balanced: nothing to move\n");
+    int code = ctl_write(buf_bytes(&out));
+    client_table_free(table);
+    buf_done(&out);
+    return code == CTL_OK && failed > 0 ? ctl_fail(CTL_REFUSED, "%zu moves failed", failed) : code;
+}
+
+int ctl_run_leader_balance(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    json_t *body = JTREE_OBJECT({"dry_run", json_boolean(ctl->flags.is_dry_run)});
+    int code = ctl_send(ctl, CLIENT_POST, "/v1/admin/leaders/balance", body, NULL, &root);
+    if (code == CTL_OK)
+        code = show_balance(ctl, root);
+    json_decref(root);
+    return code;
+}

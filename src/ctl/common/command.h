@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Private to the module: the table of commands, their context, and shared functions.
+ * Thread: main. */
+#ifndef CTL_COMMAND_H
+#define CTL_COMMAND_H
+
+#include "base/buf.h"
+#include "base/channel.h"
+#include "client/client.h"
+#include "client/access.h"
+#include "text/flags.h"
+#include "ctl/ctl.h"
+#include "text/jtree.h"
+
+struct jvalue;
+
+enum { CTL_WORDS_MAX = 8 };
+
+/* The flags of all commands. A command may use only those in its row of the table. */
+struct ctl_flags {
+    struct flag_list servers;
+    const char *token, *output;
+    const char *ca_file;
+    uint64_t timeout_ms;
+    bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
+    bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_learner, is_blocking, is_forgetting;
+    uint64_t limit, from_seq, to_seq, after_seq, through_seq, keep, slot, type, to, node;
+    uint64_t expected_last_seq, connections, batch, through_index;
+    uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
+    bool has_from_seq, has_to_seq, has_after_seq, has_through_seq, has_keep;
+    bool has_slot, has_type, has_to, has_node, has_expected_last_seq, has_limit, has_channel_type;
+    bool has_through_index, has_wait, has_watch, has_count, is_following, is_waiting_for_health;
+    const char *prefix, *consistency, *from_uid, *client_msg_no, *encoding;
+    const char *reason, *operator_name, *before, *seqs, *channel, *file, *number_name;
+    const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
+    const char *keys, *salt;
+    const char *cursor, *slots;
+    bool is_from_start, is_confirmed;
+    struct flag_list logs, data_dirs;
+};
+
+struct ctl {
+    struct ctl_flags flags;
+    struct client_access access;
+    struct client *client; /* owned */
+    const char *words[CTL_WORDS_MAX];
+    size_t words_count;
+    bool is_json; /* -o json or -o ndjson */
+    bool is_ndjson, is_csv;
+};
+
+struct ctl_command {
+    const char *name;      /* one or two words */
+    const char *arguments; /* for the usage line */
+    size_t words_min, words_max;
+    const char *flags; /* names, with a space before and after each */
+    const char *help;
+    int (*run)(struct ctl *ctl);
+    bool has_csv; /* allows -o csv */
+};
+
+extern const struct ctl_command ctl_commands[];
+extern const size_t ctl_commands_count;
+/* Finds the command that words begin with; NULL if there is none. *ret_taken: words in its name. */
+const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken);
+
+int ctl_run_status(struct ctl *ctl);
+int ctl_run_top(struct ctl *ctl);
+int ctl_run_tail(struct ctl *ctl);
+int ctl_run_changes(struct ctl *ctl);
+int ctl_run_consumer_list(struct ctl *ctl);
+int ctl_run_consumer_show(struct ctl *ctl);
+int ctl_run_consumer_set(struct ctl *ctl);
+int ctl_run_consumer_remove(struct ctl *ctl);
+int ctl_run_node_add(struct ctl *ctl);
+int ctl_run_node_replace(struct ctl *ctl);
+int ctl_run_node_promote(struct ctl *ctl);
+int ctl_run_node_drain(struct ctl *ctl);
+int ctl_run_node_undrain(struct ctl *ctl);
+int ctl_run_node_remove(struct ctl *ctl);
+int ctl_run_node_placement(struct ctl *ctl);
+int ctl_run_upgrade_finalize(struct ctl *ctl);
+int ctl_run_leader_balance(struct ctl *ctl);
+int ctl_run_backup_create(struct ctl *ctl);
+int ctl_run_backup_download(struct ctl *ctl);
+int ctl_run_backup_list(struct ctl *ctl);
+int ctl_run_backup_replace(struct ctl *ctl);
+int ctl_run_backup_verify(struct ctl *ctl);
+int ctl_run_journal(struct ctl *ctl);
+int ctl_run_alarm_list(struct ctl *ctl);
+int ctl_run_alarm_clear(struct ctl *ctl);
+int ctl_run_debug_bundle(struct ctl *ctl);
+int ctl_run_health(struct ctl *ctl);
+int ctl_run_node_list(struct ctl *ctl);
+int ctl_run_slots(struct ctl *ctl);
+int ctl_run_leader_transfer(struct ctl *ctl);
+int ctl_run_send(struct ctl *ctl);
+int ctl_run_channels(struct ctl *ctl);
+int ctl_run_get(struct ctl *ctl);
+int ctl_run_delete(struct ctl *ctl);
+int ctl_run_deletes(struct ctl *ctl);
+int ctl_run_certificate_get(struct ctl *ctl);
+int ctl_run_certificate_verify(struct ctl *ctl);
+int ctl_run_certificate_keys(struct ctl *ctl);
+int ctl_run_erase_drill(struct ctl *ctl);
+int ctl_run_import(struct ctl *ctl);
+int ctl_run_export(struct ctl *ctl);
+int ctl_run_user_show(struct ctl *ctl);
+int ctl_run_user_export(struct ctl *ctl);
+int ctl_run_user_delete(struct ctl *ctl);
+int ctl_run_user_unblock(struct ctl *ctl);
+int ctl_run_messages_count(struct ctl *ctl);
+int ctl_run_messages_export(struct ctl *ctl);
+int ctl_run_messages_delete(struct ctl *ctl);
+int ctl_run_replicas(struct ctl *ctl);
+int ctl_run_check(struct ctl *ctl);
+int ctl_run_store_compact(struct ctl *ctl);
+int ctl_run_log_compact(struct ctl *ctl);
+int ctl_run_log_collect(struct ctl *ctl);
+int ctl_run_full_sync(struct ctl *ctl);
+
+/* ---- call.c ---------------------------------------------------------------------------------- */
+
+/* Prints "lethectl: ..." on stderr and returns code. */
+int ctl_fail(int code, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Sends a request. CTL_OK for a status below 300; otherwise prints the error. */
+int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply);
+/* The exit codes for an error of client_call and for the status of a reply. */
+int ctl_code_of_error(enum err err);
+int ctl_code_of_status(int status);
+/* Gets a JSON document, which the caller frees. Prints errors. */
+int ctl_get(struct ctl *ctl, const char *path, json_t **ret_node);
+/* Gets a document with messages, whose payloads must not change. Otherwise like ctl_get. */
+int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_node);
+/* Like ctl_get, without printing errors. Returns the status, 0 if there was no valid reply. *ret_node is
+ * set only with status 200. */
+int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node);
+/* Sends a write with a JSON body (NULL: none), never twice. Frees the body. The caller frees *ret_node, the JSON of the
+ * reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
+int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
+             json_t **ret_node);
+/* Writes to stdout. CTL_LOCAL, with a message, if that fails. */
+int ctl_write(struct bytes bytes);
+int ctl_write_take(struct buf *text); /* the same, and releases text */
+/* Appends a JSON document in the form of -o: json indents it; ndjson has one line per item of its member
+ * `list`, or one line in all if list is NULL. */
+void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list, struct buf *out);
+/* The same to stdout. */
+int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);
+/* The same two for a tree. */
+void ctl_append_tree(const struct ctl *ctl, const json_t *tree, const char *list, struct buf *out);
+int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list);
+/* Gets the pages of a list, and calls on_item for each item until it returns an error, at most `limit` times.
+ * *ret_more (may be NULL): items are left. */
+int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
+             int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more);
+/* Gets all pages of a list in the format of -o, ndjson or csv, and writes them as they come, at most --limit
+ * items. */
+int ctl_write_lines(struct ctl *ctl, const char *path);
+
+/* ---- parse.c --------------------------------------------------------------------------------- */
+
+struct ctl_channel {
+    uint8_t type;
+    const char *id; /* borrowed from the text */
+};
+/* A word that names a slot or a node; CTL_USAGE, with a message, if it is not one. */
+int ctl_parse_slot(const char *text, uint64_t *ret_slot);
+int ctl_parse_node(const char *text, uint64_t *ret_node);
+/* Parses "2/room-1". The id may contain slashes. */
+MUST_USE enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, struct why *why);
+/* Parses "7" or "100-200"; both ends are inclusive. */
+MUST_USE enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_end, struct why *why);
+/* Appends "/v1/channels/2/room%2F1" and suffix. */
+void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path);
+/* Appends "/v1/users/ann" and suffix, for the first word of the command line. */
+void ctl_user_path(const struct ctl *ctl, const char *suffix, struct buf *path);
+/* Makes the selector of the flags, which the caller frees. The server checks it. Prints errors. */
+int ctl_selector(const struct ctl *ctl, json_t **ret_selector);
+/* True for y and yes, in any case. */
+bool ctl_is_yes(const char *line);
+
+#endif

@@ -1,0 +1,375 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Starts and follows jobs; check, store compact and the job commands. */
+#include "ctl/common/jobs.h"
+
+#include "client/url.h"
+#include "ctl/common/show.h"
+#include "ctl/common/survey.h"
+#include "sys/clock.h"
+
+#include <string.h>
+
+enum { POLL_FIRST_MS = 100, POLL_MOST_MS = 1000 };
+
+static bool is_over(const json_t *job)
+{
+    const char *state = jtree_get_text(job, "state", "?");
+    return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
+}
+
+/* Appends the nodes that keep the job of a user's messages from ending: "; waits for node 3 (node_down)". Nodes
+ * without a reason are applying the deletes. */
+static void print_blockers(const json_t *job, struct buf *out)
+{
+    struct buf seen = BUF_INIT;
+    JTREE_EACH (item, json_object_get(job, "items")) {
+        JTREE_EACH (node, json_object_get(item, "nodes")) {
+            const char *reason = jtree_get_text(node, "reason", NULL);
+            struct buf text = BUF_INIT;
+            if (reason == NULL || strcmp(jtree_get_text(node, "result", ""), "pending") != 0)
+                continue;
+            buf_printf(&text, "node %llu (%s)", (unsigned long long)jtree_get_u64(node, "node", 0), reason);
+            if (seen.len == 0 || memmem(seen.data, seen.len, text.data, text.len) == NULL) {
+                buf_append_string(&seen, seen.len == 0 ? "; waits for " : ", ");
+                buf_append_bytes(&seen, buf_bytes(&text));
+            }
+            buf_done(&text);
+        }
+    }
+    buf_append_bytes(out, buf_bytes(&seen));
+    buf_done(&seen);
+}
+
+static void print_job(const json_t *job, bool has_bar, struct buf *out)
+{
+    uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
+    double progress = jtree_get_real(job, "progress", 0);
+    buf_printf(out, "%s %s: %s ", jtree_get_text(job, "kind", "job"), jtree_get_text(job, "id", "?"),
+               jtree_get_text(job, "state", "?"));
+    if (has_bar)
+        client_print_bar(progress, out);
+    else
+        buf_printf(out, "%d %%", (int)(progress * 100));
+    if (eta_ms > 0 && !is_over(job)) {
+        buf_append_string(out, ", ");
+        ctl_print_duration(eta_ms, out);
+        buf_append_string(out, " left");
+    }
+    const char *detail = jtree_get_text(job, "detail", "");
+    if (detail[0] != '\0' && !is_over(job))
+        buf_printf(out, "; %s", detail);
+    print_blockers(job, out);
+}
+
+static int code_of_end(const json_t *job)
+{
+    const char *state = jtree_get_text(job, "state", "?");
+    const char *detail = jtree_get_text(job, "detail", "");
+    if (strcmp(state, "done") == 0)
+        return CTL_OK;
+    return ctl_fail(CTL_REFUSED, "job %s %s%s%s", jtree_get_text(job, "id", "?"), state, detail[0] != '\0' ? ": " : "",
+                    detail);
+}
+
+int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
+{
+    struct client_line line;
+    json_t *job = NULL;
+    uint64_t deadline_ms = clock_mono_ms() + ctl->flags.wait_ms;
+    uint64_t pause_ms = POLL_FIRST_MS;
+    client_line_start(&line, ctl->flags.is_quiet);
+    int code = ctl_get(ctl, path, &job);
+    while (code == CTL_OK && !is_over(job)) {
+        struct buf text = BUF_INIT;
+        print_job(job, line.is_terminal, &text);
+        client_line_set(&line, jtree_get_text(job, "state", "?"), buf_string(&text));
+        buf_done(&text);
+        if (ctl->flags.has_wait && clock_mono_ms() + pause_ms > deadline_ms) {
+            client_line_end(&line);
+            code = ctl_fail(CTL_NOT_YET, "job %s is still running; to wait for it: lethectl job wait %s",
+                            jtree_get_text(job, "id", "?"), jtree_get_text(job, "id", "?"));
+            json_decref(job);
+            return code;
+        }
+        ctl_sleep_ms(pause_ms);
+        pause_ms = pause_ms * 2 < POLL_MOST_MS ? pause_ms * 2 : POLL_MOST_MS;
+        json_decref(job);
+        job = NULL;
+        code = ctl_get(ctl, path, &job);
+    }
+    client_line_end(&line);
+    if (code != CTL_OK)
+        return code;
+    *ret_job = job;
+    return code_of_end(job);
+}
+
+static int print_started(struct ctl *ctl, const json_t *root)
+{
+    struct buf out = BUF_INIT;
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, root, NULL);
+    buf_printf(&out, "%s\n", jtree_get_text(root, "id", "?"));
+    return ctl_write_take(&out);
+}
+
+int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, json_t *body, json_t **ret_job)
+{
+    json_t *root = NULL;
+    struct buf location = BUF_INIT;
+    int code = ctl_send(ctl, method, path, body, &location, &root);
+    const char *salt = code == CTL_OK ? jtree_get_text(root, "salt", NULL) : NULL;
+    if (salt != NULL && (!ctl->is_json || !ctl->flags.is_no_wait)) /* now, because the wait may be interrupted */
+        ctl_fail(CTL_OK, "keep the salt %s: only with it can you show whom the job was for", salt);
+    if (code == CTL_OK && ctl->flags.is_no_wait)
+        code = print_started(ctl, root);
+    else if (code == CTL_OK)
+        code = ctl_job_follow(ctl, buf_string(&location), ret_job);
+    if (salt != NULL && *ret_job != NULL)
+        json_object_set_new(*ret_job, "salt", jtree_text(salt));
+    if (root != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN)) /* it has begun */
+        code = ctl_fail(CTL_NOT_YET, "the job has begun, and may still run; to wait for it: lethectl job wait %s",
+                        jtree_get_text(root, "id", "?"));
+    json_decref(root);
+    buf_done(&location);
+    return code;
+}
+
+/* ---- check ------------------------------------------------------------------------------------- */
+
+struct verdicts {
+    size_t ok, diverged, unchecked;
+};
+
+static void count_verdict(const char *result, struct verdicts *to)
+{
+    if (strcmp(result, "ok") == 0)
+        to->ok++;
+    else if (strcmp(result, "diverged") == 0)
+        to->diverged++;
+    else
+        to->unchecked++;
+}
+
+static const char *result_of(const json_t *item)
+{
+    return jtree_get_text(item, "result", "unchecked");
+}
+
+/* Appends the nodes whose result is not ok: "3 diverged, 2 unchecked (node_down)". */
+static void print_nodes(const json_t *nodes, struct buf *out)
+{
+    size_t start = out->len;
+    JTREE_EACH (node, nodes) {
+        const char *reason = jtree_get_text(node, "reason", NULL);
+        if (strcmp(result_of(node), "ok") == 0)
+            continue;
+        buf_printf(out, "%s%llu %s", out->len > start ? ", " : "", (unsigned long long)jtree_get_u64(node, "node", 0),
+                   result_of(node));
+        if (reason != NULL)
+            buf_printf(out, " (%s)", reason);
+    }
+    if (out->len == start)
+        buf_append_string(out, "-");
+}
+
+static void add_verdict(struct client_table *table, const json_t *item)
+{
+    struct buf nodes = BUF_INIT;
+    print_nodes(json_object_get(item, "nodes"), &nodes);
+    ctl_add_u64(table, item, "slot");
+    client_table_addf(table, "%s", result_of(item));
+    client_table_add(table, buf_bytes(&nodes));
+    ctl_add_value(table, json_object_get(item, "reason"));
+    buf_done(&nodes);
+}
+
+static int show_check(struct ctl *ctl, const json_t *job)
+{
+    static const char *const heads[] = {">SLOT", "RESULT", "NODES", "REASON"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    const json_t *items = json_object_get(job, "items");
+    struct verdicts seen = {0};
+    struct buf out = BUF_INIT;
+    size_t shown = 0;
+    JTREE_EACH (item, items) {
+        bool is_ok = strcmp(result_of(item), "ok") == 0;
+        count_verdict(result_of(item), &seen);
+        if (is_ok && json_array_size(items) > 16 && !ctl->flags.is_wide)
+            continue;
+        add_verdict(table, item);
+        shown++;
+    }
+    int code = CTL_OK;
+    if (ctl->is_json) {
+        code = ctl_write_tree(ctl, job, NULL);
+    } else {
+        if (shown > 0)
+            client_table_print(table, &out);
+        buf_printf(&out, "%zu slots: %zu equal on all replicas, %zu diverged, %zu not compared\n",
+                   json_array_size(items), seen.ok, seen.diverged, seen.unchecked);
+        code = ctl_write(buf_bytes(&out));
+    }
+    client_table_free(table);
+    buf_done(&out);
+    if (code != CTL_OK)
+        return code;
+    if (seen.diverged > 0)
+        return ctl_fail(CTL_REFUSED, "%zu slots diverged", seen.diverged);
+    uint64_t left_out = jtree_get_u64(job, "items_left_out", 0);
+    if (left_out > 0)
+        ctl_fail(CTL_OK, "%llu results are missing: check these slots with --slot", (unsigned long long)left_out);
+    return seen.unchecked > 0 || seen.ok == 0 || left_out > 0 ? CTL_UNPROVEN : CTL_OK;
+}
+
+int ctl_run_check(struct ctl *ctl)
+{
+    json_t *job = NULL;
+    json_t *body = JTREE_OBJECT({"slot", ctl->flags.has_slot ? jtree_u64(ctl->flags.slot) : NULL});
+    int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/checks", body, &job);
+    if (job != NULL && (code == CTL_OK || json_array_size(json_object_get(job, "items")) > 0)) {
+        int shown = show_check(ctl, job);
+        code = code == CTL_OK ? shown : code;
+    }
+    json_decref(job);
+    return code;
+}
+
+/* ---- store compact -------------------------------------------------------------------------------- */
+
+static int show_families(struct ctl *ctl, const json_t *job)
+{
+    static const char *const heads[] = {"FAMILY", "RESULT", ">BEFORE", ">AFTER"};
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, job, NULL);
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    const json_t *items = json_object_get(job, "items");
+    struct buf out = BUF_INIT;
+    JTREE_EACH (item, items) {
+        ctl_add_text(table, item, "family");
+        ctl_add_text(table, item, "result");
+        ctl_add_u64(table, item, "bytes_before");
+        ctl_add_u64(table, item, "bytes_after");
+    }
+    client_table_print(table, &out);
+    client_table_free(table);
+    return ctl_write_take(&out);
+}
+
+int ctl_run_store_compact(struct ctl *ctl)
+{
+    json_t *job = NULL;
+    json_t *body = JTREE_OBJECT({"family", ctl->words_count > 0 ? jtree_text(ctl->words[0]) : NULL},
+                                {"node", ctl->flags.has_node ? jtree_u64(ctl->flags.node) : NULL});
+    int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/compactions", body, &job);
+    if (job != NULL && json_array_size(json_object_get(job, "items")) > 0) {
+        int shown = show_families(ctl, job);
+        code = code == CTL_OK ? shown : code;
+    }
+    json_decref(job);
+    return code;
+}
+
+/* ---- job ... ----------------------------------------------------------------------------------- */
+
+static void job_id_path(const struct ctl *ctl, const char *suffix, struct buf *path)
+{
+    buf_append_string(path, "/v1/jobs/");
+    client_url_append_encoded(path, bytes_of_string(ctl->words[0]));
+    buf_append_string(path, suffix);
+}
+
+static int show_job(struct ctl *ctl, const json_t *job)
+{
+    struct buf out = BUF_INIT;
+    if (ctl->is_json)
+        return ctl_write_tree(ctl, job, NULL);
+    print_job(job, false, &out);
+    buf_append_string(&out, "\n");
+    ctl_print_consumers(job, &out);
+    JTREE_EACH (item, json_object_get(job, "items")) {
+        buf_append_string(&out, "  ");
+        jtree_append(&out, item);
+        buf_append_string(&out, "\n");
+    }
+    return ctl_write_take(&out);
+}
+
+static void add_job(struct client_table *table, const json_t *job)
+{
+    struct buf left = BUF_INIT, started = BUF_INIT;
+    if (jtree_get_u64(job, "eta_ms", 0) > 0 && !is_over(job))
+        ctl_print_duration(jtree_get_u64(job, "eta_ms", 0), &left);
+    else
+        buf_append_string(&left, "-");
+    ctl_print_time(jtree_get_u64(job, "started_at", 0), &started);
+    ctl_add_text(table, job, "id");
+    ctl_add_text(table, job, "kind");
+    ctl_add_text(table, job, "state");
+    client_table_addf(table, "%d %%", (int)(jtree_get_real(job, "progress", 0) * 100));
+    client_table_add(table, buf_bytes(&left));
+    client_table_add(table, buf_bytes(&started));
+    buf_done(&left);
+    buf_done(&started);
+}
+
+int ctl_run_job_list(struct ctl *ctl)
+{
+    static const char *const heads[] = {"JOB", "KIND", "STATE", ">PROGRESS", ">LEFT", "STARTED"};
+    json_t *root = NULL;
+    int code = ctl_survey_list(ctl, "/v1/jobs", "jobs", &root), written = CTL_OK;
+    if (root != NULL && ctl->is_json) {
+        written = ctl_write_tree(ctl, root, "jobs");
+    } else if (root != NULL) {
+        const json_t *jobs = json_object_get(root, "jobs");
+        struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+        JTREE_EACH (job, jobs)
+            add_job(table, job);
+        written = ctl_write_table_take(table);
+    }
+    json_decref(root);
+    return code == CTL_OK ? written : code;
+}
+
+int ctl_run_job_show(struct ctl *ctl)
+{
+    json_t *job = NULL;
+    struct buf path = BUF_INIT;
+    job_id_path(ctl, "", &path);
+    int code = ctl_get(ctl, buf_string(&path), &job);
+    if (code == CTL_OK)
+        code = show_job(ctl, job);
+    json_decref(job);
+    buf_done(&path);
+    return code;
+}
+
+int ctl_run_job_cancel(struct ctl *ctl)
+{
+    json_t *job = NULL;
+    struct buf path = BUF_INIT;
+    job_id_path(ctl, ":cancel", &path);
+    int code = ctl_confirm(ctl, "A cancelled job cannot be resumed.", "Cancel the job?");
+    if (code == CTL_OK)
+        code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), NULL, &job);
+    if (code == CTL_OK && job != NULL)
+        code = show_job(ctl, job);
+    json_decref(job);
+    buf_done(&path);
+    return code;
+}
+
+int ctl_run_job_wait(struct ctl *ctl)
+{
+    json_t *job = NULL;
+    struct buf path = BUF_INIT;
+    job_id_path(ctl, "", &path);
+    int code = ctl_job_follow(ctl, buf_string(&path), &job);
+    if (job != NULL) {
+        int shown = show_job(ctl, job);
+        code = code == CTL_OK ? shown : code;
+    }
+    json_decref(job);
+    buf_done(&path);
+    return code;
+}

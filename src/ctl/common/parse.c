@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <string.h>
+
+#include "client/url.h"
+#include "ctl/common/command.h"
+#include "text/number.h"
+
+static int parse_id(const char *what, const char *text, uint64_t min, uint64_t max, uint64_t *ret)
+{
+    if (number_parse(bytes_of_string(text), max, ret) && *ret >= min)
+        return CTL_OK;
+    return ctl_fail(CTL_USAGE, "%s '%s' is not a number from %llu to %llu", what, text, (unsigned long long)min,
+                    (unsigned long long)max);
+}
+
+int ctl_parse_slot(const char *text, uint64_t *ret_slot)
+{
+    return parse_id("slot", text, 0, 4095, ret_slot);
+}
+
+int ctl_parse_node(const char *text, uint64_t *ret_node)
+{
+    return parse_id("node", text, 1, UINT16_MAX, ret_node);
+}
+
+enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, struct why *why)
+{
+    size_t len = strcspn(text, "/");
+    uint64_t type = 0;
+    if (text[len] != '/' || !number_parse(bytes_of(text, len), UINT8_MAX, &type))
+        return why_set(why, ERR_BAD_CHANNEL, "'%.80s' is not TYPE/ID, as in 2/room-1, with a TYPE from 0 to 255", text);
+    const struct ctl_channel channel = {(uint8_t)type, text + len + 1};
+    enum err err = channel_check((struct channel){channel.type, bytes_of_string(channel.id)}, why);
+    if (err == OK)
+        *ret_channel = channel;
+    return err;
+}
+
+enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_end, struct why *why)
+{
+    size_t len = strcspn(text, "-");
+    const char *last = text[len] == '-' ? text + len + 1 : text;
+    if (!number_parse(bytes_of(text, len), INT64_MAX, ret_start) ||
+        !number_parse(bytes_of_string(last), INT64_MAX, ret_end))
+        return why_set(why, ERR_BAD_RANGE, "'%.60s' is not a seq or a range, as in 7 or 100-200", text);
+    if (*ret_start == 0 || *ret_start > *ret_end)
+        return why_set(why, ERR_BAD_RANGE, "'%.60s' must run upwards from at least 1", text);
+    return OK;
+}
+
+void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path)
+{
+    buf_printf(path, "/v1/channels/%u/", channel->type);
+    client_url_append_encoded(path, bytes_of_string(channel->id));
+    buf_append_string(path, suffix);
+}
+
+void ctl_user_path(const struct ctl *ctl, const char *suffix, struct buf *path)
+{
+    buf_append_string(path, "/v1/users/");
+    client_url_append_encoded(path, bytes_of_string(ctl->words[0]));
+    buf_append_string(path, suffix);
+}
+
+bool ctl_is_yes(const char *line)
+{
+    static const char *const words[] = {"y", "yes"};
+    size_t start = strspn(line, " \t");
+    size_t len = strcspn(line + start, " \t\r\n");
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        if (strlen(words[i]) == len && strncasecmp(line + start, words[i], len) == 0)
+            return true;
+    return false;
+}

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* deletes: lists the newest deletes, or shows the state of one delete on each replica. The server lists the log
+ * slot by slot. So all of it is read, and the newest records are kept and sorted. As ndjson or csv, the server's
+ * own list is written. */
+#include "base/alloc.h"
+#include "client/url.h"
+#include "ctl/common/show.h"
+#include "sys/clock.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SHOWN_DEFAULT = 100, SHOWN_MAX = 1000000, WAIT_STEP_MS = 9000 };
+
+/* ---- the list ----------------------------------------------------------------------------------- */
+
+struct record {
+    uint64_t at_ms;
+    char *json; /* owned; text takes much less memory than a tree */
+};
+
+/* The newest records so far. */
+struct newest {
+    struct record *records; /* owned; has space for 2 * kept */
+    size_t count, kept;
+    bool is_cut;
+};
+
+static int compare_records(const void *a, const void *b)
+{
+    const struct record *one = a, *two = b;
+    return one->at_ms < two->at_ms ? 1 : one->at_ms > two->at_ms ? -1 : strcmp(one->json, two->json);
+}
+
+static void drop_old(struct newest *newest)
+{
+    qsort(newest->records, newest->count, sizeof(*newest->records), compare_records);
+    while (newest->count > newest->kept) {
+        free(newest->records[--newest->count].json);
+        newest->is_cut = true;
+    }
+}
+
+static int add_record(const json_t *record, void *arg)
+{
+    struct newest *newest = arg;
+    struct buf json = BUF_INIT;
+    jtree_append(&json, record);
+    newest->records[newest->count++] =
+        (struct record){jtree_get_u64(record, "deleted_at", 0), alloc_string(buf_string(&json))};
+    buf_done(&json);
+    if (newest->count == 2 * newest->kept)
+        drop_old(newest);
+    return CTL_OK;
+}
+
+static void add_row(struct client_table *table, const json_t *record)
+{
+    struct buf time = BUF_INIT, ranges = BUF_INIT;
+    ctl_print_time(jtree_get_u64(record, "deleted_at", 0), &time);
+    JTREE_EACH (range, json_object_get(record, "ranges")) {
+        buf_append_string(&ranges, ranges.len > 0 ? " " : "");
+        ctl_print_range((uint64_t)json_integer_value(json_array_get(range, 0)),
+                        (uint64_t)json_integer_value(json_array_get(range, 1)), &ranges);
+    }
+    client_table_add(table, buf_bytes(&time));
+    ctl_add_text(table, record, "operator");
+    client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(record, "channel_type", 0),
+                      jtree_get_text(record, "channel_id", "?"));
+    client_table_add(table, buf_bytes(&ranges));
+    ctl_add_u64(table, record, "deleted_count");
+    ctl_add_text(table, record, "reason");
+    ctl_add_text(table, record, "delete_id");
+    ctl_add_text(table, record, "request_id");
+    buf_done(&time);
+    buf_done(&ranges);
+}
+
+static int show_newest(struct ctl *ctl, const struct newest *newest)
+{
+    static const char *const heads[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
+                                        ">DELETED", "REASON",   "DELETE",  "REQUEST"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct buf json = BUF_INIT, out = BUF_INIT;
+    buf_append_string(&json, "{\"deletes\":[");
+    for (size_t i = newest->count; i-- > 0;) {
+        json_t *record = NULL;
+        enum err err = jtree_parse(bytes_of_string(newest->records[i].json), &record, NULL);
+        if (err == OK) /* otherwise it is no object, and has nothing for the table */
+            add_row(table, record);
+        json_decref(record);
+        buf_printf(&json, "%s%s", newest->records[i].json, i > 0 ? "," : "");
+    }
+    buf_printf(&json, "],\"more\":%s}", newest->is_cut ? "true" : "false");
+    if (ctl->is_json)
+        ctl_append_json(ctl, buf_bytes(&json), NULL, &out);
+    else
+        client_table_print(table, &out);
+    int code = ctl_write(buf_bytes(&out));
+    if (newest->is_cut)
+        ctl_fail(CTL_OK, "older deletes are not shown: raise --limit (%zu), or use -o ndjson", newest->kept);
+    client_table_free(table);
+    buf_done(&json);
+    buf_done(&out);
+    return code;
+}
+
+static int list_newest(struct ctl *ctl, const char *path)
+{
+    uint64_t kept = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT;
+    if (kept > SHOWN_MAX)
+        return ctl_fail(CTL_USAGE, "--limit is at most %d; use -o ndjson for more", SHOWN_MAX);
+    struct newest newest = {.kept = (size_t)kept, .records = alloc_zero(2 * (size_t)kept * sizeof(struct record))};
+    int code = ctl_each(ctl, path, "deletes", UINT64_MAX, add_record, &newest, NULL);
+    drop_old(&newest);
+    if (code == CTL_OK)
+        code = show_newest(ctl, &newest);
+    for (size_t i = 0; i < newest.count; i++)
+        free(newest.records[i].json);
+    free(newest.records);
+    return code;
+}
+
+/* ---- one delete --------------------------------------------------------------------------------- */
+
+/* How many replicas have applied the delete, or with --purged, purged its messages from their files. */
+static size_t count_done(const struct ctl *ctl, const json_t *replicas)
+{
+    size_t count = 0;
+    JTREE_EACH (replica, replicas) {
+        const char *state = jtree_get_text(replica, "state", "");
+        bool is_purged = strcmp(state, "purged") == 0;
+        count += is_purged || (!ctl->flags.is_purged && strcmp(state, "applied") == 0);
+    }
+    return count;
+}
+
+static const char *awaited(const struct ctl *ctl)
+{
+    return ctl->flags.is_confirmed ? "confirmed" : ctl->flags.is_purged ? "purged" : "applied";
+}
+
+static bool is_done(const struct ctl *ctl, const json_t *root)
+{
+    char key[32];
+    snprintf(key, sizeof(key), "%s_everywhere", awaited(ctl));
+    return jtree_get_bool(root, key, false);
+}
+
+/* "applied on 2 of 3 replicas" */
+static const char *describe(const struct ctl *ctl, const json_t *root, char *text, size_t size)
+{
+    const json_t *replicas = json_object_get(root, "replicas");
+    size_t done = count_done(ctl, replicas), count = json_array_size(replicas);
+    const char *verb = awaited(ctl);
+    if (ctl->flags.is_confirmed)
+        snprintf(text, size, "%sconfirmed by all consumers", is_done(ctl, root) ? "" : "not yet ");
+    else if (done == count)
+        snprintf(text, size, "%s on all replicas", verb);
+    else
+        snprintf(text, size, "%s on %zu of %zu replicas", verb, done, count);
+    return text;
+}
+
+static int show_one_delete(const struct ctl *ctl, const json_t *root)
+{
+    static const char *const heads[] = {">NODE", "STATE", "REASON"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    JTREE_EACH (replica, json_object_get(root, "replicas")) {
+        ctl_add_u64(table, replica, "node");
+        ctl_add_text(table, replica, "state");
+        ctl_add_value(table, json_object_get(replica, "blocked_by"));
+    }
+    struct buf out = BUF_INIT;
+    char text[80];
+    buf_printf(&out, "delete %s: %s\n", jtree_get_text(root, "delete_id", "?"),
+               describe(ctl, root, text, sizeof(text)));
+    client_table_print(table, &out);
+    ctl_print_consumers(root, &out);
+    int code = ctl_write(buf_bytes(&out));
+    client_table_free(table);
+    buf_done(&out);
+    return code;
+}
+
+/* Gets the state of the delete; with --wait, until all replicas have applied or purged it. */
+static int get_delete(struct ctl *ctl, json_t **ret_root)
+{
+    struct client_line line;
+    uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
+    int code = CTL_OK;
+    client_line_start(&line, ctl->flags.is_quiet || !ctl->flags.has_wait);
+    for (bool is_last = !ctl->flags.has_wait;; is_last = clock_mono_ms() >= until_ms) {
+        struct buf path = BUF_INIT;
+        uint64_t now_ms = clock_mono_ms(), left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
+        bool is_waiting = ctl->flags.has_wait && !is_last && line.is_drawn;
+        buf_append_string(&path, "/v1/deletes/");
+        client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
+        if (is_waiting)
+            buf_printf(&path, "?wait=%s&timeout=%llums", awaited(ctl),
+                       (unsigned long long)(left_ms < WAIT_STEP_MS ? left_ms + 1 : WAIT_STEP_MS));
+        json_decref(*ret_root);
+        *ret_root = NULL;
+        code = ctl_get(ctl, buf_string(&path), ret_root);
+        buf_done(&path);
+        if (code != CTL_OK || is_last || is_done(ctl, *ret_root))
+            break;
+        char text[160], state[80];
+        (void)describe(ctl, *ret_root, state, sizeof(state));
+        snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
+        client_line_set(&line, state, text);
+        line.is_drawn = true; /* also with --quiet: makes the next request wait */
+    }
+    if (!line.is_quiet)
+        client_line_end(&line);
+    return code;
+}
+
+static int run_one(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    int code = get_delete(ctl, &root);
+    if (code == CTL_OK)
+        code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : show_one_delete(ctl, root);
+    bool is_reached = is_done(ctl, root);
+    json_decref(root);
+    return code == CTL_OK && ctl->flags.has_wait && !is_reached ? CTL_NOT_YET : code;
+}
+
+static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    const char *const filters[][2] = {{"operator", flags->operator_name},
+                                      {"reason", flags->reason},
+                                      {"channel_prefix", flags->channel_prefix},
+                                      {"since", flags->since},
+                                      {"until", flags->until}};
+    struct buf path = BUF_INIT;
+    if (channel != NULL)
+        ctl_channel_path(channel, "/deletes", &path);
+    else
+        buf_append_string(&path, "/v1/deletes");
+    if (flags->has_channel_type)
+        client_url_append_query_u64(&path, "channel_type", flags->channel_type);
+    if (flags->has_slot)
+        client_url_append_query_u64(&path, "slot", flags->slot);
+    for (size_t i = 0; i < ARRAY_LEN(filters); i++)
+        if (filters[i][1] != NULL)
+            client_url_append_query(&path, filters[i][0], filters[i][1]);
+    int code =
+        ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path)) : list_newest(ctl, buf_string(&path));
+    buf_done(&path);
+    return code;
+}
+
+int ctl_run_deletes(struct ctl *ctl)
+{
+    struct ctl_channel channel;
+    struct why why = {0};
+    bool has_word = ctl->words_count == 1;
+    bool is_one = has_word && strchr(ctl->words[0], '/') == NULL;
+    if (is_one && ctl->is_csv)
+        return ctl_fail(CTL_USAGE, "-o csv works only for lists");
+    if (!is_one && (ctl->flags.has_wait || ctl->flags.is_purged || ctl->flags.is_confirmed))
+        return ctl_fail(CTL_USAGE, "--%s needs a DELETE_ID", ctl->flags.has_wait ? "wait" : awaited(ctl));
+    if (ctl->flags.is_purged && ctl->flags.is_confirmed)
+        return ctl_fail(CTL_USAGE, "give --purged or --confirmed, not both");
+    if (is_one)
+        return run_one(ctl);
+    if (has_word && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (has_word && ctl->flags.has_slot)
+        return ctl_fail(CTL_USAGE, "--slot cannot be combined with a channel");
+    return list_deletes(ctl, has_word ? &channel : NULL);
+}

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* delete. A dry run first turns the selection into ranges, which the command shows and, unless --yes was given,
+ * asks to confirm. It then deletes exactly these ranges. So messages that arrive meanwhile are never deleted, and
+ * the request can be repeated when its outcome is unknown. */
+#include "client/json.h"
+#include "client/url.h"
+#include "ctl/common/show.h"
+#include "sys/clock.h"
+#include "text/jwrite.h"
+#include "text/number.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { TRIES_MAX = 3, RETRY_MS = 500 };
+
+/* Counts the ways in which the command line selects messages. */
+static unsigned forms_used(const struct ctl *ctl)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    return (unsigned)(ctl->words_count > 1) + flags->has_through_seq + flags->has_keep + (flags->before != NULL) +
+           (flags->seqs != NULL) + flags->is_all;
+}
+
+static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why)
+{
+    uint64_t start = 0, end = 0;
+    enum err err = OK;
+    jwrite_key(body, "ranges");
+    buf_append_string(body, "[");
+    for (size_t i = 1; i < ctl->words_count && err == OK; i++) {
+        err = ctl_parse_range(ctl->words[i], &start, &end, why);
+        jwrite_comma(body);
+        buf_printf(body, "[%llu,%llu]", (unsigned long long)start, (unsigned long long)end);
+    }
+    buf_append_string(body, "]");
+    return err;
+}
+
+static enum err append_seqs(const char *text, struct buf *body, struct why *why)
+{
+    jwrite_key(body, "seqs");
+    buf_append_string(body, "[");
+    while (*text != '\0') {
+        size_t len = strcspn(text, ",");
+        uint64_t seq = 0;
+        if (!number_parse(bytes_of(text, len), INT64_MAX, &seq) || seq == 0)
+            return why_set(why, ERR_BAD_RANGE, "'%.40s' in --seqs is not a seq", text);
+        jwrite_comma(body);
+        jwrite_u64(body, seq);
+        text += len + (text[len] == ',');
+    }
+    buf_append_string(body, "]");
+    return OK;
+}
+
+static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    if (ctl->words_count > 1)
+        return append_ranges(ctl, body, why);
+    if (flags->seqs != NULL)
+        return append_seqs(flags->seqs, body, why);
+    if (flags->has_keep || flags->is_all)
+        jwrite_member_u64(body, "keep", flags->is_all ? 0 : flags->keep);
+    else if (flags->before != NULL)
+        jwrite_member_text(body, "before", flags->before);
+    else
+        jwrite_member_u64(body, "through_seq", flags->through_seq);
+    return OK;
+}
+
+/* The caller frees *ret_node, the JSON of the reply. */
+static int post(struct ctl *ctl, const struct ctl_channel *channel, const struct buf *body, struct jvalue **ret_node)
+{
+    struct buf path = BUF_INIT;
+    struct client_reply reply;
+    struct why why = {0};
+    client_reply_init(&reply);
+    ctl_channel_path(channel, "/deletes", &path);
+    const struct client_request request = {.method = CLIENT_POST,
+                                           .path = buf_string(&path),
+                                           .content_type = "application/json",
+                                           .body = buf_bytes(body),
+                                           .may_repeat = true};
+    int code = ctl_call(ctl, &request, &reply);
+    if (code == CTL_OK && client_json_read(buf_bytes(&reply.body), ret_node, &why) != OK)
+        code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
+    client_reply_done(&reply);
+    buf_done(&path);
+    return code;
+}
+
+static int preview(struct ctl *ctl, const struct ctl_channel *channel, struct jvalue **ret_node)
+{
+    struct buf body = BUF_INIT;
+    struct why why = {0};
+    buf_append_string(&body, "{");
+    enum err err = append_form(ctl, &body, &why);
+    if (ctl->flags.is_clamped)
+        jwrite_member_bool(&body, "clamp", true);
+    if (ctl->flags.is_erasing)
+        jwrite_member_bool(&body, "erase", true);
+    buf_append_string(&body, ",\"dry_run\":true}");
+    int code = err != OK ? ctl_fail(CTL_USAGE, "%s", why.text) : post(ctl, channel, &body, ret_node);
+    buf_done(&body);
+    return code;
+}
+
+static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, struct bytes ranges,
+                         struct jvalue **ret_node)
+{
+    struct buf body = BUF_INIT;
+    buf_append_string(&body, "{\"ranges\":");
+    buf_append_bytes(&body, ranges);
+    if (ctl->flags.reason != NULL)
+        jwrite_member_text(&body, "reason", ctl->flags.reason);
+    if (ctl->flags.operator_name != NULL)
+        jwrite_member_text(&body, "operator", ctl->flags.operator_name);
+    if (ctl->flags.is_erasing)
+        jwrite_member_bool(&body, "erase", true);
+    buf_append_string(&body, "}");
+    int code = post(ctl, channel, &body, ret_node);
+    for (int tries = 1; code == CTL_UNKNOWN && tries < TRIES_MAX; tries++) {
+        usleep(RETRY_MS * 1000);
+        code = post(ctl, channel, &body, ret_node);
+    }
+    buf_done(&body);
+    return code;
+}
+
+static void print_delete(const char *verb, const char *channel, const struct jvalue *node, struct buf *out)
+{
+    char count[CLIENT_COUNT_SIZE];
+    buf_printf(out, "%s %s messages of %s", verb, client_count_text(client_json_u64(node, "deleted_count", 0), count),
+               channel);
+    if (client_json_u64(node, "end_seq", 0) != 0)
+        buf_printf(out, ", seq %llu to %llu", (unsigned long long)client_json_u64(node, "start_seq", 0),
+                   (unsigned long long)client_json_u64(node, "end_seq", 0));
+    uint64_t already = client_json_u64(node, "already_deleted", 0);
+    if (already != 0)
+        buf_printf(out, " (%s of them were already deleted)", client_count_text(already, count));
+    const struct jvalue *ids = client_json_find(node, "delete_ids");
+    if (client_json_count(ids) > 1)
+        buf_printf(out, ", %zu deletes from %.*s", client_json_count(ids), (int)ids->first->string.len,
+                   (const char *)ids->first->string.data);
+    const char *id = client_json_text(node, "delete_id", NULL);
+    if (id != NULL)
+        buf_printf(out, client_json_count(ids) > 1 ? " to %s" : ", delete %s", id);
+    buf_append_string(out, "\n");
+}
+
+static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *node)
+{
+    if (ctl->is_json)
+        return ctl_write_json(ctl, node->raw, NULL);
+    struct buf out = BUF_INIT;
+    print_delete(verb, ctl->words[0], node, &out);
+    int code = ctl_write(buf_bytes(&out));
+    buf_done(&out);
+    return code;
+}
+
+static int confirm(struct ctl *ctl, const struct jvalue *planned)
+{
+    struct buf text = BUF_INIT;
+    print_delete("would delete", ctl->words[0], planned, &text);
+    text.len--; /* the end of the line */
+    int code = ctl_confirm(ctl, buf_string(&text), "Delete them permanently?");
+    buf_done(&text);
+    return code;
+}
+
+int ctl_run_delete(struct ctl *ctl)
+{
+    struct ctl_channel channel;
+    struct why why = {0};
+    struct jvalue *planned = NULL, *done = NULL;
+    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (forms_used(ctl) != 1)
+        return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --seqs, "
+                                   "--through, --keep, --before or --all");
+    int code = preview(ctl, &channel, &planned);
+    const struct jvalue *ranges = client_json_find(planned, "ranges");
+    if (code == CTL_OK && (ctl->flags.is_dry_run || client_json_count(ranges) == 0)) {
+        code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
+    } else if (code == CTL_OK) {
+        code = confirm(ctl, planned);
+        if (code == CTL_OK)
+            code = delete_ranges(ctl, &channel, ranges->raw, &done);
+        if (code == CTL_OK)
+            code = show_delete(ctl, "deleted", done);
+    }
+    client_json_free(planned);
+    client_json_free(done);
+    return code;
+}

@@ -1,0 +1,380 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* erase-drill: plants random values, erases them, and searches the data directories for their bytes. It first shows that
+ * the search finds them. The values are payloads that are deleted in every way, a payload that is refused, one of a
+ * blocked user, the names of a user and a channel, and a client_msg_no. After the erasure, the first message and that of
+ * the blocked user are sent once more. The last search also looks for hashes of the payloads. */
+#include "base/alloc.h"
+#include "base/hash.h"
+#include "client/url.h"
+#include "ctl/deletes/search.h"
+#include "ctl/common/show.h"
+#include "sys/clock.h"
+#include "sys/random.h"
+#include "text/base64.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    PER_FORM = 10, /* messages that each form of a delete removes */
+    FORMS = 8,
+    MESSAGES = FORMS * PER_FORM,
+    OLD_MESSAGES = 60,  /* sent before the others: those that `before` and the forms before it delete */
+    REFUSED = MESSAGES, /* the values after the payloads of the messages */
+    BLOCKED,
+    PAYLOADS,
+    USER = PAYLOADS,
+    CHANNEL,
+    CLIENT_MSG_NO,
+    VALUES,
+    PAYLOAD_BYTES = 256, /* of each value; a name is repeated to fill them */
+    NAME_BYTES = 32,
+    HASHES_BYTES = 96, /* of each payload */
+    FIND_MS = 10000,
+    RETRY_MS = 100,
+    WAIT_STEP_MS = 9000
+};
+
+struct drill {
+    struct ctl *ctl;
+    char id[64], blocked_user[64];
+    uint8_t (*values)[PAYLOAD_BYTES]; /* owned; VALUES of them */
+    struct ctl_channel channel;
+    uint64_t newer_ms;    /* time of the first message after the old ones */
+    struct buf delete_id; /* of the last delete */
+    json_t *json;         /* what was found, with -o json */
+    struct ctl_search *search, *hashes;
+};
+
+/* Sends a write to a path of the channel. The caller frees *ret_node. */
+static int send_to(const struct drill *drill, enum client_method method, const char *suffix, const char *body,
+                   json_t **ret_node)
+{
+    struct buf path = BUF_INIT;
+    ctl_channel_path(&drill->channel, suffix, &path);
+    json_t *tree = body == NULL ? NULL : json_loads(body, 0, NULL);
+    assert(body == NULL || tree != NULL);
+    int code = ctl_send(drill->ctl, method, buf_string(&path), tree, NULL, ret_node);
+    buf_done(&path);
+    return code;
+}
+
+static void make_name(uint8_t value[PAYLOAD_BYTES])
+{
+    struct buf name = BUF_INIT;
+    base64url_append(&name, bytes_of(value, NAME_BYTES));
+    for (size_t i = 0; i < PAYLOAD_BYTES; i++)
+        value[i] = name.data[i % NAME_BYTES];
+    buf_done(&name);
+}
+
+/* Appends 8 bytes of each form in which a node stores numbers: little-endian, big-endian, and LEB128. */
+static void append_forms(struct buf *out, uint64_t number)
+{
+    buf_put_le64(out, number);
+    buf_put_le64(out, __builtin_bswap64(number));
+    for (int i = 0; i < 8; i++)
+        buf_put_u8(out, (uint8_t)(number >> 7 * i | 0x80));
+}
+
+/* The hashes that a node computes of a payload alone, to compare retries and rows. A stored one would confirm a guess. */
+static struct ctl_search *search_for_hashes(const struct drill *drill)
+{
+    static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull}; /* constants of the format */
+    struct buf all = BUF_INIT;
+    for (size_t i = 0; i < PAYLOADS * ARRAY_LEN(keys); i++) {
+        struct bytes payload = bytes_of(drill->values[i / ARRAY_LEN(keys)], PAYLOAD_BYTES);
+        struct hash128 hash = hash128_of(payload, keys[i % ARRAY_LEN(keys)]);
+        append_forms(&all, hash.low);
+        append_forms(&all, hash.high);
+    }
+    assert(all.len == PAYLOADS * HASHES_BYTES);
+    struct ctl_search *search = ctl_search_new(all.data, PAYLOADS, HASHES_BYTES);
+    buf_done(&all);
+    return search;
+}
+
+/* REFUSED has the client_msg_no of the first message, so it is logged and not stored. */
+static void append_message(const struct drill *drill, size_t value, struct buf *body)
+{
+    const char *user = value == BLOCKED ? drill->blocked_user : (const char *)drill->values[USER];
+    buf_printf(body, "{\"from_uid\":\"%.*s\",", NAME_BYTES, user);
+    if (value == 0 || value == REFUSED)
+        buf_printf(body, "\"client_msg_no\":\"%.*s\",", NAME_BYTES, (const char *)drill->values[CLIENT_MSG_NO]);
+    buf_append_string(body, "\"payload\":\"");
+    base64_append(body, bytes_of(drill->values[value], PAYLOAD_BYTES));
+    buf_append_string(body, "\",\"payload_encoding\":\"base64\"}");
+}
+
+/* Sends the values [first, first + count) in one request, of which `stored` must succeed. *ret_ms: the time of the first
+ * one. The request ends with BLOCKED: among other messages, it is logged. */
+static int send_values(const struct drill *drill, size_t first, size_t count, size_t stored, uint64_t *ret_ms)
+{
+    struct buf body = BUF_INIT;
+    json_t *reply = NULL;
+    buf_append_string(&body, "{\"messages\":[");
+    for (size_t i = first; i < first + count; i++) {
+        append_message(drill, i, &body);
+        buf_put_u8(&body, ',');
+    }
+    append_message(drill, BLOCKED, &body);
+    buf_append_string(&body, "]}");
+    int code = send_to(drill, CLIENT_POST, "/messages:batch", buf_string(&body), &reply);
+    uint64_t ok = jtree_get_u64(reply, "ok", 0);
+    *ret_ms = jtree_get_u64(json_array_get(json_object_get(reply, "results"), 0), "timestamp", 0);
+    if (code == CTL_OK && ok != stored)
+        code = ctl_fail(CTL_REFUSED, "%llu messages were accepted instead of %zu", (unsigned long long)ok, stored);
+    json_decref(reply);
+    buf_done(&body);
+    return code;
+}
+
+/* ---- searching ---------------------------------------------------------------------------------- */
+
+static int search_dir(struct ctl_search *search, const char *dir, struct ctl_found *ret)
+{
+    struct why why = {.text = ""};
+    return ctl_search_run(search, dir, ret, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+}
+
+static json_t *found_json(const char *dir, const struct ctl_found *found)
+{
+    return JTREE_OBJECT({"data_dir", jtree_text(dir)}, {"values", jtree_u64(found->payloads)},
+                        {"files", jtree_u64(found->files)}, {"bytes", jtree_u64(found->bytes)},
+                        {"first_in", found->payloads > 0 ? jtree_bytes(buf_bytes(&found->place)) : NULL});
+}
+
+static void print_found(const char *dir, const struct ctl_found *found, struct buf *out)
+{
+    char size[CLIENT_COUNT_SIZE];
+    buf_printf(out, "%s: %zu of %d values found in %llu files (%s)", dir, found->payloads, VALUES,
+               (unsigned long long)found->files, client_size_text(found->bytes, size));
+    if (found->payloads > 0)
+        buf_printf(out, ", the first in %s", buf_string((struct buf *)&found->place));
+    buf_append_string(out, "\n");
+}
+
+/* Adds the result to out and to json. *ret_result becomes CTL_REFUSED if a hash is found. */
+static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *ret_result)
+{
+    struct ctl_found found = {.place = BUF_INIT};
+    int code = search_dir(drill->hashes, dir, &found);
+    if (code == CTL_OK) {
+        buf_printf(out, "%s: hashes of %zu of %d payloads found%s%s\n", dir, found.payloads, PAYLOADS,
+                   found.payloads > 0 ? ", the first in " : "", buf_string(&found.place));
+        json_object_set_new(json, "hashes", jtree_u64(found.payloads));
+    }
+    if (found.payloads > 0)
+        *ret_result = CTL_REFUSED;
+    buf_done(&found.place);
+    return code;
+}
+
+/* Searches all directories. Before the delete, waits until each one has all values. */
+static int search_all(struct drill *drill, bool is_deleted)
+{
+    const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
+    size_t wanted = is_deleted ? 0 : VALUES;
+    uint64_t until_ms = clock_mono_ms() + (is_deleted ? 0 : FIND_MS);
+    struct buf out = BUF_INIT;
+    int code = CTL_OK, result = CTL_OK;
+    json_t *list = json_array();
+    json_object_set_new(drill->json, is_deleted ? "after" : "before", list);
+    for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
+        struct ctl_found found = {.place = BUF_INIT};
+        while ((code = search_dir(drill->search, dirs->items[i], &found)) == CTL_OK && found.payloads != wanted &&
+               clock_mono_ms() < until_ms) {
+            buf_done(&found.place);
+            ctl_sleep_ms(RETRY_MS);
+        }
+        if (code == CTL_OK) {
+            print_found(dirs->items[i], &found, &out);
+            json_array_append_new(list, found_json(dirs->items[i], &found));
+        }
+        if (code == CTL_OK && is_deleted)
+            code = search_hashes(drill, dirs->items[i], &out, json_array_get(list, i), &result);
+        if (found.payloads != wanted)
+            result = CTL_REFUSED;
+        buf_done(&found.place);
+    }
+    int written = drill->ctl->is_json ? CTL_OK : ctl_write(buf_bytes(&out));
+    buf_done(&out);
+    return code != CTL_OK ? code : written != CTL_OK ? written : result;
+}
+
+/* ---- deleting ----------------------------------------------------------------------------------- */
+
+/* Deletes the next messages, with `erase`. */
+static int delete_with(struct drill *drill, unsigned form)
+{
+    static const struct {
+        enum client_method method;
+        const char *suffix, *body;
+    } forms[FORMS] = {{CLIENT_POST, "/deletes", "{\"erase\":true,\"through_seq\":10}"},
+                      {CLIENT_DELETE, "/messages?erase=true&start_seq=11&end_seq=20", NULL},
+                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"start_seq\":21,\"end_seq\":30}"},
+                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[[31,35],[36,40]]}"},
+                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"seqs\":[41,42,43,44,45,46,47,48,49,50]}"},
+                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%llu}"},
+                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":10}"},
+                      {CLIENT_DELETE, "?erase=true", NULL}};
+    char body[128] = "";
+    json_t *reply = NULL;
+    bool has_body = forms[form].body != NULL;
+    if (has_body)
+        snprintf(body, sizeof(body), forms[form].body, (unsigned long long)drill->newer_ms);
+    int code = send_to(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
+    uint64_t count = jtree_get_u64(reply, "deleted_count", 0);
+    if (code == CTL_OK && count != PER_FORM)
+        code = ctl_fail(CTL_REFUSED, "%s %s %s deleted %llu messages instead of %d", has_body ? "POST" : "DELETE",
+                        forms[form].suffix, body, (unsigned long long)count, PER_FORM);
+    buf_clear(&drill->delete_id);
+    buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
+    json_decref(reply);
+    return code;
+}
+
+/* Waits until all replicas have purged the last delete, and so also those before it. */
+static int wait_until_purged(struct drill *drill)
+{
+    uint64_t began_ms = clock_mono_ms(), until_ms = began_ms + drill->ctl->flags.wait_ms;
+    struct buf path = BUF_INIT, text = BUF_INIT;
+    bool is_purged = false;
+    int code = CTL_OK;
+    buf_printf(&path, "/v1/deletes/%s?wait=purged&timeout=%dms", buf_string(&drill->delete_id), WAIT_STEP_MS);
+    while (code == CTL_OK && !is_purged && clock_mono_ms() < until_ms) {
+        json_t *state = NULL;
+        code = ctl_get(drill->ctl, buf_string(&path), &state);
+        is_purged = jtree_get_bool(state, "purged_everywhere", false);
+        const json_t *replicas = json_object_get(state, "replicas");
+        buf_clear(&text);
+        if (replicas != NULL)
+            jtree_append(&text, replicas);
+        json_decref(state);
+    }
+    if (code == CTL_OK && !is_purged)
+        code =
+            ctl_fail(CTL_NOT_YET, "delete %s is not purged yet: %s", buf_string(&drill->delete_id), buf_string(&text));
+    uint64_t took_ms = clock_mono_ms() - began_ms;
+    buf_clear(&text);
+    buf_append_string(&text, "deleted in 8 ways, and purged on all replicas after ");
+    ctl_print_duration(took_ms, &text);
+    buf_append_string(&text, "\n");
+    if (code == CTL_OK)
+        json_object_set_new(drill->json, "purged_after_ms", jtree_u64(took_ms));
+    if (code == CTL_OK && !drill->ctl->is_json)
+        code = ctl_write(buf_bytes(&text));
+    buf_done(&path);
+    buf_done(&text);
+    return code;
+}
+
+/* ---- the user ------------------------------------------------------------------------------------ */
+
+static int wait_for_certificate(const struct drill *drill, const char *job)
+{
+    uint64_t until_ms = clock_mono_ms() + drill->ctl->flags.wait_ms;
+    struct buf path = BUF_INIT;
+    json_t *certificate = NULL;
+    buf_printf(&path, "/v1/jobs/%s/certificate", job);
+    while (ctl_ask(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
+        ctl_sleep_ms(RETRY_MS);
+    int code =
+        certificate != NULL
+            ? CTL_OK
+            : ctl_fail(CTL_NOT_YET, "job %s has no certificate yet: 'lethectl certificate get %s' says why", job, job);
+    json_decref(certificate);
+    buf_done(&path);
+    return code;
+}
+
+/* The name of this user is not searched for: it remains while the user is blocked. */
+static int set_block(const struct drill *drill, bool blocks)
+{
+    struct buf path = BUF_INIT;
+    json_t *reply = NULL;
+    buf_printf(&path, "/v1/users/%s/%s", drill->blocked_user, blocks ? "messages?block=true" : "block");
+    int code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &reply);
+    json_decref(reply);
+    buf_done(&path);
+    return code;
+}
+
+/* The retry puts a payload and the names into the Raft logs again, so the second certificate needs another purge. */
+static int erase_user(const struct drill *drill)
+{
+    json_t *reply = NULL;
+    uint64_t sent_ms;
+    json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER], NAME_BYTES))},
+                                {"forget_channels", json_true()}, {"erase", json_true()});
+    int code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
+    const char *job = jtree_get_text(reply, "id", "");
+    if (code == CTL_OK)
+        code = wait_for_certificate(drill, job);
+    if (code == CTL_OK)
+        code = send_values(drill, 0, 1, 1, &sent_ms);
+    if (code == CTL_OK)
+        code = wait_for_certificate(drill, job);
+    if (code == CTL_OK && !drill->ctl->is_json)
+        code = ctl_write(
+            bytes_of_string("erased the sender and the channel, repeated a message, and got a certificate\n"));
+    json_decref(reply);
+    return code;
+}
+
+static int run(struct drill *drill)
+{
+    enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
+    uint64_t older_ms = 0;
+    int code = send_values(drill, 0, OLD_MESSAGES, OLD_MESSAGES, &older_ms);
+    ctl_sleep_ms(RETRY_MS); /* the others must have a later time */
+    if (code == CTL_OK)
+        code = send_values(drill, OLD_MESSAGES, NEW_MESSAGES + 1, NEW_MESSAGES, &drill->newer_ms);
+    if (code != CTL_OK)
+        return code;
+    if (search_all(drill, false) != CTL_OK)
+        return ctl_fail(CTL_UNPROVEN,
+                        "the messages were not found before the delete: name data "
+                        "directories of nodes with channel %d/%s",
+                        drill->channel.type, drill->id);
+    for (unsigned form = 0; form < FORMS && code == CTL_OK; form++)
+        code = delete_with(drill, form);
+    if (code == CTL_OK)
+        code = wait_until_purged(drill);
+    if (code == CTL_OK)
+        code = erase_user(drill);
+    return code == CTL_OK ? search_all(drill, true) : code;
+}
+
+int ctl_run_erase_drill(struct ctl *ctl)
+{
+    if (ctl->flags.data_dirs.count == 0)
+        return ctl_fail(CTL_USAGE, "name the data directory of a node: --data-dir");
+    struct drill drill = {.ctl = ctl, .delete_id = BUF_INIT, .json = json_object()};
+    drill.values = alloc(VALUES * PAYLOAD_BYTES);
+    random_fill(drill.values, VALUES * PAYLOAD_BYTES);
+    make_name(drill.values[USER]);
+    make_name(drill.values[CLIENT_MSG_NO]);
+    make_name(drill.values[CHANNEL]);
+    snprintf(drill.id, sizeof(drill.id), "erase-drill-%.*s", NAME_BYTES, (const char *)drill.values[CHANNEL]);
+    drill.channel = (struct ctl_channel){.type = 1, .id = drill.id};
+    drill.search = ctl_search_new((const uint8_t *)drill.values, VALUES, PAYLOAD_BYTES);
+    drill.hashes = search_for_hashes(&drill);
+    uint64_t number;
+    random_fill(&number, sizeof(number));
+    snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016llx", (unsigned long long)number);
+    int code = set_block(&drill, true);
+    if (code == CTL_OK) {
+        code = run(&drill);
+        int ended = set_block(&drill, false);
+        code = code == CTL_OK ? ended : code;
+    }
+    int written = ctl->is_json ? ctl_write_tree(ctl, drill.json, NULL) : CTL_OK;
+    code = code == CTL_OK ? written : code;
+    ctl_search_free(drill.search);
+    ctl_search_free(drill.hashes);
+    buf_done(&drill.delete_id);
+    json_decref(drill.json);
+    free(drill.values);
+    return code;
+}

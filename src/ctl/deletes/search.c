@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Payloads are cut into pieces of 8 bytes, which are looked for at every position of every file. So a payload is also
+ * found if a file has only a part of it. By chance, random pieces occur once in 2^64 positions. */
+#include "ctl/deletes/search.h"
+
+#include "base/alloc.h"
+#include "sys/file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <fts.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { PIECE_BYTES = 8, PART_BYTES = 1 << 20, FILTER_BITS = 20 };
+
+struct piece {
+    uint64_t bytes;
+    size_t payload;
+};
+
+struct ctl_search {
+    struct piece *pieces; /* owned; ascending by bytes */
+    size_t count, payloads;
+    uint8_t *filter; /* owned; a bit for each hash of a piece */
+    bool *is_found;  /* owned; by payload */
+    uint8_t *part;   /* owned; what was read */
+};
+
+static uint64_t load(const uint8_t *at)
+{
+    uint64_t bytes;
+    memcpy(&bytes, at, PIECE_BYTES);
+    return bytes;
+}
+
+static uint32_t hash(uint64_t bytes)
+{
+    return (uint32_t)(bytes * 0x9e3779b97f4a7c15ull >> (64 - FILTER_BITS));
+}
+
+static int compare_pieces(const void *a, const void *b)
+{
+    const struct piece *one = a, *two = b;
+    return one->bytes < two->bytes ? -1 : one->bytes > two->bytes;
+}
+
+struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t len)
+{
+    assert(len % PIECE_BYTES == 0);
+    struct ctl_search *search = alloc_zero(sizeof(*search));
+    search->payloads = count;
+    search->count = count * len / PIECE_BYTES;
+    search->pieces = alloc_array(search->count, sizeof(*search->pieces));
+    search->filter = alloc_zero((1 << FILTER_BITS) / 8);
+    search->is_found = alloc_array(count, sizeof(*search->is_found));
+    search->part = alloc(PART_BYTES);
+    for (size_t i = 0; i < search->count; i++) {
+        uint64_t bytes = load(payloads + i * PIECE_BYTES);
+        search->pieces[i] = (struct piece){bytes, i * PIECE_BYTES / len};
+        search->filter[hash(bytes) / 8] |= (uint8_t)(1 << hash(bytes) % 8);
+    }
+    qsort(search->pieces, search->count, sizeof(*search->pieces), compare_pieces);
+    return search;
+}
+
+void ctl_search_free(struct ctl_search *search)
+{
+    free(search->pieces);
+    free(search->filter);
+    free(search->is_found);
+    free(search->part);
+    free(search);
+}
+
+static void look(struct ctl_search *search, const char *path, uint64_t offset, size_t len, struct ctl_found *ret)
+{
+    for (size_t i = 0; i + PIECE_BYTES <= len; i++) {
+        struct piece wanted = {.bytes = load(search->part + i)};
+        uint32_t bit = hash(wanted.bytes);
+        if ((search->filter[bit / 8] >> bit % 8 & 1) == 0)
+            continue;
+        const struct piece *piece =
+            bsearch(&wanted, search->pieces, search->count, sizeof(*search->pieces), compare_pieces);
+        if (piece == NULL)
+            continue;
+        if (ret->place.len == 0)
+            buf_printf(&ret->place, "%s at byte %llu", path, (unsigned long long)(offset + i));
+        ret->payloads += !search->is_found[piece->payload];
+        search->is_found[piece->payload] = true;
+    }
+}
+
+static enum err search_file(struct ctl_search *search, const char *path, struct ctl_found *ret, struct why *why)
+{
+    int fd;
+    size_t len = 0;
+    uint64_t offset = 0;
+    enum err err = file_open(path, O_RDONLY, 0, &fd, why);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? OK : err;
+    do { /* parts overlap, so that no piece is cut */
+        err = file_pread(fd, search->part, PART_BYTES, offset, &len, why);
+        if (err == OK)
+            look(search, path, offset, len, ret);
+        ret->bytes += len == PART_BYTES ? len - PIECE_BYTES + 1 : len;
+        offset += PART_BYTES - PIECE_BYTES + 1;
+    } while (err == OK && len == PART_BYTES);
+    ret->files++;
+    close(fd);
+    return err;
+}
+
+enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_found *ret, struct why *why)
+{
+    char *const roots[] = {(char *)dir, NULL};
+    FTS *tree = fts_open(roots, FTS_LOGICAL | FTS_NOCHDIR, NULL);
+    enum err err = OK;
+    *ret = (struct ctl_found){.place = BUF_INIT};
+    memset(search->is_found, 0, search->payloads);
+    for (const FTSENT *entry = NULL; err == OK && (entry = fts_read(tree)) != NULL;) {
+        bool is_gone = entry->fts_errno == ENOENT && entry->fts_level > 0;
+        if (entry->fts_info == FTS_F)
+            err = search_file(search, entry->fts_path, ret, why);
+        else if ((entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR || entry->fts_info == FTS_NS) && !is_gone)
+            err = why_set(why, ERR_IO, "cannot read '%s': %s", entry->fts_path, strerror(entry->fts_errno));
+    }
+    fts_close(tree);
+    return err;
+}

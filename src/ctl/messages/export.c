@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* export and user export: write the messages of one channel, all channels or one user as lines of JSON, which import
+ * can read. The export of a channel ends with the last message that its first page knows, so that it also ends while
+ * others send, for example an import of its own output. */
+#include "client/json.h"
+#include "client/url.h"
+#include "ctl/common/show.h"
+#include "sys/clock.h"
+#include "text/jwrite.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { PAGE_MESSAGES = 1000, RETRY_MS = 500 };
+
+struct export
+{
+    struct ctl *ctl; /* borrowed */
+    FILE *out;       /* owned unless stdout */
+    struct client_progress progress;
+    struct buf path, line;
+    uint64_t messages, channels, damaged;
+};
+
+static int write_line(struct export *export)
+{
+    struct buf *line = &export->line;
+    buf_append_string(line, "\n");
+    if (fwrite(line->data, 1, line->len, export->out) != line->len)
+        return ctl_fail(CTL_LOCAL, "cannot write: %s", strerror(errno));
+    export->messages++;
+    return CTL_OK;
+}
+
+static int write_message(struct export *export, const struct ctl_channel *channel, const struct jvalue *message)
+{
+    struct buf *line = &export->line;
+    buf_clear(line);
+    buf_printf(line, "{\"channel_type\":%u,\"channel_id\":", channel->type);
+    jwrite_string(line, bytes_of_string(channel->id));
+    size_t start = line->len;
+    buf_append_bytes(line, message->raw);
+    line->data[start] = ','; /* joins the two objects */
+    return write_line(export);
+}
+
+/* to_seq 0: no bound */
+static void page_path(struct export *export, const struct ctl_channel *channel, uint64_t from_seq, uint64_t to_seq)
+{
+    const struct ctl_flags *flags = &export->ctl->flags;
+    buf_clear(&export->path);
+    ctl_channel_path(channel, "/messages", &export->path);
+    client_url_append_query_u64(&export->path, "from_seq", from_seq);
+    client_url_append_query_u64(&export->path, "limit", PAGE_MESSAGES);
+    if (to_seq != 0)
+        client_url_append_query_u64(&export->path, "to_seq", to_seq);
+    if (flags->consistency != NULL)
+        client_url_append_query(&export->path, "consistency", flags->consistency);
+}
+
+static int export_channel(struct export *export, const struct ctl_channel *channel)
+{
+    const struct ctl_flags *flags = &export->ctl->flags;
+    uint64_t from_seq = flags->has_from_seq ? flags->from_seq : 1;
+    uint64_t to_seq = flags->has_to_seq ? flags->to_seq : 0;
+    bool more = true;
+    int code = CTL_OK;
+    while (code == CTL_OK && more) {
+        struct jvalue *root = NULL;
+        page_path(export, channel, from_seq, to_seq);
+        code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
+        const struct jvalue *messages = client_json_find(root, "messages");
+        JSON_EACH (message, messages) {
+            if (code != CTL_OK)
+                break;
+            from_seq = client_json_u64(message, "message_seq", from_seq) + 1;
+            code = write_message(export, channel, message);
+        }
+        const struct jvalue *damaged = client_json_find(root, "damaged");
+        JSON_EACH (range, damaged)
+            export->damaged += client_json_u64(range, "end_seq", 0) + 1 - client_json_u64(range, "start_seq", 0);
+        uint64_t last_seq = client_json_u64(root, "last_seq", 0);
+        if (to_seq == 0 || to_seq > last_seq)
+            to_seq = last_seq;
+        more = client_json_bool(root, "more", false) && client_json_count(messages) > 0 && from_seq <= to_seq;
+        client_json_free(root);
+        client_progress_set(&export->progress, export->messages);
+    }
+    export->channels++;
+    return code;
+}
+
+static int on_channel(const json_t *one, void *arg)
+{
+    const struct ctl_channel channel = {(uint8_t)jtree_get_u64(one, "channel_type", 0),
+                                        jtree_get_text(one, "channel_id", "")};
+    return export_channel(arg, &channel);
+}
+
+static int export_all(struct export *export)
+{
+    const struct ctl_flags *flags = &export->ctl->flags;
+    struct buf path = BUF_INIT;
+    buf_append_string(&path, "/v1/channels");
+    if (flags->prefix != NULL)
+        client_url_append_query(&path, "prefix", flags->prefix);
+    if (flags->has_type)
+        client_url_append_query_u64(&path, "type", flags->type);
+    int code = ctl_each(export->ctl, buf_string(&path), "channels", UINT64_MAX, on_channel, export, NULL);
+    buf_done(&path);
+    return code;
+}
+
+/* Opens the output. close_out must follow. */
+static int open_out(struct export *export, struct ctl *ctl)
+{
+    *export = (struct export){.ctl = ctl, .out = stdout};
+    if (ctl->flags.file != NULL)
+        export->out = fopen(ctl->flags.file, "we");
+    if (export->out == NULL)
+        return ctl_fail(CTL_LOCAL, "cannot write '%s': %s", ctl->flags.file, strerror(errno));
+    client_progress_start(&export->progress, "export", "messages", 0, ctl->flags.is_quiet);
+    return CTL_OK;
+}
+
+/* Returns code, or the error of a write. */
+static int close_out(struct export *export, int code)
+{
+    if (export->out == NULL)
+        return code;
+    bool is_written = ferror(export->out) == 0 && fflush(export->out) == 0;
+    if (export->out != stdout)
+        is_written = fclose(export->out) == 0 && is_written;
+    if (code == CTL_OK && !is_written)
+        code = ctl_fail(CTL_LOCAL, "cannot write: %s", strerror(errno));
+    if (code == CTL_OK)
+        client_progress_end(&export->progress, export->messages);
+    buf_done(&export->path);
+    buf_done(&export->line);
+    return code;
+}
+
+int ctl_run_export(struct ctl *ctl)
+{
+    struct ctl_channel channel;
+    struct export export;
+    struct why why = {0};
+    bool is_one = ctl->words_count == 1;
+    if (is_one == ctl->flags.is_all)
+        return ctl_fail(CTL_USAGE, "give a channel or --all");
+    if (is_one && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    int code = open_out(&export, ctl);
+    if (code == CTL_OK)
+        code = is_one ? export_channel(&export, &channel) : export_all(&export);
+    code = close_out(&export, code);
+    if (code == CTL_OK && export.damaged > 0)
+        code = ctl_fail(CTL_REFUSED, "the export lacks at least %llu messages, whose stored data is damaged",
+                        (unsigned long long)export.damaged);
+    return code;
+}
+
+/* ---- user export, messages export ----------------------------------------------------------------------- */
+
+/* The server sends one message per line, and totals at the end. If the connection breaks, the export continues after
+ * the last complete line, at any server. */
+struct user_export {
+    struct export export;
+    struct buf rest, cursor; /* an incomplete line; of the last message */
+    struct buf selector;     /* JSON; empty: the user of the command line */
+    uint64_t total;
+    bool is_begun, is_done;
+    int code;
+};
+
+/* Writes the message without its cursor. */
+static int write_user_message(struct user_export *user, const struct jvalue *message)
+{
+    struct buf *line = &user->export.line;
+    buf_clear(line);
+    buf_append_string(line, "{");
+    JSON_EACH (member, message) {
+        if (bytes_is_equal(member->key, bytes_of_string("cursor")))
+            continue;
+        jwrite_comma(line);
+        jwrite_string(line, member->key);
+        buf_append_string(line, ":");
+        buf_append_bytes(line, member->raw);
+    }
+    buf_append_string(line, "}");
+    return write_line(&user->export);
+}
+
+static int take_line(struct user_export *user, struct bytes line)
+{
+    struct jvalue *root = NULL;
+    struct why why = {0};
+    int code = CTL_OK;
+    if (client_json_read(line, &root, &why) != OK)
+        return ctl_fail(CTL_REFUSED, "a line of the export is %s", why.text);
+    const char *cursor = client_json_text(root, "cursor", NULL);
+    if (client_json_bool(root, "done", false)) {
+        user->is_done = true;
+        user->total = client_json_u64(root, "messages", 0);
+    } else if (cursor == NULL) {
+        code = ctl_fail(CTL_REFUSED, "a line of the export has no cursor");
+    } else {
+        code = write_user_message(user, root);
+        buf_clear(&user->cursor);
+        buf_append_string(&user->cursor, cursor);
+    }
+    client_json_free(root);
+    return code;
+}
+
+static bool on_data(struct bytes data, void *arg)
+{
+    struct user_export *user = arg;
+    user->is_begun = true;
+    while (data.len > 0 && user->code == CTL_OK) {
+        const uint8_t *end = memchr(data.data, '\n', data.len);
+        size_t len = end != NULL ? (size_t)(end - data.data) : data.len;
+        size_t used = len + (end != NULL);
+        buf_append(&user->rest, data.data, len);
+        data = bytes_of(data.data + used, data.len - used);
+        if (end == NULL)
+            break;
+        user->code = take_line(user, buf_bytes(&user->rest));
+        buf_clear(&user->rest);
+    }
+    client_progress_set(&user->export.progress, user->export.messages);
+    return user->code == CTL_OK;
+}
+
+/* Reads the stream until it ends or breaks. Returns false, and sets the code, if the export cannot continue. problem:
+ * why it broke */
+static bool read_stream(struct user_export *user, struct buf *problem)
+{
+    struct export *export = &user->export;
+    struct client_reply reply;
+    struct why why = {.text = "the reply ended early"};
+    client_reply_init(&reply);
+    buf_clear(&export->path);
+    bool has_selector = user->selector.len > 0;
+    if (has_selector)
+        buf_append_string(&export->path, "/v1/messages:export");
+    else
+        ctl_user_path(export->ctl, "/messages:export", &export->path);
+    if (user->cursor.len > 0)
+        client_url_append_query(&export->path, "cursor", buf_string(&user->cursor));
+    const struct client_request request = {.method = has_selector ? CLIENT_POST : CLIENT_GET,
+                                           .path = buf_string(&export->path),
+                                           .content_type = has_selector ? "application/json" : NULL,
+                                           .body = buf_bytes(&user->selector),
+                                           .accept = "application/x-ndjson",
+                                           .may_repeat = true,
+                                           .timeout_ms = CLIENT_NO_LIMIT,
+                                           .on_data = on_data,
+                                           .arg = user};
+    buf_clear(&user->rest);
+    buf_clear(problem);
+    enum err err = client_call(export->ctl->client, &request, &reply, &why);
+    bool is_refused = err == OK && reply.status >= 400;
+    if (is_refused)
+        client_print_problem(reply.status, buf_bytes(&reply.body), problem);
+    else
+        buf_append_string(problem, why.text);
+    if (user->code == CTL_OK && !user->is_done && is_refused && reply.status != 503 && reply.status != 429)
+        user->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(problem));
+    client_reply_done(&reply);
+    return user->code == CTL_OK;
+}
+
+/* Continues a broken export until no new message has come for --timeout. */
+static int export_user(struct user_export *user)
+{
+    struct export *export = &user->export;
+    struct buf problem = BUF_INIT;
+    uint64_t heard_ms = clock_mono_ms();
+    for (;;) {
+        uint64_t before = export->messages;
+        if (!read_stream(user, &problem) || user->is_done)
+            break;
+        uint64_t now_ms = clock_mono_ms();
+        if (export->messages > before)
+            heard_ms = now_ms;
+        if (!user->is_begun || now_ms - heard_ms > export->ctl->flags.timeout_ms) {
+            user->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
+            break;
+        }
+        ctl_sleep_ms(RETRY_MS);
+    }
+    buf_done(&problem);
+    if (user->code == CTL_OK && user->total != export->messages)
+        user->code = ctl_fail(CTL_REFUSED, "the server has sent %llu messages, not %llu",
+                              (unsigned long long)user->total, (unsigned long long)export->messages);
+    return user->code;
+}
+
+/* Frees selector, which may be NULL. */
+static int export_selected(struct ctl *ctl, json_t *selector)
+{
+    struct user_export user = {.code = CTL_OK};
+    if (selector != NULL)
+        jtree_append_take(&user.selector, selector);
+    int code = open_out(&user.export, ctl);
+    if (code == CTL_OK)
+        code = export_user(&user);
+    code = close_out(&user.export, code);
+    if (code != CTL_OK && user.is_begun)
+        ctl_fail(code, "the export is incomplete: it has %llu messages", (unsigned long long)user.export.messages);
+    buf_done(&user.rest);
+    buf_done(&user.cursor);
+    buf_done(&user.selector);
+    return code;
+}
+
+int ctl_run_user_export(struct ctl *ctl)
+{
+    return export_selected(ctl, NULL);
+}
+
+int ctl_run_messages_export(struct ctl *ctl)
+{
+    json_t *selector = NULL;
+    int code = ctl_selector(ctl, &selector);
+    return code == CTL_OK ? export_selected(ctl, selector) : code;
+}

@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* send, channels. */
+#include "base/utf8.h"
+#include "client/json.h"
+#include "client/url.h"
+#include "ctl/common/show.h"
+#include "text/base64.h"
+#include "text/jwrite.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { STDIN_MAX_BYTES = 8 * 1024 * 1024 };
+
+static int read_stdin(struct buf *out)
+{
+    uint8_t chunk[65536];
+    size_t len = 0;
+    while ((len = fread(chunk, 1, sizeof(chunk), stdin)) > 0) {
+        if (out->len + len > STDIN_MAX_BYTES)
+            return ctl_fail(CTL_USAGE, "standard input has more than %d bytes", STDIN_MAX_BYTES);
+        buf_append(out, chunk, len);
+    }
+    return ferror(stdin) ? ctl_fail(CTL_LOCAL, "cannot read standard input") : CTL_OK;
+}
+
+/* ---- send ------------------------------------------------------------------------------------ */
+
+/* Appends the payload as a member of the body: JSON unchanged, everything else as a string. */
+static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *body)
+{
+    const char *encoding = ctl->flags.encoding != NULL ? ctl->flags.encoding : "utf8";
+    struct why why = {0};
+    buf_append_string(body, "{\"payload\":");
+    if (strcmp(encoding, "json") == 0) {
+        struct jvalue *node = NULL;
+        if (client_json_read(payload, &node, &why) != OK)
+            return ctl_fail(CTL_USAGE, "the payload is %s", why.text);
+        client_json_free(node);
+        buf_append_bytes(body, payload);
+    } else if (strcmp(encoding, "base64") == 0) {
+        jwrite_string(body, payload);
+    } else if (strcmp(encoding, "utf8") != 0) {
+        return ctl_fail(CTL_USAGE, "--encoding must be utf8, json or base64, not '%s'", encoding);
+    } else if (utf8_is_valid(payload)) {
+        jwrite_string(body, payload);
+    } else {
+        encoding = "base64"; /* not text */
+        buf_append_string(body, "\"");
+        base64_append(body, payload);
+        buf_append_string(body, "\"");
+    }
+    buf_printf(body, ",\"payload_encoding\":\"%s\"", encoding);
+    return CTL_OK;
+}
+
+static int show_sent(struct ctl *ctl, struct client_reply *reply)
+{
+    struct jvalue *node = NULL;
+    struct why why = {0};
+    if (client_json_read(buf_bytes(&reply->body), &node, &why) != OK)
+        return ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply->server, why.text);
+    int code = CTL_OK;
+    if (ctl->is_json) {
+        code = ctl_write_json(ctl, node->raw, NULL);
+    } else {
+        struct buf out = BUF_INIT;
+        buf_printf(&out, "seq %llu, id %s%s\n", (unsigned long long)client_json_u64(node, "message_seq", 0),
+                   client_json_text(node, "message_id", "?"),
+                   client_json_bool(node, "duplicate", false) ? ", already stored" : "");
+        code = ctl_write_take(&out);
+    }
+    client_json_free(node);
+    return code;
+}
+
+int ctl_run_send(struct ctl *ctl)
+{
+    struct ctl_channel channel;
+    struct why why = {0};
+    struct buf path = BUF_INIT, body = BUF_INIT, text = BUF_INIT;
+    struct client_reply reply;
+    client_reply_init(&reply);
+    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    int code = CTL_OK;
+    if (strcmp(ctl->words[1], "-") == 0)
+        code = read_stdin(&text);
+    else
+        buf_append_string(&text, ctl->words[1]);
+    if (code == CTL_OK)
+        code = append_payload(ctl, buf_bytes(&text), &body);
+    if (code == CTL_OK) {
+        if (ctl->flags.from_uid != NULL)
+            jwrite_member_text(&body, "from_uid", ctl->flags.from_uid);
+        if (ctl->flags.client_msg_no != NULL)
+            jwrite_member_text(&body, "client_msg_no", ctl->flags.client_msg_no);
+        if (ctl->flags.has_expected_last_seq)
+            jwrite_member_u64(&body, "expected_last_seq", ctl->flags.expected_last_seq);
+        buf_append_string(&body, "}");
+        ctl_channel_path(&channel, "/messages", &path);
+        const struct client_request request = {.method = CLIENT_POST,
+                                               .path = buf_string(&path),
+                                               .content_type = "application/json",
+                                               .body = buf_bytes(&body),
+                                               .may_repeat = ctl->flags.client_msg_no != NULL};
+        code = ctl_call(ctl, &request, &reply);
+    }
+    if (code == CTL_OK)
+        code = show_sent(ctl, &reply);
+    client_reply_done(&reply);
+    buf_done(&path);
+    buf_done(&body);
+    buf_done(&text);
+    return code;
+}
+
+/* ---- channels -------------------------------------------------------------------------------- */
+
+struct channels {
+    struct client_table *table;
+    struct buf json; /* the list as text: a tree of all channels would be much larger */
+};
+
+static int add_channel(const json_t *channel, void *arg)
+{
+    struct channels *channels = arg;
+    struct client_table *table = channels->table;
+    struct buf time = BUF_INIT;
+    char size[CLIENT_COUNT_SIZE];
+    jwrite_comma(&channels->json);
+    jtree_append(&channels->json, channel);
+    client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(channel, "channel_type", 0),
+                      jtree_get_text(channel, "channel_id", "?"));
+    ctl_add_u64(table, channel, "slot");
+    ctl_add_u64(table, channel, "first_seq");
+    ctl_add_u64(table, channel, "last_seq");
+    ctl_add_u64(table, channel, "message_count");
+    ctl_add_u64(table, channel, "deleted_count");
+    client_table_addf(table, "%s", client_size_text(jtree_get_u64(channel, "bytes", 0), size));
+    ctl_print_time(jtree_get_u64(channel, "last_timestamp", 0), &time);
+    client_table_add(table, buf_bytes(&time));
+    buf_done(&time);
+    return CTL_OK;
+}
+
+static int show_channels(struct ctl *ctl, const char *path)
+{
+    static const char *const heads[] = {"CHANNEL",   ">SLOT",    ">FIRST", ">LAST",
+                                        ">MESSAGES", ">DELETED", ">BYTES", "NEWEST"};
+    struct channels channels = {.table = client_table_new(heads, ARRAY_LEN(heads))};
+    struct buf out = BUF_INIT;
+    bool more = false;
+    buf_append_string(&channels.json, "{\"channels\":[");
+    int code = ctl_each(ctl, path, "channels", ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX, add_channel,
+                        &channels, &more);
+    buf_printf(&channels.json, "],\"more\":%s}", more ? "true" : "false");
+    if (ctl->is_json)
+        ctl_append_json(ctl, buf_bytes(&channels.json), "channels", &out);
+    else
+        client_table_print(channels.table, &out);
+    if (code == CTL_OK)
+        code = ctl_write(buf_bytes(&out));
+    client_table_free(channels.table);
+    buf_done(&channels.json);
+    buf_done(&out);
+    return code;
+}
+
+int ctl_run_channels(struct ctl *ctl)
+{
+    struct buf path = BUF_INIT;
+    buf_append_string(&path, "/v1/channels");
+    if (ctl->flags.prefix != NULL)
+        client_url_append_query(&path, "prefix", ctl->flags.prefix);
+    if (ctl->flags.has_type)
+        client_url_append_query_u64(&path, "type", ctl->flags.type);
+    if (ctl->flags.has_slot)
+        client_url_append_query_u64(&path, "slot", ctl->flags.slot);
+    int code = ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path)) : show_channels(ctl, buf_string(&path));
+    buf_done(&path);
+    return code;
+}

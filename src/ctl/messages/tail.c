@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* tail: shows a channel's newest messages and, with --follow, new ones from the server's stream. When
+ * the stream breaks off, it is resumed after the last event, so nothing is lost or shown twice. */
+#include "client/json.h"
+#include "client/url.h"
+#include "ctl/common/show.h"
+#include "sys/clock.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { NEWEST = 10, PAGE = 1000, RETRY_MS = 1000 };
+
+struct tail {
+    struct ctl *ctl;
+    struct ctl_channel channel;
+    uint64_t seq;       /* the last one shown */
+    char event_id[128]; /* the position after the last page or event; empty: none yet */
+    struct buf line;    /* incomplete line of the stream */
+    int code;
+};
+
+static void show_message(struct tail *tail, const struct jvalue *message)
+{
+    uint64_t seq = client_json_u64(message, "message_seq", 0);
+    struct buf out = BUF_INIT;
+    if (seq <= tail->seq)
+        return;
+    tail->seq = seq;
+    if (tail->ctl->is_json) {
+        buf_append_bytes(&out, message->raw);
+    } else {
+        char time[CLOCK_TEXT_SIZE];
+        struct buf line = BUF_INIT;
+        clock_format(client_json_u64(message, "timestamp", 0), time);
+        buf_printf(&line, "%8llu  %s  %-12s  ", (unsigned long long)seq, time,
+                   client_json_text(message, "from_uid", ""));
+        ctl_print_payload(message, tail->ctl->flags.is_wide, &line);
+        client_append_plain(buf_bytes(&line), &out);
+        buf_done(&line);
+    }
+    buf_append_string(&out, "\n");
+    tail->code = ctl_write_take(&out);
+}
+
+static void show_gap(struct tail *tail, const struct ctl_item *gap)
+{
+    struct buf out = BUF_INIT, seqs = BUF_INIT;
+    if (tail->ctl->is_json && gap->json != NULL) {
+        buf_append_bytes(&out, gap->json->raw);
+        buf_append_string(&out, "\n");
+    } else if (!tail->ctl->is_json) {
+        ctl_print_range(gap->start, gap->end, &seqs);
+        buf_printf(&out, "%8s  (%s)\n", buf_string(&seqs), gap->gap);
+    }
+    tail->code = ctl_write_take(&out);
+    buf_done(&seqs);
+}
+
+static void show_item(const struct ctl_item *item, void *arg)
+{
+    struct tail *tail = arg;
+    if (tail->code != CTL_OK || item->end <= tail->seq)
+        return;
+    if (item->gap == NULL)
+        show_message(tail, item->json);
+    else
+        show_gap(tail, item);
+}
+
+static void show_page(struct tail *tail, const struct jvalue *root)
+{
+    ctl_each_seq(root, 0, show_item, tail);
+    snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
+    /* Skips deleted messages at the end of the channel. */
+    uint64_t last = client_json_u64(root, "last_seq", 0);
+    if (!client_json_bool(root, "more", false) && last > tail->seq)
+        tail->seq = last;
+}
+
+static void add_consistency(const struct tail *tail, struct buf *path)
+{
+    if (tail->ctl->flags.consistency != NULL)
+        client_url_append_query(path, "consistency", tail->ctl->flags.consistency);
+}
+
+/* Shows the messages after --after-seq, or the newest ones. */
+static int show_newest(struct tail *tail)
+{
+    const struct ctl_flags *flags = &tail->ctl->flags;
+    struct jvalue *root = NULL;
+    struct buf path = BUF_INIT;
+    bool more = true;
+    int code = CTL_OK;
+    tail->seq = flags->has_after_seq ? flags->after_seq : 0;
+    while (code == CTL_OK && tail->code == CTL_OK && more) {
+        buf_clear(&path);
+        ctl_channel_path(&tail->channel, "/messages", &path);
+        client_url_append_query_u64(&path, "limit",
+                                    flags->has_limit       ? flags->limit
+                                    : flags->has_after_seq ? PAGE
+                                                           : NEWEST);
+        if (flags->has_after_seq)
+            client_url_append_query_u64(&path, "after_seq", tail->seq);
+        add_consistency(tail, &path);
+        code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
+        /* Without after_seq, "more" means older messages. */
+        more = flags->has_after_seq && !flags->has_limit && client_json_bool(root, "more", false);
+        if (code == CTL_OK)
+            show_page(tail, root);
+        if (code == CTL_OK && !flags->has_after_seq)
+            tail->seq = client_json_u64(root, "last_seq", tail->seq);
+        client_json_free(root);
+        root = NULL;
+    }
+    buf_done(&path);
+    return code == CTL_OK ? tail->code : code;
+}
+
+/* ---- the stream ----------------------------------------------------------------------------------- */
+
+/* {"event":"message|delete|head","id":"...","data":{...}}; the stream resumes after the id. */
+static void take_event(struct tail *tail)
+{
+    struct jvalue *event = NULL;
+    struct why why = {0};
+    if (client_json_read(buf_bytes(&tail->line), &event, &why) != OK) {
+        tail->code = ctl_fail(CTL_REFUSED, "an event of the stream is %s", why.text);
+        return;
+    }
+    const char *kind = client_json_text(event, "event", "");
+    const struct jvalue *data = client_json_find(event, "data");
+    if (strcmp(kind, "message") == 0)
+        show_message(tail, data);
+    else if (strcmp(kind, "delete") == 0)
+        show_gap(tail, &(struct ctl_item){client_json_u64(data, "start_seq", 0), client_json_u64(data, "end_seq", 0),
+                                          "deleted", data});
+    snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(event, "id", ""));
+    client_json_free(event);
+}
+
+static bool on_data(struct bytes data, void *arg)
+{
+    struct tail *tail = arg;
+    for (size_t i = 0; i < data.len && tail->code == CTL_OK; i++) {
+        if (data.data[i] != '\n') {
+            buf_put_u8(&tail->line, data.data[i]);
+            continue;
+        }
+        take_event(tail);
+        buf_clear(&tail->line);
+    }
+    return tail->code == CTL_OK;
+}
+
+/* Reads the stream until it breaks off, or sets tail->code when the server refuses it. */
+static void follow(struct tail *tail)
+{
+    struct client_reply reply;
+    struct buf path = BUF_INIT;
+    struct why why = {0};
+    client_reply_init(&reply);
+    ctl_channel_path(&tail->channel, "/messages:tail", &path);
+    if (tail->event_id[0] == '\0')
+        client_url_append_query_u64(&path, "after_seq", tail->seq);
+    add_consistency(tail, &path);
+    const struct client_request request = {.method = CLIENT_GET,
+                                           .path = buf_string(&path),
+                                           .accept = "application/x-ndjson",
+                                           .last_event_id = tail->event_id[0] != '\0' ? tail->event_id : NULL,
+                                           .may_repeat = true,
+                                           .timeout_ms = CLIENT_NO_LIMIT,
+                                           .on_data = on_data,
+                                           .arg = tail};
+    buf_clear(&tail->line);
+    enum err err = client_call(tail->ctl->client, &request, &reply, &why);
+    if (err == OK && reply.status >= 400 && reply.status != 503 && reply.status != 429) {
+        struct buf text = BUF_INIT;
+        client_print_problem(reply.status, buf_bytes(&reply.body), &text);
+        tail->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(&text));
+        buf_done(&text);
+    }
+    client_reply_done(&reply);
+    buf_done(&path);
+}
+
+int ctl_run_tail(struct ctl *ctl)
+{
+    struct tail tail = {.ctl = ctl, .line = BUF_INIT};
+    struct why why = {0};
+    if (ctl_parse_channel(ctl->words[0], &tail.channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (ctl->is_json && !ctl->is_ndjson)
+        return ctl_fail(CTL_USAGE, "tail writes messages as they come: use -o ndjson");
+    if (ctl->flags.has_limit && ctl->flags.limit > 10000)
+        return ctl_fail(CTL_USAGE, "--limit of tail is at most 10000; use export for more");
+    int code = show_newest(&tail);
+    while (code == CTL_OK && ctl->flags.is_following) {
+        follow(&tail);
+        code = tail.code;
+        if (code == CTL_OK)
+            ctl_sleep_ms(RETRY_MS);
+    }
+    buf_done(&tail.line);
+    return code;
+}

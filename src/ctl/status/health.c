@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* health: checks that servers are alive or ready, or waits until the cluster is healthy. */
+#include "ctl/common/show.h"
+#include "ctl/common/survey.h"
+#include "sys/clock.h"
+
+enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
+
+/* Appends the state of a server, "ok" or the problem, and returns its exit code. has_name: names the server first */
+static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_name, struct client_reply *reply,
+                      struct buf *out)
+{
+    struct why why = {0};
+    const struct client_request request = {.method = CLIENT_GET,
+                                           .path = is_ready ? "/readyz" : "/livez",
+                                           .accept = "text/plain",
+                                           .may_repeat = true,
+                                           .only_one_server = true,
+                                           .server = server};
+    enum err err = client_call(ctl->client, &request, reply, &why);
+    int code = err == OK ? ctl_code_of_status(reply->status) : ctl_code_of_error(err);
+    if (err == OK && has_name)
+        buf_printf(out, "%s: ", client_server(ctl->client, server));
+    if (err != OK)
+        buf_append_string(out, why.text); /* begins with the server */
+    else if (code == CTL_OK)
+        buf_append_string(out, "ok");
+    else
+        client_print_problem(reply->status, buf_bytes(&reply->body), out);
+    return code;
+}
+
+/* Asks all servers. The first failure decides the exit code. */
+static int ask_all(struct ctl *ctl)
+{
+    struct client_reply reply;
+    struct buf out = BUF_INIT, state = BUF_INIT;
+    json_t *servers = json_array(), *root = JTREE_OBJECT({"servers", servers});
+    int code = CTL_OK;
+    client_reply_init(&reply);
+    for (size_t i = 0; i < client_servers_count(ctl->client); i++) {
+        buf_clear(&state);
+        int one = ask_health(ctl, i, ctl->flags.is_ready, !ctl->is_json, &reply, &state);
+        code = code == CTL_OK ? one : code;
+        json_array_append_new(servers, JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
+                                                    {"ok", json_boolean(one == CTL_OK)},
+                                                    {"detail", one == CTL_OK ? NULL : jtree_bytes(buf_bytes(&state))}));
+        buf_printf(&out, "%s\n", buf_string(&state));
+    }
+    int written = ctl->is_json ? ctl_write_tree(ctl, root, "servers") : ctl_write(buf_bytes(&out));
+    json_decref(root);
+    client_reply_done(&reply);
+    buf_done(&out);
+    buf_done(&state);
+    return code == CTL_OK ? written : code;
+}
+
+static void count_unknown(const struct ctl_replica *replica, void *arg)
+{
+    uint64_t *count = arg;
+    *count += !replica->is_known;
+}
+
+/* True if all servers are ready, and every slot has a leader and all its replicas. *why: the state, or
+ * the first problem. */
+static bool is_healthy(struct ctl *ctl, struct buf *why)
+{
+    struct client_reply reply;
+    json_t *cluster = NULL;
+    bool is_ready = true;
+    client_reply_init(&reply);
+    for (size_t i = 0; is_ready && i < client_servers_count(ctl->client); i++) {
+        buf_clear(why);
+        is_ready = ask_health(ctl, i, true, true, &reply, why) == CTL_OK;
+    }
+    client_reply_done(&reply);
+    if (!is_ready)
+        return false;
+    int status = ctl_ask(ctl, "/v1/cluster", &cluster);
+    const json_t *slots = json_object_get(cluster, "slots");
+    uint64_t total = jtree_get_u64(slots, "total", 0);
+    uint64_t led = jtree_get_u64(slots, "with_leader", 0);
+    uint64_t degraded = jtree_get_u64(slots, "degraded", 0);
+    uint64_t unknown = 0; /* a new leader does not know yet whether its replicas are behind */
+    json_decref(cluster);
+    if (status == 200 && degraded == 0) {
+        json_t *all = NULL;
+        status = ctl_ask(ctl, "/v1/slots", &all);
+        degraded = ctl_count_degraded(all);
+        ctl_each_replica(all, count_unknown, &unknown);
+        json_decref(all);
+    }
+    buf_clear(why);
+    if (status != 200)
+        buf_printf(why, "the state of the cluster is unknown: status %d", status);
+    else if (degraded == 0 && unknown > 0)
+        buf_append_string(why, "the state of some replicas is not known yet");
+    else
+        buf_printf(why, "%llu of %llu slots have a leader, %llu are degraded", (unsigned long long)led,
+                   (unsigned long long)total, (unsigned long long)degraded);
+    return status == 200 && total > 0 && led == total && degraded == 0 && unknown == 0;
+}
+
+/* --timeout limits the whole wait here; each request is limited to ASK_TIMEOUT_MS. */
+static int wait_until_healthy(struct ctl *ctl)
+{
+    struct client_line line;
+    struct buf why = BUF_INIT;
+    uint64_t until_ms = clock_mono_ms() + ctl->flags.timeout_ms;
+    bool is_well = false;
+    client_line_start(&line, ctl->flags.is_quiet);
+    while (!(is_well = is_healthy(ctl, &why)) && clock_mono_ms() + POLL_MS < until_ms) {
+        client_line_set(&line, buf_string(&why), buf_string(&why));
+        ctl_sleep_ms(POLL_MS);
+    }
+    client_line_end(&line);
+    const char *text = is_well ? "{\"healthy\":true}" : "{\"healthy\":false}";
+    int code = ctl->is_json ? ctl_write_json(ctl, bytes_of_string(text), NULL)
+               : is_well    ? ctl_write(bytes_of_string("healthy\n"))
+                            : CTL_OK;
+    if (code == CTL_OK && !is_well)
+        code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&why));
+    buf_done(&why);
+    return code;
+}
+
+int ctl_run_health(struct ctl *ctl)
+{
+    if (!ctl->flags.is_waiting_for_health)
+        return ask_all(ctl);
+    client_free(ctl->client);
+    struct client_access limited = ctl->access;
+    if (limited.timeout_ms > ASK_TIMEOUT_MS)
+        limited.timeout_ms = ASK_TIMEOUT_MS;
+    ctl->client = client_access_connect(&limited);
+    return wait_until_healthy(ctl);
+}

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* replicas: lists every replica of every slot, as known to the slot leaders. */
+#include <string.h>
+
+#include "ctl/common/show.h"
+#include "ctl/common/survey.h"
+
+struct rows {
+    const struct ctl_flags *flags;
+    struct client_table *table;
+    json_t *json; /* the list, with -o json */
+    size_t count, total;
+};
+
+static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
+{
+    const json_t *transfer = json_object_get(replica, "transfer");
+    return (struct ctl_replica){
+        .slot = jtree_get_u64(slot, "slot", 0),
+        .node = jtree_get_u64(replica, "node", 0),
+        .is_known = jtree_get_u64(replica, "match_index", UINT64_MAX) != UINT64_MAX,
+        .match_index = jtree_get_u64(replica, "match_index", 0),
+        .applied_index = jtree_get_u64(replica, "applied_index", 0),
+        .lag = jtree_get_u64(replica, "lag", 0),
+        .role = jtree_get_text(replica, "role", "-"),
+        .state = jtree_get_text(replica, "state", "-"),
+        .checked = jtree_get_text(replica, "checked", "-"),
+        .transfer_bytes = jtree_get_u64(transfer, "bytes", 0),
+        .transfer_total = jtree_get_u64(transfer, "total_bytes", 0),
+        .eta_ms = jtree_get_u64(transfer, "eta_ms", 0),
+    };
+}
+
+uint64_t ctl_count_degraded(const json_t *slots)
+{
+    uint64_t count = 0;
+    JTREE_EACH (slot, json_object_get(slots, "slots"))
+        count += jtree_get_bool(slot, "degraded", false);
+    return count;
+}
+
+void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_replica *replica, void *arg), void *arg)
+{
+    JTREE_EACH (slot, json_object_get(slots, "slots")) {
+        uint64_t leader = jtree_get_u64(slot, "leader", 0);
+        const json_t *replicas = json_object_get(slot, "replicas");
+        if (leader == 0 || strcmp(jtree_get_text(slot, "view", ""), "leader") != 0) {
+            struct ctl_replica row = replica_of(slot, NULL);
+            row.node = leader;
+            row.role = leader == 0 ? "-" : "leader";
+            row.state = leader == 0 ? "leaderless" : "unseen";
+            on_replica(&row, arg);
+            continue;
+        }
+        JTREE_EACH (replica, replicas) {
+            struct ctl_replica row = replica_of(slot, replica);
+            on_replica(&row, arg);
+        }
+    }
+}
+
+bool ctl_replica_is_current(const struct ctl_replica *replica, uint64_t max_lag)
+{
+    return replica->lag <= max_lag && strcmp(replica->state, "replicate") == 0;
+}
+
+json_t *ctl_replica_json(const struct ctl_replica *replica)
+{
+    json_t *transfer = NULL;
+    if (replica->transfer_total > 0)
+        transfer =
+            JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)},
+                         {"total_bytes", jtree_u64(replica->transfer_total)}, {"eta_ms", jtree_u64(replica->eta_ms)});
+    return JTREE_OBJECT({"slot", jtree_u64(replica->slot)}, {"node", jtree_u64(replica->node)},
+                        {"role", jtree_text(replica->role)}, {"state", jtree_text(replica->state)},
+                        {"match_index", jtree_known(replica->is_known, replica->match_index)},
+                        {"applied_index", jtree_known(replica->is_known, replica->applied_index)},
+                        {"lag", jtree_known(replica->is_known, replica->lag)},
+                        {"checked", jtree_text(replica->checked)}, {"transfer", transfer});
+}
+
+void ctl_print_transfer(const struct ctl_replica *replica, struct buf *out)
+{
+    if (replica->transfer_total == 0) {
+        buf_append_string(out, "-");
+        return;
+    }
+    char done[CLIENT_COUNT_SIZE], total[CLIENT_COUNT_SIZE];
+    buf_printf(out, "%d %% of %s", (int)((double)replica->transfer_bytes * 100 / (double)replica->transfer_total),
+               client_size_text(replica->transfer_total, total));
+    buf_printf(out, " (%s)", client_size_text(replica->transfer_bytes, done));
+    if (replica->eta_ms > 0) {
+        buf_append_string(out, ", ");
+        ctl_print_duration(replica->eta_ms, out);
+        buf_append_string(out, " left");
+    }
+}
+
+static void on_replica(const struct ctl_replica *replica, void *arg)
+{
+    struct rows *rows = arg;
+    const struct ctl_flags *flags = rows->flags;
+    bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
+    rows->total++;
+    if ((flags->is_lagging && is_current) || (flags->has_slot && replica->slot != flags->slot))
+        return;
+    if (rows->json != NULL) {
+        json_array_append_new(rows->json, ctl_replica_json(replica));
+    } else {
+        struct buf transfer = BUF_INIT;
+        ctl_add_number(rows->table, replica->slot);
+        ctl_add_node(rows->table, replica->node);
+        client_table_addf(rows->table, "%s", replica->role);
+        client_table_addf(rows->table, "%s", replica->state);
+        ctl_add_known(rows->table, replica->is_known, replica->match_index);
+        ctl_add_known(rows->table, replica->is_known, replica->applied_index);
+        ctl_add_known(rows->table, replica->is_known, replica->lag);
+        client_table_addf(rows->table, "%s", replica->checked);
+        ctl_print_transfer(replica, &transfer);
+        client_table_add(rows->table, buf_bytes(&transfer));
+        buf_done(&transfer);
+    }
+    rows->count++;
+}
+
+int ctl_run_replicas(struct ctl *ctl)
+{
+    static const char *const heads[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">MATCH",
+                                        ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
+    json_t *slots = NULL;
+    int code = ctl_get(ctl, "/v1/slots", &slots);
+    uint64_t total = json_array_size(json_object_get(slots, "slots"));
+    if (code == CTL_OK && ctl->flags.has_slot && ctl->flags.slot >= total)
+        code = ctl_fail(CTL_REFUSED, "there is no slot %llu: the cluster has slots 0 to %llu",
+                        (unsigned long long)ctl->flags.slot, (unsigned long long)total - 1);
+    if (code != CTL_OK) {
+        json_decref(slots);
+        return code;
+    }
+    struct buf out = BUF_INIT;
+    struct rows rows = {.flags = &ctl->flags,
+                        .table = client_table_new(heads, ARRAY_LEN(heads)),
+                        .json = ctl->is_json ? json_array() : NULL};
+    json_t *root = JTREE_OBJECT({"replicas", rows.json});
+    ctl_each_replica(slots, on_replica, &rows);
+    if (ctl->is_json)
+        ctl_append_tree(ctl, root, "replicas", &out);
+    else if (rows.count == 0 && ctl->flags.is_lagging)
+        buf_printf(&out, "none of %zu replicas is lagging\n", rows.total);
+    else
+        client_table_print(rows.table, &out);
+    code = ctl_write(buf_bytes(&out));
+    client_table_free(rows.table);
+    json_decref(root);
+    buf_done(&out);
+    json_decref(slots);
+    return code;
+}

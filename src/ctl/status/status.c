@@ -1,0 +1,359 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* status: shows the state of the whole cluster, once or repeatedly. */
+#include "base/alloc.h"
+#include "ctl/status/screen.h"
+#include "ctl/common/show.h"
+#include "ctl/common/survey.h"
+#include "sys/clock.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { LAGGING_ROWS = 10 };
+
+/* Counts over all replicas. */
+struct totals {
+    struct ctl_replica *lagging; /* owned; those that lag, the worst first */
+    size_t replicas, up_to_date, lagging_count, leaderless, unseen;
+    uint64_t max_lag, max_lag_slot, max_lag_node;
+};
+
+struct overview {
+    struct ctl *ctl;
+    struct ctl_survey *survey; /* owned */
+    json_t *slots;             /* owned: the reply to /v1/slots */
+    json_t *alarms, *jobs;     /* owned; NULL: unknown */
+    json_t *overdue;           /* likewise */
+    int alarms_status, jobs_status, overdue_status;
+    struct totals totals;
+    size_t ready, alarms_count;
+    uint64_t slots_total, led, degraded;
+    bool is_healthy;
+};
+
+static void on_replica(const struct ctl_replica *replica, void *arg)
+{
+    struct totals *totals = arg;
+    totals->replicas++;
+    totals->leaderless += strcmp(replica->state, "leaderless") == 0;
+    totals->unseen += strcmp(replica->state, "unseen") == 0;
+    if (replica->lag > totals->max_lag) {
+        totals->max_lag = replica->lag;
+        totals->max_lag_slot = replica->slot;
+        totals->max_lag_node = replica->node;
+    }
+    if (ctl_replica_is_current(replica, 0)) {
+        totals->up_to_date++;
+        return;
+    }
+    totals->lagging = alloc_resize(totals->lagging, totals->lagging_count + 1, sizeof(*replica));
+    totals->lagging[totals->lagging_count++] = *replica;
+}
+
+static int compare_lagging(const void *a, const void *b)
+{
+    const struct ctl_replica *one = a, *two = b;
+    bool one_moves = one->transfer_total > 0, two_moves = two->transfer_total > 0;
+    if (one_moves != two_moves)
+        return one_moves ? -1 : 1;
+    return one->lag > two->lag ? -1 : one->lag < two->lag;
+}
+
+static void judge(struct overview *overview)
+{
+    const struct ctl_survey *survey = overview->survey;
+    const json_t *slots = json_object_get(survey->cluster, "slots");
+    overview->slots_total = jtree_get_u64(slots, "total", 0);
+    overview->led = jtree_get_u64(slots, "with_leader", 0);
+    uint64_t here = jtree_get_u64(slots, "degraded", 0);
+    uint64_t everywhere = ctl_count_degraded(overview->slots);
+    overview->degraded = MAX(here, everywhere);
+    for (size_t i = 0; i < survey->nodes_count; i++)
+        overview->ready += survey->nodes[i].is_ready;
+    overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
+    overview->is_healthy = overview->ready == survey->nodes_count && overview->led == overview->slots_total &&
+                           overview->degraded == 0 && overview->alarms_count == 0;
+}
+
+static int overview_take(struct ctl *ctl, struct overview *overview)
+{
+    *overview = (struct overview){.ctl = ctl};
+    int code = ctl_survey_take(ctl, &overview->survey);
+    if (code == CTL_OK)
+        code = ctl_get(ctl, "/v1/slots", &overview->slots);
+    if (code != CTL_OK)
+        return code;
+    ctl_each_replica(overview->slots, on_replica, &overview->totals);
+    if (overview->totals.lagging_count > 0)
+        qsort(overview->totals.lagging, overview->totals.lagging_count, sizeof(*overview->totals.lagging),
+              compare_lagging);
+    overview->alarms_status = ctl_survey_collect(overview->survey, "/v1/alarms", "alarms", &overview->alarms);
+    overview->jobs_status = ctl_survey_collect(overview->survey, "/v1/jobs", "jobs", &overview->jobs);
+    overview->overdue_status = ctl_survey_collect(overview->survey, "/v1/alarms", "overdue", &overview->overdue);
+    judge(overview);
+    return CTL_OK;
+}
+
+static void overview_done(struct overview *overview)
+{
+    ctl_survey_free(overview->survey);
+    json_decref(overview->slots);
+    json_decref(overview->alarms);
+    json_decref(overview->jobs);
+    json_decref(overview->overdue);
+    free(overview->totals.lagging);
+}
+
+/* ---- as text ------------------------------------------------------------------------------------ */
+
+static void print_sums(const json_t *root, struct buf *out)
+{
+    uint64_t entries = 0, bytes = 0, deletes = 0, channels = 0;
+    char text[4][CLIENT_COUNT_SIZE];
+    JTREE_EACH (slot, json_object_get(root, "slots")) {
+        entries += jtree_get_u64(slot, "log_count", 0);
+        bytes += jtree_get_u64(slot, "log_bytes", 0);
+        deletes += jtree_get_u64(slot, "delete_log_count", 0);
+        channels += jtree_get_u64(slot, "channels", 0);
+    }
+    buf_printf(out, "logs      %s entries in %s; %s delete records; %s channels\n", client_count_text(entries, text[0]),
+               client_size_text(bytes, text[1]), client_count_text(deletes, text[2]),
+               client_count_text(channels, text[3]));
+}
+
+static void print_replicas(const struct totals *totals, struct buf *out)
+{
+    char lag[CLIENT_COUNT_SIZE];
+    buf_printf(out, "replicas  %zu: %zu up to date", totals->replicas - totals->leaderless - totals->unseen,
+               totals->up_to_date);
+    if (totals->leaderless > 0)
+        buf_printf(out, ", unknown in %zu slots without a leader", totals->leaderless);
+    if (totals->unseen > 0)
+        buf_printf(out, ", unknown in %zu slots whose leader did not answer", totals->unseen);
+    if (totals->max_lag > 0)
+        buf_printf(out, ", largest lag %s entries (slot %llu, node %llu)", client_count_text(totals->max_lag, lag),
+                   (unsigned long long)totals->max_lag_slot, (unsigned long long)totals->max_lag_node);
+    buf_append_string(out, "\n");
+}
+
+/* "none", or one line each. silent: the number of nodes that did not answer. */
+static void print_list(const char *name, int status, const json_t *root, const char *state, size_t silent,
+                       struct buf *out)
+{
+    const json_t *list = json_object_get(root, name);
+    bool is_first = true;
+    buf_printf(out, "%-9s ", name);
+    if (status != 200) {
+        buf_printf(out, "unknown: status %d\n", status);
+        return;
+    }
+    JTREE_EACH (item, list) {
+        if (state != NULL && strcmp(jtree_get_text(item, "state", ""), state) != 0)
+            continue;
+        buf_printf(out, "%s%s %s", is_first ? "" : "\n          ", jtree_get_text(item, "kind", ""),
+                   jtree_get_text(item, "id", ""));
+        uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
+        if (node != 0) /* some jobs belong to the cluster */
+            buf_printf(out, ", node %llu", (unsigned long long)node);
+        if (state != NULL)
+            buf_printf(out, ", %d %%", (int)(jtree_get_real(item, "progress", 0) * 100));
+        const char *detail = jtree_get_text(item, "detail", "");
+        buf_printf(out, "%s%s", detail[0] != '\0' ? ": " : "", detail);
+        is_first = false;
+    }
+    buf_append_string(out, is_first ? "none" : "");
+    if (silent > 0)
+        buf_printf(out, "%s%zu nodes did not answer", is_first ? "; " : "\n          ", silent);
+    buf_append_string(out, "\n");
+}
+
+/* One line for each kind of background work that is late on a node. */
+static void print_overdue(const struct overview *overview, struct buf *out)
+{
+    const json_t *list = json_object_get(overview->overdue, "overdue");
+    const char *head = "overdue   ";
+    if (overview->overdue_status != 200)
+        buf_printf(out, "%sunknown: status %d\n", head, overview->overdue_status);
+    else if (json_array_size(list) == 0)
+        buf_printf(out, "%snone\n", head);
+    JTREE_EACH (item, list) {
+        uint64_t slot = jtree_get_u64(item, "slot", UINT64_MAX);
+        buf_printf(out, "%s%s, node %llu", head, jtree_get_text(item, "work", ""),
+                   (unsigned long long)jtree_get_u64(item, "node", 0));
+        if (slot != UINT64_MAX)
+            buf_printf(out, ", slot %llu", (unsigned long long)slot);
+        buf_append_string(out, ": ");
+        ctl_print_duration(jtree_get_u64(item, "overdue_ms", 0), out);
+        buf_printf(out, " late, blocked by %s\n", jtree_get_text(item, "blocked_by", ""));
+        head = "          ";
+    }
+}
+
+/* Only leaders know how far the replicas on a node are behind. */
+static void add_lag(struct client_table *table, const struct totals *totals, uint64_t node)
+{
+    bool is_known = totals->leaderless + totals->unseen == 0;
+    uint64_t lag = 0;
+    for (size_t i = 0; i < totals->lagging_count; i++) {
+        if (totals->lagging[i].node == node) {
+            lag += totals->lagging[i].lag;
+            is_known = is_known && totals->lagging[i].is_known;
+        }
+    }
+    ctl_add_known(table, is_known, lag);
+}
+
+static void print_nodes(const struct overview *overview, struct buf *out)
+{
+    static const char *const heads[] = {">NODE", "READY",   "STATE", ">SLOTS",  ">LEADERS",
+                                        ">LAG",  "VERSION", "HTTP",  ">CONTACT"};
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    const struct ctl_survey *survey = overview->survey;
+    for (size_t i = 0; i < survey->nodes_count; i++) {
+        const struct ctl_node *node = &survey->nodes[i];
+        struct buf contact = BUF_INIT;
+        uint64_t contact_ms = jtree_get_u64(node->info, "last_contact_ms", UINT64_MAX);
+        if (contact_ms == UINT64_MAX)
+            buf_append_string(&contact, "never");
+        else
+            ctl_print_duration(contact_ms, &contact);
+        ctl_add_number(table, node->id);
+        client_table_addf(table, "%s", node->is_ready ? "yes" : "NO");
+        ctl_add_text(table, node->info, "state");
+        ctl_add_u64(table, node->info, "slots");
+        ctl_add_u64(table, node->info, "leaders");
+        add_lag(table, &overview->totals, node->id);
+        client_table_addf(table, "%s", node->version[0] != '\0' ? node->version : "-");
+        ctl_add_text(table, node->info, "http_address");
+        client_table_add(table, buf_bytes(&contact));
+        buf_done(&contact);
+    }
+    client_table_print(table, out);
+    client_table_free(table);
+    for (size_t i = 0; i < survey->nodes_count; i++) {
+        const struct ctl_node *node = &survey->nodes[i];
+        if (!node->is_ready) {
+            buf_printf(out, "node %llu: ", (unsigned long long)node->id);
+            client_append_plain(buf_bytes(&node->problem), out);
+            buf_append_string(out, "\n");
+        }
+    }
+}
+
+static void print_lagging(const struct overview *overview, struct buf *out)
+{
+    static const char *const heads[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
+    const struct totals *totals = &overview->totals;
+    size_t most = overview->ctl->flags.is_wide ? SIZE_MAX : LAGGING_ROWS;
+    if (totals->lagging_count == 0)
+        return;
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    for (size_t i = 0; i < totals->lagging_count && i < most; i++) {
+        const struct ctl_replica *replica = &totals->lagging[i];
+        struct buf transfer = BUF_INIT;
+        ctl_print_transfer(replica, &transfer);
+        ctl_add_number(table, replica->slot);
+        ctl_add_node(table, replica->node);
+        client_table_addf(table, "%s", replica->role);
+        client_table_addf(table, "%s", replica->state);
+        ctl_add_known(table, replica->is_known, replica->lag);
+        client_table_add(table, buf_bytes(&transfer));
+        buf_done(&transfer);
+    }
+    buf_append_string(out, "\n");
+    client_table_print(table, out);
+    if (totals->lagging_count > most)
+        buf_printf(out, "and %zu more, see lethectl replicas --lagging\n", totals->lagging_count - most);
+    client_table_free(table);
+}
+
+static void print_overview(const struct overview *overview, struct buf *out)
+{
+    const struct ctl_survey *survey = overview->survey;
+    char time[CLOCK_TEXT_SIZE];
+    size_t silent = 0;
+    for (size_t i = 0; i < survey->nodes_count; i++)
+        silent += !survey->nodes[i].has_server;
+    clock_format(clock_wall_ms(), time);
+    buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(survey->cluster, "cluster_id", "-"),
+               jtree_get_text(survey->cluster, "version", "-"), time, overview->is_healthy ? "healthy" : "NOT HEALTHY");
+    buf_printf(out, "nodes     %zu: %zu ready\n", survey->nodes_count, overview->ready);
+    buf_printf(out, "slots     %llu: %llu with a leader, %llu degraded\n", (unsigned long long)overview->slots_total,
+               (unsigned long long)overview->led, (unsigned long long)overview->degraded);
+    print_replicas(&overview->totals, out);
+    print_sums(overview->slots, out);
+    print_list("alarms", overview->alarms_status, overview->alarms, NULL, silent, out);
+    print_list("jobs", overview->jobs_status, overview->jobs, "running", silent, out);
+    print_overdue(overview, out);
+    buf_append_string(out, "\n");
+    print_nodes(overview, out);
+    print_lagging(overview, out);
+}
+
+/* ---- as JSON ------------------------------------------------------------------------------------ */
+
+static json_t *list_or_null(const json_t *root, const char *name)
+{
+    return root != NULL ? json_incref(json_object_get(root, name)) : json_null();
+}
+
+static json_t *overview_json(const struct overview *overview)
+{
+    const struct totals *totals = &overview->totals;
+    const struct ctl_survey *survey = overview->survey;
+    size_t unknown = totals->leaderless + totals->unseen;
+    json_t *nodes = json_array(), *lagging = json_array();
+    for (size_t i = 0; i < survey->nodes_count; i++) {
+        const struct ctl_node *node = &survey->nodes[i];
+        json_array_append_new(nodes, JTREE_OBJECT({"id", jtree_u64(node->id)}, {"ready", json_boolean(node->is_ready)},
+                                                  {"problem", jtree_bytes(buf_bytes(&node->problem))},
+                                                  {"known_as", json_incref(node->info)}));
+    }
+    for (size_t i = 0; i < totals->lagging_count; i++)
+        json_array_append_new(lagging, ctl_replica_json(&totals->lagging[i]));
+    json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)}, {"with_leader", jtree_u64(overview->led)},
+                                 {"degraded", jtree_u64(overview->degraded)});
+    json_t *replicas =
+        JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown)}, {"up_to_date", jtree_u64(totals->up_to_date)},
+                     {"max_lag", jtree_known(unknown == 0, totals->max_lag)});
+    return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
+                        {"cluster_id", jtree_text(jtree_get_text(survey->cluster, "cluster_id", ""))}, {"slots", slots},
+                        {"replicas", replicas}, {"nodes", nodes}, {"lagging", lagging},
+                        {"alarms", list_or_null(overview->alarms, "alarms")},
+                        {"overdue", list_or_null(overview->overdue, "overdue")},
+                        {"jobs", list_or_null(overview->jobs, "jobs")});
+}
+
+static int draw(struct ctl *ctl, void *arg, struct buf *out)
+{
+    struct overview overview;
+    (void)arg;
+    int code = overview_take(ctl, &overview);
+    if (code == CTL_OK && ctl->is_json) {
+        json_t *json = overview_json(&overview);
+        ctl_append_tree(ctl, json, NULL, out);
+        json_decref(json);
+    } else if (code == CTL_OK) {
+        print_overview(&overview, out);
+    }
+    if (code == CTL_OK && !overview.is_healthy)
+        code = CTL_REFUSED;
+    overview_done(&overview);
+    return code;
+}
+
+int ctl_status_text(struct ctl *ctl, struct buf *out)
+{
+    struct overview overview;
+    int code = overview_take(ctl, &overview);
+    if (code == CTL_OK)
+        print_overview(&overview, out);
+    overview_done(&overview);
+    return code;
+}
+
+int ctl_run_status(struct ctl *ctl)
+{
+    int code = ctl_screen_words(ctl);
+    return code == CTL_OK ? ctl_screen_run(ctl, draw, NULL) : code;
+}

@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Jobs of one node: checks, backups and compactions. A job belongs to the node in its id; other nodes forward requests
+ * for it. */
+#include "http/cluster/handlers.h"
+#include "http/cluster/job_view.h"
+#include "http/cluster/jobs.h"
+#include "http/request/json_fields.h"
+#include "http/request/reply.h"
+
+static struct job_view view_of(node_id owner, const struct node_job *job)
+{
+    bool has_backup = job->kind == NODE_JOB_BACKUP || job->kind == NODE_JOB_VERIFY;
+    return (struct job_view){.id = job->id,
+                             .kind = node_job_kind_slug((enum node_job_kind)job->kind),
+                             .state = (enum node_job_state)job->state,
+                             .node = owner,
+                             .slot = job->slot,
+                             .done = job->progress,
+                             .total = NODE_JOB_PROGRESS_MAX,
+                             .eta_ms = job->eta_ms,
+                             .created_ms = job->created_ms,
+                             .started_ms = job->started_ms,
+                             .ended_ms = job->ended_ms,
+                             .detail = job->text,
+                             .details = has_backup ? JTREE_OBJECT({"backup", jtree_nonempty(job->subject)}) : NULL,
+                             .items_count = job->items_count};
+}
+
+static void show(struct request *req, node_id owner, const struct node_job *job)
+{
+    struct job_view view = view_of(owner, job);
+    view.items = job->items;
+    view.items_shown = job->items_count;
+    view.items_left_out = job->items_left_out;
+    job_reply(req, &view);
+}
+
+/* ---- jobs of other nodes --------------------------------------------------------------------- */
+
+static bool is_elsewhere(const struct request *req, node_id node)
+{
+    return node != 0 && node != node_self(http_node(req->http));
+}
+
+void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_job_ask what,
+                      struct bytes text)
+{
+    request_prepare_call(req, call, NODE_CALL_JOB, 0);
+    call->job.node = node;
+    call->command = node_job_ask_encode(what, text);
+}
+
+static void ask_owner(struct request *req, node_id owner, enum node_job_ask what, struct bytes text,
+                      request_handler *next)
+{
+    jobs_prepare_ask(req, &req->call, owner, what, text);
+    request_wait_calls(req, &req->call, 1, next);
+}
+
+/* Takes the other node's answer, which is valid until the request ends. Returns false if the reply
+ * is a problem. */
+static bool take_answer(struct request *req, struct bytes *ret_answer)
+{
+    if (reply_calls_error(req))
+        return false;
+    *ret_answer = arena_copy(&req->arena, blob_bytes(req->call.answer));
+    node_call_free_result(&req->call);
+    return true;
+}
+
+static void owner_showed(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct bytes answer;
+    struct node_job job;
+    if (!take_answer(req, &answer))
+        return;
+    if (node_job_answer_decode(answer, &req->arena, &job)) {
+        show(req, req->call.job.node, &job);
+        return;
+    }
+    why_set(&why, ERR_NOT_SUPPORTED, "node %u runs another version, and its answer cannot be read",
+            (unsigned)req->call.job.node);
+    reply_problem(req, ERR_NOT_SUPPORTED, &why);
+}
+
+static void owner_began(struct request *req)
+{
+    struct bytes id;
+    if (take_answer(req, &id))
+        jobs_accept(req, arena_string(&req->arena, id));
+}
+
+bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum node_job_ask what, struct bytes text,
+                          enum err *ret_err, struct why *why)
+{
+    uint64_t node = node_self(http_node(req->http));
+    *ret_err = json_fields_number(body, "node", 1, UINT16_MAX, &node, NULL, why);
+    if (*ret_err != OK || !is_elsewhere(req, (node_id)node))
+        return false;
+    ask_owner(req, (node_id)node, what, text, owner_began);
+    return true;
+}
+
+/* ---- the provider ---------------------------------------------------------------------------- */
+
+void node_jobs_show(struct request *req, uint64_t owner)
+{
+    struct why why = {.err = OK};
+    struct node *node = http_node(req->http);
+    struct node_job job;
+    if (is_elsewhere(req, owner))
+        ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, owner_showed);
+    else if (node_get_job(node, req->name, &req->arena, &job, &why) != OK)
+        reply_problem(req, why.err, &why);
+    else
+        show(req, node_self(node), &job);
+}
+
+void node_jobs_cancel(struct request *req, uint64_t owner)
+{
+    struct why why = {.err = OK};
+    if (is_elsewhere(req, owner))
+        ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, owner_showed);
+    else if (node_cancel_job(http_node(req->http), req->name, &why) != OK)
+        reply_problem(req, why.err, &why);
+    else
+        node_jobs_show(req, owner);
+}
+
+void node_jobs_list(struct request *req, struct job_list *list)
+{
+    struct node *node = http_node(req->http);
+    struct node_job *jobs;
+    uint32_t count = node_list_jobs(node, &req->arena, &jobs);
+    for (uint32_t i = 0; i < count; i++) {
+        struct job_view view = view_of(node_self(node), &jobs[i]);
+        job_list_add(req, &view);
+    }
+    job_list_continue(req, list);
+}
+
+/* ---- starting jobs --------------------------------------------------------------------------- */
+
+void check_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    const struct jvalue *body = NULL;
+    struct node *node = http_node(req->http);
+    uint64_t slot = 0;
+    bool is_one_slot = false;
+    char id[NODE_JOB_ID_BYTES];
+    enum err err = json_fields_parse(req, &body, &why);
+    if (err == OK)
+        err = json_fields_number(body, "slot", 0, HTTP_MAX_INTEGER, &slot, &is_one_slot, &why);
+    if (err == OK)
+        err = node_start_check(node, is_one_slot ? (int64_t)slot : -1, id, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        jobs_accept(req, id);
+}
+
+void compaction_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    const struct jvalue *body = NULL;
+    struct bytes family = BYTES_NONE;
+    char id[NODE_JOB_ID_BYTES];
+    enum err err = json_fields_parse(req, &body, &why);
+    if (err == OK)
+        err = json_fields_name(body, "family", &family, &why);
+    if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_COMPACT, family, &err, &why))
+        return;
+    if (err == OK)
+        err = node_start_compaction(http_node(req->http), family.len == 0 ? NULL : arena_string(&req->arena, family),
+                                    id, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else
+        jobs_accept(req, id);
+}

@@ -1,0 +1,479 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* GET /v1/changes sends the messages and deletes of all channels that match a filter. msg/feed.h decides what to send
+ * for a slot. This file decides which slots to read.
+ *
+ * Nothing is queued for a client. When it can take more data, a round reads some of the slots that have news, with one
+ * linearizable READ each. So a message whose delete was acknowledged before the round is not sent, also by a node that
+ * is behind. Slots that this node cannot read are polled at another node. A slot that fails is reported as unavailable
+ * and tried again, while the others continue. The first rounds, before the reply begins, only check the cursor. */
+#include <string.h>
+
+#include "http/messages/delete_reply.h"
+#include "http/messages/events.h"
+#include "http/messages/handlers.h"
+#include "http/messages/payload.h"
+#include "http/request/access.h"
+#include "http/request/reply.h"
+#include "sys/clock.h"
+#include "text/base64.h"
+#include "text/jwrite.h"
+#include "text/number.h"
+
+enum {
+    ROUND_SLOTS = 32,
+    STEP_ITEMS = 256,
+    STEP_BYTES = 64 * 1024,
+    PART_BYTES = 128 * 1024, /* then the other slots of a round wait for the next one */
+    GATHER_MS = 20,          /* a feed that keeps up reads a slot at most this often */
+    CURSOR_EVERY_MS = 100,
+    CHECK_EVERY_MS = 5000, /* an idle slot is read this often, to notice that it has lost its leader */
+    PATIENCE_MS = 1000     /* how long a round waits for a slot; this much longer after each failure */
+};
+
+/* What the stream knows of a slot, beside the cursor. */
+struct lane {
+    uint64_t sent_id;   /* as in struct feed_place */
+    uint64_t rested_ms; /* it is not read before this time */
+    uint64_t due_ms;    /* it is read at this time also without news */
+    uint32_t failures;  /* in a row */
+    bool is_behind, needs_scan, is_remote;
+};
+
+struct feed {
+    struct feed_filter filter;
+    struct feed_cursor cursor;
+    bool begins_now, has_answer;
+    bool is_patient;    /* no slot has answered the check in time, so it is repeated with all the time of the request */
+    struct lane *lanes; /* one for each slot */
+    struct request_interest *interests;
+    uint8_t scan_type, scan_id[CHANNEL_ID_MAX_BYTES]; /* `at` of the place that has the cursor's scan */
+    size_t scan_id_len;
+
+    uint32_t next_slot; /* where the next round begins */
+    uint32_t width;     /* the most slots of the next round */
+    uint32_t asked;     /* the slots of the round that is under way */
+    struct node_call calls[ROUND_SLOTS];
+    struct msg_query queries[ROUND_SLOTS];
+
+    bool has_moved; /* the next cursor event would differ from the last */
+    uint64_t shown_ms;
+};
+
+/* ---- writing events -------------------------------------------------------------------------- */
+static void write_channel(struct buf *out, struct channel channel)
+{
+    jwrite_member_u64(out, "channel_type", channel.type);
+    jwrite_member_string(out, "channel_id", channel.id);
+}
+
+static void write_delete(struct buf *out, uint32_t slot, const struct feed_event *event)
+{
+    write_channel(out, event->channel);
+    delete_reply_write_ranges(out, "ranges", event->ranges, event->ranges_count);
+    if (event->number != 0)
+        buf_printf(out, ",\"delete_id\":\"%u-%llu\"", slot, (unsigned long long)event->number);
+    else
+        jwrite_member_null(out, "delete_id");
+    jwrite_member_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
+}
+
+static void write_event(struct request *req, uint32_t slot, const struct feed_event *event)
+{
+    static const char *const names[] = {
+        [FEED_MESSAGE] = "message", [FEED_DELETE] = "delete", [FEED_FORGET] = "forget", [FEED_LOST] = "lost"};
+    struct buf *out = event_begin(req, names[event->kind], BYTES_NONE);
+    if (event->kind == FEED_MESSAGE) {
+        payload_write_message(out, event->message);
+        out->len--; /* its object continues */
+        write_channel(out, event->channel);
+        jwrite_member_u64(out, "channel_number", event->number);
+    } else {
+        buf_put_u8(out, '{');
+    }
+    if (event->kind == FEED_DELETE)
+        write_delete(out, slot, event);
+    else if (event->kind == FEED_FORGET)
+        delete_reply_write_ranges(out, "channel_numbers", event->ranges, event->ranges_count);
+    else if (event->kind == FEED_LOST)
+        jwrite_member_digits(out, "after_message_id", event->number);
+    jwrite_member_u64(out, "slot", slot);
+    buf_put_u8(out, '}');
+    event_end(req);
+}
+
+static void write_cursor(struct request *req, const struct feed *feed)
+{
+    struct buf encoded = BUF_INIT, text = BUF_INIT;
+    feed_cursor_encode(&encoded, &feed->cursor);
+    base64url_append(&text, buf_bytes(&encoded));
+    struct buf *out = event_begin(req, "cursor", req->accepts == MEDIA_EVENTS ? buf_bytes(&text) : BYTES_NONE);
+    buf_put_u8(out, '{');
+    jwrite_member_string(out, "cursor", buf_bytes(&text));
+    jwrite_key(out, "unavailable_slots");
+    buf_put_u8(out, '[');
+    bool is_caught_up = true;
+    for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
+        is_caught_up &= !feed->lanes[slot].is_behind;
+        if (feed->lanes[slot].failures > 0) {
+            jwrite_comma(out);
+            jwrite_u64(out, slot);
+        }
+    }
+    buf_put_u8(out, ']');
+    jwrite_member_bool(out, "caught_up", is_caught_up);
+    buf_put_u8(out, '}');
+    event_end(req);
+    buf_done(&encoded);
+    buf_done(&text);
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+static uint64_t patience_ms(struct request *req, const struct lane *lane)
+{
+    return MIN((uint64_t)PATIENCE_MS * (lane->failures + 1), HTTP_TUNED(req->http, request_timeout_ms));
+}
+
+static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
+{
+    struct lane *lane = &feed->lanes[slot];
+    feed->has_moved |= lane->failures == 0;
+    lane->failures += lane->failures < UINT16_MAX;
+    lane->is_behind = true;
+    lane->rested_ms = clock_mono_ms() + pause_ms;
+}
+
+static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
+{
+    struct msg_query *query = &feed->queries[feed->asked];
+    struct node_call *call = &feed->calls[feed->asked++];
+    *query = (struct msg_query){.kind = MSG_QUERY_FEED,
+                                .feed = {.slot = slot,
+                                         .filter = feed->filter,
+                                         .place = feed_cursor_get(&feed->cursor, slot),
+                                         .max_items = max_items,
+                                         .max_bytes = STEP_BYTES,
+                                         .may_scan = may_scan}};
+    query->feed.place.sent_id = feed->lanes[slot].sent_id;
+    if (query->feed.place.scan.phase != FEED_NO_SCAN)
+        query->feed.place.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
+    request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
+    call->no_forward = false;
+    call->read.queries = query;
+    call->read.queries_count = 1;
+    if (max_items > 0 || !feed->is_patient)
+        call->deadline_ms = clock_mono_ms() + patience_ms(req, &feed->lanes[slot]);
+}
+
+static enum err read_step(struct request *req, const struct node_call *call, struct arena *arena, struct feed_step *ret,
+                          struct why *why)
+{
+    struct msg_answer answer;
+    if (call->err != OK)
+        return why_set(why, call->err, "%s", call->why.text);
+    enum err err = node_answer(http_node(req->http), call, 0, arena, &answer, why);
+    if (err == OK && answer.feed.next.scan.phase != FEED_NO_SCAN && answer.feed.next.scan.slot != call->slot)
+        return why_set(why, ERR_BAD_FORMAT, "the answer for slot %u is of another slot", call->slot);
+    if (err == OK)
+        *ret = answer.feed;
+    return err;
+}
+
+static bool is_cursor_wrong(enum err err)
+{
+    return err == ERR_BAD_PARAMETER || err == ERR_UNKNOWN_HISTORY;
+}
+
+static void advance(struct feed *feed, const struct node_call *call, const struct feed_step *step)
+{
+    struct lane *lane = &feed->lanes[call->slot];
+    uint64_t now_ms = clock_mono_ms();
+    feed->has_moved |=
+        step->next.index != feed->cursor.slots[call->slot].index || step->count > 0 || step->more || lane->is_behind;
+    feed_cursor_set(&feed->cursor, call->slot, &step->next);
+    if (step->next.scan.phase != FEED_NO_SCAN) {
+        feed->scan_type = step->next.at.type;
+        feed->scan_id_len = step->next.at.id.len;
+        if (feed->scan_id_len > 0)
+            memcpy(feed->scan_id, step->next.at.id.data, feed->scan_id_len);
+    }
+    *lane = (struct lane){.sent_id = step->next.sent_id,
+                          .rested_ms = step->more ? 0 : now_ms + GATHER_MS,
+                          .due_ms = now_ms + (call->answer != NULL ? HTTP_FORWARDED_POLL_MS : CHECK_EVERY_MS),
+                          .is_behind = step->more,
+                          .needs_scan = step->needs_scan,
+                          .is_remote = call->answer != NULL};
+}
+
+static enum err take_call(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
+{
+    struct arena arena;
+    struct feed_step step = {0};
+    arena_init(&arena);
+    enum err err = read_step(req, call, &arena, &step, why);
+    for (uint32_t i = 0; i < step.count; i++)
+        write_event(req, call->slot, &step.events[i]);
+    if (err == OK)
+        advance(feed, call, &step);
+    else
+        note_failure(feed, call->slot, call->err == OK ? PATIENCE_MS : patience_ms(req, &feed->lanes[call->slot]));
+    arena_done(&arena);
+    return is_cursor_wrong(err) ? err : OK;
+}
+
+static enum err end_round(struct request *req, struct feed *feed, struct why *why)
+{
+    enum err err = OK;
+    uint32_t taken = 0;
+    for (; err == OK && taken < feed->asked && req->out.len < PART_BYTES; taken++)
+        err = take_call(req, feed, &feed->calls[taken], why);
+    if (taken < feed->asked)
+        feed->next_slot = feed->calls[taken].slot;
+    feed->width = taken < feed->asked ? taken + 1 : MIN(2 * feed->width, ROUND_SLOTS);
+    for (uint32_t i = 0; i < feed->asked; i++)
+        node_call_free_result(&feed->calls[i]);
+    feed->asked = 0;
+    return err;
+}
+
+static bool has_news(struct request *req, const struct feed *feed, uint32_t slot)
+{
+    const struct lane *lane = &feed->lanes[slot];
+    return lane->is_behind ||
+           (!lane->is_remote && node_applied_index(http_node(req->http), slot) > feed->cursor.slots[slot].index);
+}
+
+/* A cursor has room for one scan. That of an unavailable slot gives way to others. */
+static bool can_begin_scan(struct feed *feed)
+{
+    struct feed_scan *scan = &feed->cursor.scan;
+    for (uint32_t slot = 0;
+         scan->phase != FEED_NO_SCAN && feed->lanes[scan->slot].failures > 0 && slot < feed->cursor.slot_count; slot++)
+        if (feed->lanes[slot].needs_scan && feed->lanes[slot].failures == 0)
+            *scan = (struct feed_scan){.phase = FEED_NO_SCAN};
+    return scan->phase == FEED_NO_SCAN;
+}
+
+static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
+{
+    uint32_t count = feed->cursor.slot_count, first = feed->next_slot;
+    bool may_scan = can_begin_scan(feed);
+    for (uint32_t i = 0; i < count && feed->asked < feed->width; i++) {
+        uint32_t slot = (first + i) % count;
+        struct lane *lane = &feed->lanes[slot];
+        if (!feed->cursor.slots[slot].is_included || now_ms < lane->rested_ms || (lane->needs_scan && !may_scan) ||
+            (now_ms < lane->due_ms && !has_news(req, feed, slot)))
+            continue;
+        if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) { /* a READ would only wait */
+            lane->rested_ms = now_ms + HTTP_FORWARDED_POLL_MS;
+            continue;
+        }
+        add_call(req, feed, slot, STEP_ITEMS, lane->needs_scan);
+        may_scan &= !lane->needs_scan;
+        feed->next_slot = (slot + 1) % count;
+    }
+}
+
+/* Slots that rest are not watched: they are looked at when their rest ends. */
+static void wait_for_news(struct request *req, struct feed *feed, uint64_t now_ms)
+{
+    uint64_t wake_ms = feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
+    uint32_t count = 0;
+    for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
+        const struct lane *lane = &feed->lanes[slot];
+        if (!feed->cursor.slots[slot].is_included)
+            continue;
+        bool rests = now_ms < lane->rested_ms;
+        wake_ms = MIN(wake_ms, rests ? lane->rested_ms : MAX(lane->due_ms, now_ms + GATHER_MS));
+        if (!rests && !lane->is_remote && !lane->is_behind)
+            feed->interests[count++] = (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
+    }
+    request_wait_changes(req, feed->interests, count, wake_ms, NULL);
+}
+
+static enum err check_access(struct request *req, const struct feed *feed, struct why *why)
+{
+    struct selection selection = {.channel_types = (uint32_t)(feed->filter.type + 1),
+                                  .channel_prefix = feed->filter.prefix};
+    return access_check_selection(req, &selection, why);
+}
+
+static enum stream_next feed_more(struct request *req)
+{
+    struct feed *feed = req->stream_state;
+    struct why why = {.err = OK};
+    if (http_is_stopping(req->http) || check_access(req, feed, &why) != OK)
+        return STREAM_ENDS;
+    enum err err = feed->asked > 0 ? end_round(req, feed, &why) : OK;
+    if (err != OK)
+        return events_fail(req, err, &why);
+    uint64_t now_ms = clock_mono_ms();
+    if (feed->shown_ms == 0)
+        events_write_retry(req);
+    if (feed->shown_ms == 0 || now_ms >= feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS)) {
+        write_cursor(req, feed);
+        feed->has_moved = false;
+        feed->shown_ms = now_ms;
+    }
+    if (req->out.len > 0)
+        return STREAM_WROTE;
+    begin_round(req, feed, now_ms);
+    if (feed->asked > 0)
+        request_wait_calls(req, feed->calls, feed->asked, NULL);
+    else
+        wait_for_news(req, feed, now_ms);
+    return STREAM_WAITS;
+}
+
+/* ---- starting -------------------------------------------------------------------------------- */
+/* If a slot does not answer, "now" is as far as this node has got in it, which can only be earlier. */
+static enum err take_check(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
+{
+    struct feed_step step = {0};
+    enum err err = read_step(req, call, &req->arena, &step, why);
+    uint64_t now_index = err == OK ? step.applied_index : node_applied_index(http_node(req->http), call->slot);
+    if (err != OK && (is_cursor_wrong(err) || (feed->begins_now && now_index == 0)))
+        return err;
+    feed->lanes[call->slot].failures = 0;
+    if (feed->begins_now)
+        feed->cursor.slots[call->slot].index = now_index;
+    feed->has_answer |= err == OK;
+    feed->lanes[call->slot].is_behind = true;
+    if (err != OK)
+        note_failure(feed, call->slot, 0);
+    return OK;
+}
+
+static void check_slots(struct request *req)
+{
+    struct feed *feed = req->state;
+    struct why why = {.err = OK};
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < feed->asked; i++)
+        err = take_check(req, feed, &feed->calls[i], &why);
+    if (feed->next_slot == feed->cursor.slot_count && !feed->has_answer && !feed->is_patient) {
+        feed->is_patient = true;
+        feed->next_slot = 0;
+    }
+    for (feed->asked = 0; feed->next_slot < feed->cursor.slot_count && feed->asked < ROUND_SLOTS; feed->next_slot++)
+        if (feed->cursor.slots[feed->next_slot].is_included)
+            add_call(req, feed, feed->next_slot, 0, false);
+    if (err == OK && feed->asked == 0 && !feed->has_answer)
+        err = why_set(&why, ERR_NO_LEADER, "no slot of the feed can be read now");
+    if (err != OK) {
+        reply_problem(req, err, &why);
+    } else if (feed->asked > 0) {
+        req->is_long = true;
+        request_wait_calls(req, feed->calls, feed->asked, check_slots);
+    } else {
+        feed->next_slot = 0;
+        events_start(req, feed_more, feed);
+    }
+}
+
+/* "3,8-15" */
+static enum err read_slots(struct bytes text, uint32_t slot_count, bool *ret, struct why *why)
+{
+    for (size_t start = 0, end; start <= text.len; start = end + 1) {
+        size_t dash = SIZE_MAX;
+        for (end = start; end < text.len && text.data[end] != ','; end++)
+            dash = text.data[end] == '-' ? end : dash;
+        size_t second = dash == SIZE_MAX ? start : dash + 1;
+        uint64_t first, last;
+        if (end == start ||
+            !number_parse(bytes_of(text.data + start, MIN(dash, end) - start), slot_count - 1, &first) ||
+            !number_parse(bytes_of(text.data + second, end - second), slot_count - 1, &last) || first > last)
+            return why_set(why, ERR_BAD_PARAMETER, "'slots' must list slots from 0 to %u, like 0-15,20",
+                           slot_count - 1);
+        while (first <= last)
+            ret[first++] = true;
+    }
+    return OK;
+}
+
+static enum err choose_slots(struct request *req, struct feed_cursor *cursor, struct why *why)
+{
+    struct bytes text;
+    if (!query_find(&req->query, "slots", &text))
+        return OK;
+    bool *is_wanted = arena_zero(&req->arena, cursor->slot_count * sizeof(*is_wanted));
+    enum err err = read_slots(text, cursor->slot_count, is_wanted, why);
+    for (uint32_t slot = 0; err == OK && slot < cursor->slot_count; slot++) {
+        if (is_wanted[slot] && !cursor->slots[slot].is_included)
+            return why_set(why, ERR_BAD_PARAMETER, "'cursor' has no place in slot %u, which 'slots' lists", slot);
+        cursor->slots[slot].is_included = is_wanted[slot];
+    }
+    if (!cursor->slots[cursor->scan.slot].is_included)
+        cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
+    return err;
+}
+
+static enum err read_cursor(struct request *req, struct feed *feed, struct bytes text, struct why *why)
+{
+    struct feed_cursor fresh = feed->cursor;
+    struct bytes encoded;
+    if (!base64url_decode(text, &req->arena, &encoded))
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
+    enum err err = feed_cursor_decode(encoded, fresh.slot_count, &req->arena, &feed->cursor, why);
+    if (err == OK && feed->cursor.filter != fresh.filter)
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made with another 'channel_type' or 'channel_prefix'");
+    if (err == OK && feed->cursor.cluster != fresh.cluster)
+        feed_cursor_restore(&feed->cursor, fresh.cluster);
+    return err;
+}
+
+/* An EventSource repeats its query when it connects again, so Last-Event-ID takes precedence. */
+static enum err read_start(struct request *req, struct feed *feed, struct why *why)
+{
+    const char *last_id = req->headers.last_event_id;
+    struct bytes cursor, from = bytes_of_string("now");
+    bool has_from = query_find(&req->query, "from", &from), has_cursor = query_find(&req->query, "cursor", &cursor);
+    bool is_now = bytes_is_equal(from, bytes_of_string("now"));
+    if (!is_now && !bytes_is_equal(from, bytes_of_string("start")))
+        return why_set(why, ERR_BAD_PARAMETER, "'from' must be 'now' or 'start'");
+    if (has_from && has_cursor)
+        return why_set(why, ERR_BAD_PARAMETER, "'from' and 'cursor' cannot be used together");
+    if (last_id != NULL && last_id[0] != '\0')
+        return read_cursor(req, feed, bytes_of_string(last_id), why);
+    if (has_cursor)
+        return read_cursor(req, feed, cursor, why);
+    feed->begins_now = feed->cursor.began_now = is_now;
+    for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++)
+        feed->cursor.slots[slot].is_included = true;
+    return OK;
+}
+
+static enum err read_query(struct request *req, struct feed *feed, struct why *why)
+{
+    struct node *node = http_node(req->http);
+    uint64_t type = UINT64_MAX;
+    enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
+    if (err == OK)
+        err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &feed->filter.prefix, why);
+    feed->filter.type = type == UINT64_MAX ? -1 : (int)type;
+    if (err == OK)
+        err = check_access(req, feed, why);
+    if (err != OK)
+        return err;
+    feed->cursor = feed_cursor_new(node_history(node), feed->filter, node_slot_count(node), &req->arena);
+    if (feed->cursor.cluster == 0)
+        return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
+    err = read_start(req, feed, why);
+    return err == OK ? choose_slots(req, &feed->cursor, why) : err;
+}
+
+void feed_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct feed *feed = req->state = arena_zero(&req->arena, sizeof(*feed));
+    enum err err = read_query(req, feed, &why);
+    if (err == OK)
+        err = request_become_reader(req, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    feed->lanes = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->lanes));
+    feed->interests = arena_alloc(&req->arena, feed->cursor.slot_count * sizeof(*feed->interests));
+    feed->width = ROUND_SLOTS;
+    check_slots(req);
+}

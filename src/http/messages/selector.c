@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A mistake in a selector must never widen it. So what is empty is refused, and so is a selector without a condition,
+ * unless it says "all". */
+#include "http/messages/selector.h"
+
+#include "base/utf8.h"
+#include "http/messages/deletes.h"
+#include "http/request/access.h"
+
+static enum err read_before(const struct request *req, struct bytes text, struct selection *ret, struct why *why)
+{
+    enum err err = deletes_read_before(req, text, &ret->before_ms, why);
+    if (ret->before_ms == 0)
+        ret->before_ms = 1; /* nothing is that old, and 0 would select all messages */
+    return err;
+}
+
+/* type: UINT64_MAX for all types. */
+static enum err finish(struct request *req, uint64_t type, struct selection *ret, struct why *why)
+{
+    ret->channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
+    enum err err = selection_check(ret, why);
+    if (err == OK && ret->channel_id.len > 0)
+        err = channel_check((struct channel){.id = ret->channel_id}, why);
+    return err == OK ? access_check_selection(req, ret, why) : err;
+}
+
+enum err selector_of_user(struct request *req, struct selection *ret, struct why *why)
+{
+    struct bytes text;
+    uint64_t type = UINT64_MAX;
+    ret->from_uid = req->name;
+    enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
+    if (err == OK)
+        err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &ret->channel_prefix, why);
+    if (err == OK && query_find(&req->query, "channel_prefix", &text) && text.len == 0)
+        err = why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' is empty: leave it out to select all channels");
+    if (err == OK && query_find(&req->query, "before", &text))
+        err = read_before(req, text, ret, why);
+    return err == OK ? finish(req, type, ret, why) : err;
+}
+
+static enum err read_users(struct request *req, const struct jvalue *value, struct selection *ret, struct why *why)
+{
+    bool is_list = value->kind == JVALUE_ARRAY;
+    uint32_t count = is_list ? value->count : 1;
+    if (count == 0 || count > SELECTION_USERS_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' must have 1 to %d names", SELECTION_USERS_MAX);
+    struct bytes *names = arena_alloc(&req->arena, count * sizeof(*names));
+    const struct jvalue *item = is_list ? value->first : value;
+    for (uint32_t i = 0; i < count; i++, item = item->next) {
+        if (item->kind != JVALUE_STRING || item->string.len == 0 || utf8_has_control(item->string))
+            return why_set(why, ERR_BAD_PARAMETER,
+                           "'from_uid' must be a string or a list of strings that are not empty and have no control "
+                           "characters");
+        names[i] = item->string;
+    }
+    ret->from_uid = selection_join_users(names, count, &req->arena);
+    return OK;
+}
+
+static enum err check_all(const struct jvalue *body, bool has_condition, struct why *why)
+{
+    bool is_all = false;
+    enum err err = json_fields_bool(body, "all", &is_all, why);
+    if (err != OK || is_all != has_condition)
+        return err;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "the body must have either \"all\":true, or at least one of 'from_uid', 'channel_type', "
+                   "'channel_id', 'channel_prefix' and 'before'");
+}
+
+enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selection *ret, struct why *why)
+{
+    uint64_t type = UINT64_MAX;
+    enum err err = json_fields_parse(req, ret_body, why);
+    if (err != OK)
+        return err;
+    const struct jvalue *body = *ret_body, *users = jvalue_find(body, "from_uid"),
+                        *before = jvalue_find(body, "before");
+    err = json_fields_number(body, "channel_type", 0, UINT8_MAX, &type, NULL, why);
+    if (err == OK)
+        err = json_fields_name(body, "channel_id", &ret->channel_id, why);
+    if (err == OK)
+        err = json_fields_name(body, "channel_prefix", &ret->channel_prefix, why);
+    if (err == OK && users != NULL)
+        err = read_users(req, users, ret, why);
+    if (err == OK && before != NULL)
+        err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
+    if (err == OK)
+        err = check_all(body, type != UINT64_MAX || fields_present(selection_fields(ret)) != 0, why);
+    return err == OK ? finish(req, type, ret, why) : err;
+}

@@ -1,0 +1,388 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* POST /v1/channels:sync: what has changed in many channels since their positions (msg/changes.h).
+ *
+ * The channels of a slot share one linearizable read and one query. A channel whose position, token or slot fails gets
+ * its error, and the others their changes.
+ *
+ * With `wait`, a reply without channels is held back. The first read has already shown everything that was acknowledged
+ * before the request, so later looks use this node's store alone. Slots that another node reads are polled. A reply
+ * with only errors is held back for a moment, so that a client which asks again at once does not spin. */
+#include "http/messages/delete_reply.h"
+#include "http/messages/handlers.h"
+#include "http/messages/payload.h"
+#include "http/request/access.h"
+#include "http/request/json_fields.h"
+#include "http/request/position.h"
+#include "http/request/reply.h"
+#include "http/request/route.h"
+#include "sys/clock.h"
+#include "text/jwrite.h"
+#include "text/times.h"
+
+enum {
+    REMOTE_MIN_BYTES = 16 * 1024, /* that a slot may return if another node reads it */
+    ERROR_WAIT_MS = 1000          /* an error ends a wait, but not before the request is this old */
+};
+
+/* One channel of the request. */
+struct entry {
+    struct channel channel;
+    const struct why *why;           /* NULL: no error */
+    const struct msg_change *change; /* of the present look; NULL: none */
+};
+
+/* The channels of one slot. */
+struct group {
+    struct msg_query query;
+    struct entry **entries;       /* in the order of the query's readers */
+    uint64_t applied_index;       /* of the last look */
+    bool is_remote;               /* this node's store cannot answer */
+    bool has_failed;              /* it is not read again */
+    const struct node_call *call; /* of the present look; NULL: none */
+};
+
+struct sync {
+    uint64_t newest, wait_end_ms; /* 0: none */
+    struct entry *entries;
+    uint32_t entries_count;
+    struct group *groups;
+    struct node_call *calls; /* one for each group */
+    uint32_t groups_count;
+    struct request_interest *interests; /* one for each entry; NULL: it has not waited yet */
+    uint64_t poll_ms;                   /* when remote groups are asked next */
+    uint64_t polled_bytes;              /* of the answers of other nodes, which the request keeps */
+    /* Of the present look: */
+    uint64_t bytes;
+    bool more;
+};
+
+/* ---- the request ----------------------------------------------------------------------------- */
+static void fail(struct request *req, struct entry *entry, const struct why *why)
+{
+    if (entry->why == NULL)
+        entry->why = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
+}
+
+/* Returns an error if the item does not name a channel, and otherwise keeps it in the entry. */
+static enum err read_entry(struct request *req, const struct jvalue *item, struct entry *entry,
+                           struct msg_reader *reader, struct why *why)
+{
+    uint64_t type = 0;
+    bool has_type = false;
+    if (item->kind != JVALUE_OBJECT)
+        return why_set(why, ERR_BAD_JSON, "it must be an object");
+    const struct jvalue *id = jvalue_find(item, "channel_id"), *position = jvalue_find(item, "position");
+    enum err err = json_fields_check(req, item, "channel_type channel_id position read_seq", why);
+    if (err == OK)
+        err = json_fields_number(item, "channel_type", 0, UINT8_MAX, &type, &has_type, why);
+    if (err == OK)
+        err = json_fields_number(item, "read_seq", 0, HTTP_MAX_INTEGER, &reader->read_seq, NULL, why);
+    if (err != OK)
+        return err;
+    if (!has_type || id == NULL || id->kind != JVALUE_STRING)
+        return why_set(why, ERR_BAD_PARAMETER, "it must have a number 'channel_type' and a string 'channel_id'");
+    err = channel_check((struct channel){(uint8_t)type, id->string}, why);
+    if (err != OK)
+        return err;
+    entry->channel = reader->channel = (struct channel){(uint8_t)type, arena_copy(&req->arena, id->string)};
+    err = access_check_channel(req, reader->channel, why);
+    if (err == OK && position != NULL)
+        err = position_parse(position->kind == JVALUE_STRING ? position->string : BYTES_NONE, reader->channel,
+                             &reader->position, why);
+    if (err != OK)
+        fail(req, entry, why);
+    return OK;
+}
+
+static enum err read_wait(struct request *req, struct sync *sync, struct why *why)
+{
+    struct bytes text;
+    uint64_t wait_ms = 0;
+    if (query_find(&req->query, "wait", &text) && !times_parse_duration(text, HTTP_MAX_WAIT_MS, &wait_ms))
+        return why_set(why, ERR_BAD_PARAMETER, "'wait' must be a duration like 25s, at most %ds",
+                       HTTP_MAX_WAIT_MS / 1000);
+    sync->wait_end_ms = wait_ms == 0 ? 0 : req->started_us / 1000 + wait_ms;
+    return OK;
+}
+
+static void add_group(struct request *req, struct sync *sync, uint32_t slot, uint32_t count)
+{
+    struct group *group = &sync->groups[sync->groups_count++];
+    group->entries = arena_alloc(&req->arena, count * sizeof(*group->entries));
+    group->query.kind = MSG_QUERY_CHANGES;
+    group->query.changes =
+        (struct msg_changes_query){.slot = slot,
+                                   .readers = arena_alloc(&req->arena, count * sizeof(struct msg_reader)),
+                                   .limit = sync->newest != 0 ? (uint32_t)sync->newest : MSG_PAGE_MAX_MESSAGES,
+                                   .newest = sync->newest != 0};
+}
+
+/* Puts each entry without an error into the group of its slot. */
+static void make_groups(struct request *req, struct sync *sync, const struct msg_reader *readers)
+{
+    uint32_t slot_count = node_slot_count(http_node(req->http)), groups_count = 0;
+    uint16_t counts[SLOTS_MAX] = {0}, places[SLOTS_MAX];
+    for (uint32_t i = 0; i < sync->entries_count; i++)
+        if (sync->entries[i].why == NULL)
+            groups_count += counts[channel_slot(sync->entries[i].channel, slot_count)]++ == 0;
+    sync->groups = arena_zero(&req->arena, groups_count * sizeof(*sync->groups));
+    sync->calls = arena_alloc(&req->arena, groups_count * sizeof(*sync->calls));
+    for (uint32_t i = 0; i < sync->entries_count; i++) {
+        struct entry *entry = &sync->entries[i];
+        uint32_t slot = channel_slot(entry->channel, slot_count);
+        if (entry->why != NULL)
+            continue;
+        if (counts[slot] != 0) {
+            places[slot] = (uint16_t)sync->groups_count;
+            add_group(req, sync, slot, counts[slot]);
+            counts[slot] = 0;
+        }
+        struct group *group = &sync->groups[places[slot]];
+        uint32_t at = group->query.changes.readers_count++;
+        ((struct msg_reader *)group->query.changes.readers)[at] = readers[i];
+        group->entries[at] = entry;
+    }
+}
+
+/* A request can wait for long, so it does not keep the parsed body: that is in scratch. */
+static enum err read_body(struct request *req, struct sync *sync, struct arena *scratch, struct why *why)
+{
+    const struct jvalue *body;
+    enum err err = jvalue_parse(req->body, 3, scratch, &body, why);
+    if (err != OK)
+        return err;
+    const struct jvalue *list = body->kind == JVALUE_OBJECT ? jvalue_find(body, "channels") : NULL;
+    err = body->kind == JVALUE_OBJECT ? json_fields_check(req, body, req->route->members, why) : OK;
+    if (err != OK)
+        return err;
+    if (list == NULL || list->kind != JVALUE_ARRAY)
+        return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'channels'");
+    if (list->count > MSG_READERS_MAX)
+        return why_set(why, ERR_TOO_LARGE, "'channels' must have at most %d items", MSG_READERS_MAX);
+    struct msg_reader *readers = arena_zero(scratch, list->count * sizeof(*readers));
+    sync->entries = arena_zero(&req->arena, list->count * sizeof(*sync->entries));
+    for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
+        uint32_t at = sync->entries_count++;
+        if (read_entry(req, item, &sync->entries[at], &readers[at], why) != OK)
+            return why_wrap(why, "channels[%u]", at);
+    }
+    err = json_fields_number(body, "newest", 1, MSG_PAGE_MAX_MESSAGES, &sync->newest, NULL, why);
+    if (err == OK)
+        make_groups(req, sync, readers);
+    return err;
+}
+
+/* ---- the reply ------------------------------------------------------------------------------- */
+static void write_change(struct buf *out, struct channel channel, const struct msg_change *change)
+{
+    jwrite_member_u64(out, "status", 200);
+    jwrite_key(out, "position");
+    buf_put_u8(out, '"');
+    position_append(out, channel, &change->next);
+    buf_put_u8(out, '"');
+    jwrite_member_u64(out, "last_seq", change->last_seq);
+    jwrite_member_u64(out, "unread", change->unread);
+    delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);
+    buf_append_string(out, ",\"messages\":[");
+    for (uint32_t i = 0; i < change->messages_count; i++) {
+        if (i > 0)
+            buf_put_u8(out, ',');
+        payload_write_message(out, &change->messages[i]);
+    }
+    buf_put_u8(out, ']');
+    if (change->gap.start != 0)
+        buf_printf(out, ",\"gap\":[%llu,%llu]", (unsigned long long)change->gap.start,
+                   (unsigned long long)change->gap.end);
+}
+
+static bool is_listed(const struct entry *entry)
+{
+    return entry->why != NULL || entry->change != NULL;
+}
+
+static void write_reply(struct request *req, const struct sync *sync)
+{
+    struct buf *out = &req->out;
+    const char *start = "{";
+    buf_put_u8(out, '{');
+    jwrite_member_bool(out, "more", sync->more);
+    buf_append_string(out, ",\"channels\":[");
+    for (uint32_t i = 0; i < sync->entries_count; i++) {
+        const struct entry *entry = &sync->entries[i];
+        if (!is_listed(entry))
+            continue;
+        buf_append_string(out, start);
+        start = ",{";
+        jwrite_member_u64(out, "channel_type", entry->channel.type);
+        jwrite_member_string(out, "channel_id", entry->channel.id);
+        if (entry->why != NULL)
+            reply_problem_members(out, entry->why->err, entry->why);
+        else
+            write_change(out, entry->channel, entry->change);
+        buf_put_u8(out, '}');
+    }
+    buf_append_string(out, "]}");
+    reply_send(req, 200, MEDIA_JSON);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+static void fail_group(struct request *req, struct group *group, enum err err, struct why why)
+{
+    why.err = err;
+    group->has_failed = true;
+    group->is_remote = false;
+    group->entries[0]->why = NULL;
+    fail(req, group->entries[0], &why);
+    for (uint32_t i = 1; i < group->query.changes.readers_count; i++)
+        group->entries[i]->why = group->entries[0]->why;
+}
+
+static void take_changes(struct request *req, struct sync *sync, struct group *group, const struct msg_changes *changes)
+{
+    struct why why;
+    group->applied_index = changes->applied_index;
+    sync->bytes += changes->bytes;
+    sync->more |= changes->count < group->query.changes.readers_count;
+    for (uint32_t i = 0; i < changes->count; i++) {
+        const struct msg_change *change = &changes->items[i];
+        if (position_check(change, &why) != OK)
+            fail(req, group->entries[i], &why);
+        else if (change->is_changed)
+            group->entries[i]->change = change;
+        sync->more |= change->more;
+    }
+}
+
+static void read_group(struct request *req, struct sync *sync, struct group *group, struct arena *arena)
+{
+    struct node *node = http_node(req->http);
+    const struct node_call *call = group->call;
+    struct msg_answer answer;
+    struct why why = {.err = OK};
+    group->call = NULL;
+    if (call != NULL && call->err != OK) {
+        fail_group(req, group, call->err, call->why);
+        return;
+    }
+    if (call == NULL && (group->is_remote || group->has_failed ||
+                         node_applied_index(node, group->query.changes.slot) == group->applied_index))
+        return;
+    if (sync->bytes >= MSG_PAGE_MAX_BYTES) {
+        sync->more = true;
+        return;
+    }
+    group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
+    group->is_remote = call != NULL && call->answer != NULL;
+    sync->polled_bytes += group->is_remote ? call->answer->len : 0;
+    enum err err = call != NULL ? node_answer(node, call, 0, arena, &answer, &why)
+                                : node_ask(node, &group->query, arena, &answer, &why);
+    if (err == OK)
+        take_changes(req, sync, group, &answer.changes);
+    else if (err == ERR_UNREADY && call == NULL)
+        group->is_remote = true;
+    else
+        fail_group(req, group, err, why);
+}
+
+/* Also shortens the wait after an error. The token may have been replaced during the wait. */
+static bool has_news(struct request *req, struct sync *sync)
+{
+    bool ret = false;
+    for (uint32_t i = 0; i < sync->entries_count; i++) {
+        struct entry *entry = &sync->entries[i];
+        struct why why;
+        if (req->is_reader && access_check_channel(req, entry->channel, &why) != OK)
+            fail(req, entry, &why);
+        if (entry->why != NULL)
+            sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
+        ret |= entry->change != NULL;
+    }
+    return ret;
+}
+
+static void sync_read(struct request *req);
+
+/* Starts a read for each group, or for each remote one. Returns false if there is none. */
+static bool start_calls(struct request *req, struct sync *sync, bool is_first)
+{
+    uint32_t count = 0;
+    req->timed_from_ms = is_first ? req->timed_from_ms : clock_mono_ms();
+    for (uint32_t i = 0; i < sync->groups_count; i++) {
+        struct group *group = &sync->groups[i];
+        if (!is_first && !group->is_remote)
+            continue;
+        struct node_call *call = &sync->calls[count++];
+        request_prepare_read(req, call, group->query.changes.slot, NODE_LINEARIZABLE);
+        group->query.changes.max_bytes = MAX(MSG_PAGE_MAX_BYTES / sync->groups_count, REMOTE_MIN_BYTES);
+        group->call = call;
+        call->read.queries = &group->query;
+        call->read.queries_count = 1;
+    }
+    sync->poll_ms = clock_mono_ms() + HTTP_FORWARDED_POLL_MS;
+    if (count > 0)
+        request_wait_calls(req, sync->calls, count, sync_read);
+    return count > 0;
+}
+
+static void sync_wake(struct request *req)
+{
+    struct sync *sync = req->state;
+    if (http_is_stopping(req->http) || clock_mono_ms() < sync->poll_ms || !start_calls(req, sync, false))
+        sync_read(req);
+}
+
+static void wait_for_changes(struct request *req, struct sync *sync)
+{
+    struct why why = {.err = OK};
+    uint64_t wake_ms = sync->wait_end_ms;
+    uint32_t count = 0;
+    if (!req->is_reader && request_become_reader(req, &why) != OK) {
+        reply_problem(req, why.err, &why);
+        return;
+    }
+    if (sync->interests == NULL)
+        sync->interests = arena_alloc(&req->arena, sync->entries_count * sizeof(*sync->interests));
+    for (uint32_t i = 0; i < sync->groups_count; i++) {
+        const struct group *group = &sync->groups[i];
+        const struct msg_changes_query *query = &group->query.changes;
+        wake_ms = group->is_remote ? MIN(wake_ms, sync->poll_ms) : wake_ms;
+        for (uint32_t k = 0; k < query->readers_count && !group->is_remote && !group->has_failed; k++)
+            sync->interests[count++] =
+                (struct request_interest){query->slot, channel_hash(query->readers[k].channel), group->applied_index};
+    }
+    request_wait_changes(req, sync->interests, count, wake_ms, sync_wake);
+}
+
+static void sync_read(struct request *req)
+{
+    struct sync *sync = req->state;
+    struct arena arena;
+    arena_init(&arena);
+    for (uint32_t i = 0; i < sync->groups_count; i++)
+        read_group(req, sync, &sync->groups[i], &arena);
+    if (has_news(req, sync) || clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http) ||
+        sync->polled_bytes >= MSG_PAGE_MAX_BYTES)
+        write_reply(req, sync);
+    else
+        wait_for_changes(req, sync);
+    arena_done(&arena);
+}
+
+void sync_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct sync *sync = req->state = arena_zero(&req->arena, sizeof(*sync));
+    struct arena scratch;
+    arena_init(&scratch);
+    enum err err = read_wait(req, sync, &why);
+    if (err == OK)
+        err = read_body(req, sync, &scratch, &why);
+    arena_done(&scratch);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    req->is_long = true;
+    if (!start_calls(req, sync, true))
+        sync_read(req);
+}

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/request/internal/address_limits.h"
+
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+
+void address_limits_init(struct address_limits *limits)
+{
+    mutex_init(&limits->lock);
+    limits->addresses = map_new();
+}
+
+void address_limits_done(struct address_limits *limits)
+{
+    map_free(limits->addresses, free);
+    mutex_done(&limits->lock);
+}
+
+struct address_key address_key_of(const struct sockaddr *address)
+{
+    struct address_key ret = {{0}};
+    if (address->sa_family == AF_INET) {
+        ret.bytes[0] = 4;
+        memcpy(ret.bytes + 1, &((const struct sockaddr_in *)(const void *)address)->sin_addr, 4);
+    } else if (address->sa_family == AF_INET6) {
+        const struct in6_addr *v6 = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
+        bool is_mapped = IN6_IS_ADDR_V4MAPPED(v6);
+        ret.bytes[0] = is_mapped ? 4 : 6;
+        memcpy(ret.bytes + 1, v6->s6_addr + (is_mapped ? 12 : 0), is_mapped ? 4 : 8);
+    }
+    return ret;
+}
+
+struct address *address_limits_add(struct address_limits *limits, struct address_key key, uint32_t max)
+{
+    struct bytes bytes = bytes_of(key.bytes, sizeof(key.bytes));
+    mutex_lock(&limits->lock);
+    struct address *address = map_find(limits->addresses, bytes);
+    bool has_room = max == 0 || address == NULL || atomic_load(&address->connections) < max;
+    if (has_room && address == NULL) {
+        address = alloc_zero(sizeof(*address));
+        address->key = key;
+        map_put(limits->addresses, bytes, address);
+    }
+    if (has_room) {
+        address->references++;
+        atomic_fetch_add(&address->connections, 1);
+    }
+    mutex_unlock(&limits->lock);
+    return has_room ? address : NULL;
+}
+
+void address_limits_release(struct address_limits *limits, struct address *address)
+{
+    mutex_lock(&limits->lock);
+    if (--address->references == 0) {
+        assert(atomic_load(&address->connections) == 0 && atomic_load(&address->readers) == 0 &&
+               atomic_load(&address->bytes) == 0);
+        map_remove(limits->addresses, bytes_of(address->key.bytes, sizeof(address->key.bytes)));
+        free(address);
+    }
+    mutex_unlock(&limits->lock);
+}
+
+uint64_t address_share(uint64_t max)
+{
+    return max - max / 4;
+}

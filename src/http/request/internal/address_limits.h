@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What each client address uses: connections, long polls and memory. One address gets at most three quarters of
+ * each, so that one greedy client does not keep others out. IPv6 addresses are counted by their first 64 bits,
+ * because one host can use all addresses below them. Thread: any. */
+#ifndef HTTP_ADDRESS_LIMITS_H
+#define HTTP_ADDRESS_LIMITS_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/map.h"
+#include "sys/thread.h"
+
+struct sockaddr;
+
+struct address_key {
+    uint8_t bytes[9]; /* the address family, then the address or its first half */
+};
+
+/* Exists as long as a connection refers to it. */
+struct address {
+    struct address_key key;
+    uint32_t references; /* protected by the lock */
+    atomic_uint connections, readers;
+    atomic_uint_fast64_t bytes;
+};
+
+struct address_limits {
+    struct mutex lock;
+    struct map *addresses; /* owned, protected by lock; the values are owned too */
+};
+
+void address_limits_init(struct address_limits *limits);
+void address_limits_done(struct address_limits *limits);
+struct address_key address_key_of(const struct sockaddr *address);
+/* Counts one more connection, and returns its address with a new reference. Returns NULL, and counts nothing, if the
+ * address already has max connections. max 0 means no limit. After max is lowered, existing connections stay. */
+struct address *address_limits_add(struct address_limits *limits, struct address_key key, uint32_t max);
+/* Releases the reference. The caller has uncounted the connection. */
+void address_limits_release(struct address_limits *limits, struct address *address);
+/* Returns how much of max one address may use, at least 1. */
+uint64_t address_share(uint64_t max);
+
+#endif

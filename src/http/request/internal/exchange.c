@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/request/internal/exchange.h"
+
+#include <string.h>
+
+#include "http/request/limits.h"
+#include "sys/clock.h"
+
+void exchange_init(struct exchange *ex, struct http_shared *http)
+{
+    ex->magic = EXCHANGE_MAGIC;
+    ex->req.http = http;
+    arena_init(&ex->req.arena);
+    arena_init(&ex->part);
+    buf_init(&ex->body_buf);
+    buf_init(&ex->req.out);
+}
+
+void exchange_done(struct exchange *ex)
+{
+    arena_done(&ex->req.arena);
+    buf_done(&ex->body_buf);
+    buf_done(&ex->req.out);
+    ex->magic = 0;
+}
+
+void exchange_begin(struct exchange *ex, const char *target)
+{
+    assert(ex->open_calls == 0);
+    memset(ex, 0, offsetof(struct exchange, req.arena));
+    list_init(&ex->wake_link);
+    ex->req.started_us = clock_mono_us();
+    arena_clear(&ex->req.arena);
+    buf_clear(&ex->body_buf);
+    buf_clear(&ex->req.out);
+    ex->req.target = arena_copy(&ex->req.arena, bytes_of_string(target));
+}
+
+static void shrink(struct buf *buf)
+{
+    if (buf->capacity > HTTP_KEPT_BYTES)
+        buf_done(buf);
+}
+
+struct kept {
+    struct kept *next;
+    struct blob *blob; /* owned */
+};
+
+void exchange_keep_answers(struct exchange *ex)
+{
+    for (uint32_t i = 0; i < ex->req.calls_count; i++) {
+        if (ex->req.calls[i].kind != NODE_CALL_READ || ex->req.calls[i].answer == NULL)
+            continue;
+        struct kept *kept = arena_alloc(&ex->req.arena, sizeof(*kept));
+        *kept = (struct kept){.next = ex->kept, .blob = ex->req.calls[i].answer};
+        ex->kept = kept;
+        ex->kept_bytes += kept->blob->len;
+    }
+}
+
+static bool reads_here(const struct node_call *call)
+{
+    return call->kind == NODE_CALL_READ && call->err == OK && call->answer == NULL && call->read.queries_count > 0;
+}
+
+void exchange_read_ahead(struct exchange *ex)
+{
+    struct request *req = &ex->req;
+    for (uint32_t i = 0; i < req->calls_count; i++)
+        ex->needs_disk |= reads_here(&req->calls[i]);
+    uint32_t count = req->call.read.queries_count;
+    if (!ex->needs_disk || req->is_long || req->calls != &req->call || count > EXCHANGE_ANSWERS_MAX)
+        return;
+    struct local_answer *all = arena_alloc(&req->arena, count * sizeof(*all));
+    for (uint32_t i = 0; i < count; i++) {
+        all[i].why.err = OK;
+        all[i].err =
+            node_try_ask(http_node(req->http), &req->call.read.queries[i], &req->arena, &all[i].answer, &all[i].why);
+        if (all[i].err == ERR_WOULD_WAIT)
+            return;
+    }
+    ex->answers = all;
+    ex->needs_disk = false;
+}
+
+uint64_t exchange_memory(const struct exchange *ex)
+{
+    uint64_t answer = ex->part_answer == NULL ? 0 : ex->part_answer->len;
+    return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->part.used + ex->kept_bytes + answer;
+}
+
+void exchange_end_part(struct exchange *ex)
+{
+    arena_done(&ex->part);
+    blob_unref(ex->part_answer);
+    ex->part_answer = NULL;
+}
+
+static void free_kept(struct exchange *ex)
+{
+    for (; ex->kept != NULL; ex->kept = ex->kept->next)
+        blob_unref(ex->kept->blob);
+    ex->kept_bytes = 0;
+}
+
+void exchange_forget(struct exchange *ex)
+{
+    buf_clear(&ex->body_buf);
+    shrink(&ex->body_buf);
+    free_kept(ex);
+    if (ex->req.arena.used <= HTTP_KEPT_BYTES)
+        return;
+    struct arena before = ex->req.arena;
+    arena_init(&ex->req.arena);
+    ex->req.target = arena_copy(&ex->req.arena, ex->req.target);
+    if (ex->req.caller.name != NULL)
+        ex->req.caller.name = arena_string(&ex->req.arena, bytes_of_string(ex->req.caller.name));
+    arena_done(&before);
+}
+
+static void uncount_reader(struct exchange *ex)
+{
+    atomic_fetch_sub(&ex->req.http->readers_count, 1);
+    atomic_fetch_sub(&ex->address->readers, 1);
+}
+
+bool exchange_count_reader(struct exchange *ex)
+{
+    uint32_t places = atomic_load(&ex->req.http->places);
+    uint32_t max = places - MIN(places / 2, HTTP_OTHER_CONNECTIONS);
+    bool has_room = atomic_fetch_add(&ex->req.http->readers_count, 1) < max;
+    if (atomic_fetch_add(&ex->address->readers, 1) < address_share(max) && has_room)
+        return true;
+    uncount_reader(ex);
+    return false;
+}
+
+void exchange_end(struct exchange *ex)
+{
+    shrink(&ex->body_buf);
+    shrink(&ex->req.out);
+    exchange_end_part(ex);
+    free_kept(ex);
+    if (ex->req.arena.used > HTTP_KEPT_BYTES)
+        arena_done(&ex->req.arena);
+    ex->stage = REQUEST_NEW;
+    if (ex->req.is_reader)
+        uncount_reader(ex);
+    ex->req.is_reader = false;
+}
+
+/* The loop exists as long as `waiting` is not 0. */
+void exchange_give_back(struct exchange *ex, uint32_t kind)
+{
+    struct mailbox *mailbox = ex->mailbox;
+    ex->done.kind = kind;
+    mailbox_add(mailbox, &ex->done);
+    if (kind != MAIL_ANSWERED) /* on_news in server/http.c delivers the node's answers together */
+        mailbox_deliver(mailbox);
+    atomic_fetch_sub(&mailbox->waiting, 1);
+}

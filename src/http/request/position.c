@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints doubted_seq, scan_seq
+ * and scan_index unless all three are 0, and le32 CRC-32C. */
+#include "http/request/position.h"
+
+#include "base/crc.h"
+#include "base/hash.h"
+#include "text/base64.h"
+
+enum { POSITION_VERSION = 1, CRC_BYTES = 4 };
+
+/* The history is the key, so that no table of hashes serves all clusters. */
+static uint32_t hash_of(struct channel channel, uint64_t history)
+{
+    return (uint32_t)hash64_of(channel.id, history + channel.type);
+}
+
+static bool is_midway(const struct msg_position *position)
+{
+    return position->doubted_seq != 0 || position->scan_seq != 0 || position->scan_index != 0;
+}
+
+void position_append(struct buf *buf, struct channel channel, const struct msg_position *position)
+{
+    struct buf raw = BUF_INIT;
+    assert(position->history != 0);
+    buf_put_u8(&raw, POSITION_VERSION);
+    buf_put_le64(&raw, position->history);
+    buf_put_le32(&raw, hash_of(channel, position->history));
+    buf_put_varint(&raw, position->index);
+    buf_put_varint(&raw, position->seq);
+    if (is_midway(position)) {
+        buf_put_varint(&raw, position->doubted_seq);
+        buf_put_varint(&raw, position->scan_seq);
+        buf_put_varint(&raw, position->scan_index);
+    }
+    buf_put_le32(&raw, crc32c(buf_bytes(&raw)));
+    base64url_append(buf, buf_bytes(&raw));
+    buf_done(&raw);
+}
+
+static enum err decode(struct bytes raw, struct channel channel, struct msg_position *ret, struct why *why)
+{
+    struct reader crc = reader_of(bytes_of(raw.data + raw.len - CRC_BYTES, CRC_BYTES));
+    raw.len -= CRC_BYTES;
+    if (reader_le32(&crc) != crc32c(raw))
+        return why_set(why, ERR_BAD_POSITION, "the position is damaged");
+    struct reader reader = reader_of(raw);
+    if (reader_u8(&reader) != POSITION_VERSION)
+        return why_set(why, ERR_BAD_POSITION, "the position was made by another version");
+    struct msg_position position = {.history = reader_le64(&reader)};
+    uint32_t hash = reader_le32(&reader);
+    position.index = reader_varint(&reader);
+    position.seq = reader_varint(&reader);
+    bool has_rest = reader_left(&reader) > 0;
+    if (has_rest) {
+        position.doubted_seq = reader_varint(&reader);
+        position.scan_seq = reader_varint(&reader);
+        position.scan_index = reader_varint(&reader);
+    }
+    if (!reader_is_done(&reader) || position.history == 0 || has_rest != is_midway(&position) ||
+        !msg_position_is_valid(&position))
+        return why_set(why, ERR_BAD_POSITION, "the position is damaged");
+    if (hash != hash_of(channel, position.history))
+        return why_set(why, ERR_BAD_POSITION, "the position is of another channel");
+    *ret = position;
+    return OK;
+}
+
+enum err position_parse(struct bytes text, struct channel channel, struct msg_position *ret, struct why *why)
+{
+    struct arena arena;
+    struct bytes raw;
+    arena_init(&arena);
+    bool is_text = text.len <= POSITION_MAX_BYTES && base64url_decode(text, &arena, &raw) && raw.len > CRC_BYTES;
+    enum err err = is_text ? decode(raw, channel, ret, why)
+                           : why_set(why, ERR_BAD_POSITION, "this is not a position: use one from a page or a sync");
+    arena_done(&arena);
+    return err;
+}
+
+enum err position_check(const struct msg_change *change, struct why *why)
+{
+    if (change->err != OK)
+        return why_set(why, change->err,
+                       "the position is of another cluster, or of a restore that was replaced: drop the copy of this "
+                       "channel, and read it without a position");
+    return change->is_behind ? why_set(why, ERR_BAD_POSITION, "the position is ahead of the channel's slot") : OK;
+}

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What all requests share. The server owns it and fills it in. Thread: any; only the atomic fields and the options
+ * change while the server runs. */
+#ifndef HTTP_SHARED_H
+#define HTTP_SHARED_H
+
+#include "http/http.h"
+#include "http/request/stats.h"
+#include "sys/thread.h"
+
+enum { LISTENER_MAIN, LISTENER_ADMIN, LISTENERS };
+
+struct http_shared {
+    struct node *node;           /* borrowed */
+    struct http_options options; /* of its strings, only the addresses and the prefix are valid */
+    struct mutex config_lock;    /* protects options.config and its strings */
+    struct access *access;
+    bool has_tls;
+    atomic_uint_fast64_t certificate_expiry_s; /* Unix time; 0: no TLS */
+    atomic_bool is_stopping;
+    struct http_stats *stats;                  /* one for each of options.threads */
+    const char *route_names[STATS_ROUTES_MAX]; /* of the counters in stats; NULL: not in use */
+    atomic_uint places;                        /* `http.max_connections`, or fewer if the process lacks descriptors */
+    atomic_uint readers_count;                 /* long polls and streams */
+    atomic_uint connections_count[LISTENERS];
+    atomic_uint_fast64_t inflight_bytes, refused_connections;
+};
+
+/* The current value of a RELOAD option of config/options.h. */
+#define HTTP_TUNED(http, field) __atomic_load_n(&(http)->options.field, __ATOMIC_RELAXED)
+
+static inline struct node *http_node(const struct http_shared *http)
+{
+    return http->node;
+}
+
+static inline bool http_is_stopping(struct http_shared *http)
+{
+    return atomic_load_explicit(&http->is_stopping, memory_order_relaxed);
+}
+
+#endif

@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The instances of libmicrohttpd of one event loop.
+ *
+ * To resume one connection, a daemon looks at all its suspended connections. Every send is resumed once, and every
+ * waiting reader is suspended. So a daemon gets only HTTP_DAEMON_CONNECTIONS connections, and a loop runs only the
+ * daemons that have work. The first one needs no second epoll_wait. While it is the only one, it runs in every turn. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+
+#include "base/alloc.h"
+#include "http/server/head.h"
+#include "http/server/library.h"
+#include "http/server/server.h"
+#include "sys/log.h"
+
+static void on_library_log(void *cls, const char *format, va_list args)
+{
+    char text[256];
+    (void)cls;
+    vsnprintf(text, sizeof(text), format, args);
+    text[strcspn(text, "\r\n")] = '\0';
+    log_every(1000, LOG_LEVEL_DEBUG, "http", "message of the HTTP library", "text=%s", LOG_QUOTED(text));
+}
+
+static struct MHD_Daemon *new_daemon(struct loop *loop)
+{
+    bool has_tls = loop->http->tls != NULL;
+    return MHD_start_daemon(
+        MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE | MHD_USE_ERROR_LOG |
+            (has_tls ? MHD_USE_TLS : 0),
+        0, NULL, NULL, exchange_on_request, loop, MHD_OPTION_EXTERNAL_LOGGER, on_library_log, NULL,
+        MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in acceptor.c */
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_MEMORY_BYTES, MHD_OPTION_URI_LOG_CALLBACK,
+        exchange_on_target, loop, MHD_OPTION_UNESCAPE_CALLBACK, exchange_leave_escapes, NULL,
+        MHD_OPTION_NOTIFY_COMPLETED, exchange_on_end, loop, MHD_OPTION_NOTIFY_CONNECTION, connection_on_change, loop,
+        MHD_OPTION_STRICT_FOR_CLIENT, head_library_is_strict() ? 1 : 0,
+        /* without TLS the list of options ends here */
+        has_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, tls_on_handshake, MHD_OPTION_HTTPS_PRIORITIES,
+        TLS_PRIORITIES, MHD_OPTION_END);
+}
+
+static bool watch_daemon(struct daemon *daemon)
+{
+    struct loop *loop = daemon->loop;
+    int fd = MHD_get_daemon_info(daemon->handle, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+    bool is_first = list_is_empty(&loop->daemons);
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_DAEMON};
+    if (!is_first)
+        event.data.ptr = daemon;
+    return epoll_ctl(is_first ? loop->poll_fd : loop->daemons_fd, EPOLL_CTL_ADD, fd, &event) == 0;
+}
+
+static void free_daemon(struct daemon *daemon)
+{
+    if (daemon->handle != NULL)
+        MHD_stop_daemon(daemon->handle);
+    free(daemon);
+}
+
+enum err daemon_start(struct loop *loop, struct why *why)
+{
+    struct daemon *daemon = alloc(sizeof(*daemon));
+    *daemon = (struct daemon){.loop = loop, .handle = new_daemon(loop)};
+    list_init(&daemon->busy_link);
+    if (daemon->handle == NULL || !watch_daemon(daemon)) {
+        enum err err = why_set(why, ERR_IO, "cannot start the HTTP library: %s", strerror(errno));
+        free_daemon(daemon);
+        return err;
+    }
+    list_append(&loop->daemons, &daemon->link);
+    return OK;
+}
+
+void daemons_stop(struct loop *loop)
+{
+    LIST_EACH (item, &loop->daemons)
+        free_daemon(CONTAINER_OF(item, struct daemon, link));
+    list_init(&loop->daemons);
+}
+
+struct daemon *daemon_choose(struct loop *loop)
+{
+    struct why why;
+    LIST_EACH (item, &loop->daemons) {
+        struct daemon *daemon = CONTAINER_OF(item, struct daemon, link);
+        if (daemon->connections_count < HTTP_DAEMON_CONNECTIONS)
+            return daemon;
+    }
+    if (daemon_start(loop, &why) != OK) /* the last one then has more connections */
+        log_every(1000, LOG_LEVEL_WARN, "http", "cannot add an instance of the HTTP library", "why=%s",
+                  LOG_QUOTED(why.text));
+    return CONTAINER_OF(loop->daemons.previous, struct daemon, link);
+}
+
+void daemon_mark(struct daemon *daemon)
+{
+    if (list_is_empty(&daemon->busy_link))
+        list_append(&daemon->loop->busy_daemons, &daemon->busy_link);
+}
+
+void daemons_mark_ready(struct loop *loop)
+{
+    struct epoll_event events[HTTP_MAX_CONNECTIONS / HTTP_DAEMON_CONNECTIONS];
+    int count = epoll_wait(loop->daemons_fd, events, ARRAY_LEN(events), 0);
+    for (int i = 0; i < count; i++)
+        daemon_mark(events[i].data.ptr);
+}
+
+void daemons_run(struct loop *loop)
+{
+    if (loop->daemons.next == loop->daemons.previous)
+        daemon_mark(CONTAINER_OF(loop->daemons.next, struct daemon, link));
+    if (list_is_empty(&loop->busy_daemons))
+        return;
+    struct list *last = loop->busy_daemons.previous;
+    for (struct list *item = NULL; item != last;) {
+        item = loop->busy_daemons.next;
+        struct daemon *daemon = CONTAINER_OF(item, struct daemon, busy_link);
+        MHD_UNSIGNED_LONG_LONG timeout = 0;
+        list_remove(item);
+        if (MHD_run(daemon->handle) != MHD_YES)
+            log_every(1000, LOG_LEVEL_ERROR, "http", "the HTTP library reports an error");
+        if (MHD_get_timeout(daemon->handle, &timeout) == MHD_YES && timeout == 0)
+            daemon_mark(daemon);
+    }
+}

@@ -1,0 +1,330 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/server/router.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/utf8.h"
+#include "http/request/access.h"
+#include "http/request/media_type.h"
+#include "sys/random.h"
+#include "text/number.h"
+
+/* Returns whether a path segment matches one part of a pattern, which has len bytes. "{name}suffix"
+ * matches every longer segment with that suffix, and sets *name and its *value. */
+static bool segment_fits(const char *part, size_t len, struct bytes segment, struct bytes *name, struct bytes *value)
+{
+    if (len == 0 || part[0] != '{')
+        return segment.len == len && memcmp(segment.data, part, len) == 0;
+    *name = bytes_of(part + 1, (size_t)((const char *)memchr(part, '}', len) - part) - 1);
+    const char *suffix = part + name->len + 2;
+    size_t suffix_len = len - name->len - 2;
+    if (segment.len <= suffix_len && suffix_len > 0)
+        return false;
+    *value = bytes_of(segment.data, segment.len - suffix_len);
+    return suffix_len == 0 || memcmp(segment.data + value->len, suffix, suffix_len) == 0;
+}
+
+/* Matches path against pattern. Calls on_name for each name in the pattern. */
+static bool path_fits(const char *pattern, const struct path *path,
+                      enum err (*on_name)(struct request *req, struct bytes name, struct bytes value, struct why *why),
+                      struct request *req, enum err *ret_err, struct why *why)
+{
+    const char *at = pattern + 1;
+    for (uint32_t i = 0; i < path->count; i++) {
+        size_t len = strcspn(at, "/");
+        struct bytes name = BYTES_NONE, value = BYTES_NONE;
+        if (!segment_fits(at, len, path->segments[i], &name, &value))
+            return false;
+        if (name.len > 0 && on_name != NULL) {
+            *ret_err = on_name(req, name, value, why);
+            if (*ret_err != OK)
+                return true;
+        }
+        at += len;
+        bool is_last = i + 1 == path->count;
+        if (is_last || *at == '\0')
+            return is_last && *at == '\0';
+        at++;
+    }
+    return false;
+}
+
+const struct route *routes_find_path(const struct path *path)
+{
+    for (uint32_t i = 0; i < routes_count; i++)
+        if (path_fits(routes[i].path, path, NULL, NULL, NULL, NULL))
+            return &routes[i];
+    return NULL;
+}
+
+const struct route *routes_find_method(const struct route *path_route, const char *method)
+{
+    for (uint32_t i = 0; i < routes_count; i++)
+        if (strcmp(routes[i].path, path_route->path) == 0 && strcmp(routes[i].method, method) == 0)
+            return &routes[i];
+    return NULL;
+}
+
+bool route_is_for_operators(const struct route *route)
+{
+    return route != NULL && (route->is_always_served || (route->access & (ROLE_ADMIN | ROLE_METRICS)) != 0);
+}
+
+const char *routes_allow(const struct route *path_route, struct arena *arena)
+{
+    char text[64] = "";
+    size_t len = 0;
+    for (uint32_t i = 0; i < routes_count; i++) {
+        if (strcmp(routes[i].path, path_route->path) != 0)
+            continue;
+        bool is_get = strcmp(routes[i].method, "GET") == 0;
+        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s, %s", routes[i].method, is_get ? "HEAD, " : "");
+    }
+    snprintf(text + len, sizeof(text) - len, "OPTIONS");
+    return arena_string(arena, bytes_of_string(text));
+}
+
+static enum err bad_number(const char *name, uint64_t min, uint64_t max, struct why *why)
+{
+    return why_set(why, ERR_BAD_PARAMETER, "'%s' in the path must be a whole number from %llu to %llu", name,
+                   (unsigned long long)min, (unsigned long long)max);
+}
+
+static enum err read_channel_type(struct request *req, struct bytes value, struct why *why)
+{
+    uint64_t number = 0;
+    if (!number_parse(value, UINT8_MAX, &number))
+        return why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255");
+    req->channel.type = (uint8_t)number;
+    return OK;
+}
+
+static enum err read_channel_id(struct request *req, struct bytes value, struct why *why)
+{
+    req->channel.id = value;
+    req->slot = 0;
+    enum err err = channel_check(req->channel, why);
+    if (err == OK)
+        req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
+    return err;
+}
+
+static enum err read_message_seq(struct request *req, struct bytes value, struct why *why)
+{
+    if (!number_parse(value, HTTP_MAX_INTEGER, &req->number) || req->number == 0)
+        return bad_number("message_seq", 1, HTTP_MAX_INTEGER, why);
+    return OK;
+}
+
+static enum err read_slot(struct request *req, struct bytes value, struct why *why)
+{
+    uint64_t number = 0;
+    uint32_t count = node_slot_count(http_node(req->http));
+    if (!number_parse(value, HTTP_MAX_INTEGER, &number))
+        return bad_number("slot", 0, SLOTS_MAX - 1, why);
+    if (number >= count)
+        return why_set(why, ERR_NOT_FOUND, "there is no slot %llu; slots are numbered from 0 to %u",
+                       (unsigned long long)number, count - 1);
+    req->slot = (uint32_t)number;
+    return OK;
+}
+
+static enum err read_node_id(struct request *req, struct bytes value, struct why *why)
+{
+    if (!number_parse(value, HTTP_MAX_INTEGER, &req->number))
+        return bad_number("node_id", 1, UINT16_MAX, why);
+    return OK;
+}
+
+/* A name that a message can have as its sender. */
+static enum err read_from_uid(struct request *req, struct bytes value, struct why *why)
+{
+    if (value.len == 0 || value.len > MESSAGE_FROM_UID_MAX_BYTES)
+        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' in the path has %zu bytes, but must have 1 to %d", value.len,
+                       MESSAGE_FROM_UID_MAX_BYTES);
+    if (!utf8_is_valid(value) || utf8_has_control(value))
+        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' in the path must be UTF-8 without control characters");
+    req->name = value;
+    return OK;
+}
+
+static enum err read_name(struct request *req, struct bytes name, struct bytes value, struct why *why)
+{
+    static const struct {
+        const char *name;
+        enum err (*read)(struct request *req, struct bytes value, struct why *why);
+    } rows[] = {{"channel_type", read_channel_type}, {"channel_id", read_channel_id},
+                {"message_seq", read_message_seq},   {"slot", read_slot},
+                {"from_uid", read_from_uid},         {"node_id", read_node_id}};
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        if (bytes_is_equal(name, bytes_of_string(rows[i].name)))
+            return rows[i].read(req, value, why);
+    req->name = value; /* the id of a job, a delete, ... */
+    return OK;
+}
+
+/* Sets channel, slot, number and name of req from its path. */
+static enum err read_names(struct request *req, const struct route *route, struct why *why)
+{
+    enum err err = OK;
+    bool fits = path_fits(route->path, &req->path, read_name, req, &err, why);
+    assert(fits);
+    return err;
+}
+
+void request_set_id(struct request *req)
+{
+    static const char hex[] = "0123456789abcdef";
+    const char *parent = req->headers.traceparent;
+    req->trace[0] = '\0';
+    /* A repeated or invalid traceparent is ignored. */
+    if (parent != NULL && !req->headers.has_two_traceparents)
+        (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
+    const char *id = req->headers.request_id;
+    /* The deletes of a job have its id as their request id, and its certificate counts them. */
+    size_t prefix_len = strlen(USER_JOBS_PREFIX);
+    bool is_of_job = id != NULL && strlen(id) == prefix_len + 16 && strncmp(id, USER_JOBS_PREFIX, prefix_len) == 0;
+    if (id != NULL && origin_is_id(bytes_of_string(id)) && !is_of_job) {
+        memcpy(req->id, id, strlen(id) + 1);
+        return;
+    }
+    uint8_t random[8];
+    random_salt(random, sizeof(random));
+    for (size_t i = 0; i < sizeof(random); i++) {
+        req->id[2 * i] = hex[random[i] >> 4];
+        req->id[2 * i + 1] = hex[random[i] & 15];
+    }
+    req->id[2 * sizeof(random)] = '\0';
+}
+
+static enum err find_route(struct request *req, const char *method, struct why *why)
+{
+    enum err err = path_parse(req->target, &req->arena, &req->path, why);
+    if (err != OK)
+        return err;
+    const struct route *found = routes_find_path(&req->path);
+    if (found == NULL)
+        return why_set(why, ERR_NO_ROUTE, "unknown path");
+    struct exchange *ex = exchange_of(req);
+    ex->is_head = strcmp(method, "HEAD") == 0;
+    req->route = routes_find_method(found, ex->is_head ? "GET" : method);
+    if (req->route != NULL)
+        return OK;
+    ex->allow = routes_allow(found, &req->arena);
+    if (strcmp(method, "OPTIONS") != 0)
+        return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s", ex->allow);
+    return OK;
+}
+
+static enum err read_query(struct request *req, struct why *why)
+{
+    static const char anywhere[] = "pretty";
+    char allowed[512];
+    const char *parameters = req->route->parameters == NULL ? "" : req->route->parameters;
+    if (req->path.query.len == 0)
+        return OK;
+    int len = snprintf(allowed, sizeof(allowed), "%s %s", anywhere, parameters);
+    assert(len > 0 && (size_t)len < sizeof(allowed));
+    enum err err = query_parse(req->path.query, allowed, &req->arena, &req->query, why);
+    if (err == OK)
+        err = query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
+    if (err == OK)
+        err = query_bool(&req->query, "redirect", &req->wants_redirect, why);
+    return err;
+}
+
+static enum err check_body_head(struct request *req, struct why *why)
+{
+    const struct request_headers *headers = &req->headers;
+    uint64_t max = HTTP_TUNED(req->http, max_body_bytes);
+    uint8_t takes = req->route->takes;
+    if (!headers->is_chunked && headers->content_length == 0)
+        return OK;
+    if (takes == TAKES_NONE)
+        return why_set(why, ERR_UNSUPPORTED_MEDIA, "this route does not accept a body");
+    if (headers->content_length > max)
+        return why_set(why, ERR_TOO_LARGE, "the body has %llu bytes, but 'http.max_body_bytes' is %llu",
+                       (unsigned long long)headers->content_length, (unsigned long long)max);
+    if (headers->content_encoding != NULL)
+        return why_set(why, ERR_UNSUPPORTED_MEDIA,
+                       "'Content-Encoding' is '%.80s', but compressed bodies are not supported",
+                       headers->content_encoding);
+    bool fits = media_type_of_body(headers->content_type, &req->body_form, &req->body_is_text);
+    if (fits && ((req->body_form == BODY_IS_JSON && (takes & TAKES_JSON) != 0) ||
+                 (req->body_form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0) ||
+                 (req->body_form == BODY_IS_RAW && (takes & TAKES_RAW) != 0)))
+        return OK;
+    const char *type = headers->content_type == NULL ? "" : headers->content_type;
+    bool is_default = type[0] == '\0' || strcmp(type, "application/x-www-form-urlencoded") == 0;
+    return why_set(
+        why, ERR_UNSUPPORTED_MEDIA, "'Content-Type' is '%.80s', but must be one of%s%s%s, in UTF-8%s", type,
+        (takes & TAKES_JSON) != 0 ? " application/json" : "",
+        (takes & TAKES_NDJSON) != 0 ? " application/x-ndjson" : "",
+        (takes & TAKES_RAW) != 0 ? " application/octet-stream text/* image/* audio/* "
+                                   "video/*"
+                                 : "",
+        is_default && (takes & TAKES_JSON) != 0 ? "; for JSON, add -H 'Content-Type: application/json' to curl" : "");
+}
+
+enum err request_read_head(struct request *req, const char *method, struct why *why)
+{
+    enum err err = OK;
+    /* A proxy may have checked the other one. */
+    if (req->headers.has_two_types)
+        err = why_set(why, ERR_BAD_REQUEST, "'Content-Type' must not be repeated");
+    if (err == OK && req->target.len > HTTP_MAX_TARGET_BYTES)
+        err =
+            why_set(why, ERR_HEADERS_TOO_LARGE, "the request target must have at most %d bytes", HTTP_MAX_TARGET_BYTES);
+    req->target = path_origin_form(req->target);
+    if (err == OK)
+        err = find_route(req, method, why);
+    if (err != OK || req->route == NULL)
+        return err;
+    err = access_check(req, why); /* before anything else is checked */
+    if (err == OK)
+        err = read_query(req, why);
+    if (err == OK)
+        err = read_names(req, req->route, why);
+    if (err == OK && req->channel.id.len > 0)
+        err = access_check_channel(req, req->channel, why);
+    if (err != OK)
+        return err;
+    req->accepts = media_type_choose(req->headers.accept, req->route->offers, ROUTE_OFFERS_MAX);
+    if (req->accepts == MEDIA_NONE)
+        return why_set(why, ERR_NOT_ACCEPTABLE, "'Accept' allows none of the media types of this route");
+    bool is_read = strcmp(req->route->method, "GET") == 0;
+    if (req->headers.if_match != NULL && !req->route->takes_if_match && !is_read)
+        return why_set(why, ERR_NOT_SUPPORTED, "this route does not support 'If-Match'");
+    if (req->headers.if_none_match != NULL && !is_read)
+        return why_set(why, ERR_NOT_SUPPORTED,
+                       "'If-None-Match' is only supported for GET; a message can have "
+                       "'expected_last_seq'");
+    return check_body_head(req, why);
+}
+
+enum err request_read_body(struct request *req, struct why *why)
+{
+    req->body = buf_bytes(&exchange_of(req)->body_buf);
+    if (req->body.len > 0)
+        return OK;
+    uint8_t takes = req->route->takes;
+    if (takes == TAKES_NONE || (takes & TAKES_OPTIONAL) != 0) {
+        req->body_form = BODY_IS_EMPTY;
+        return OK;
+    }
+    /* An empty payload and an NDJSON body without lines are valid. JSON needs a value. */
+    enum body_form form;
+    bool is_text;
+    if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form, &is_text)) {
+        req->body_form = form;
+        req->body_is_text = is_text;
+        if ((form == BODY_IS_RAW && (takes & TAKES_RAW) != 0) ||
+            (form == BODY_IS_NDJSON && (takes & TAKES_NDJSON) != 0))
+            return OK;
+        if (form != BODY_IS_JSON)
+            return why_set(why, ERR_UNSUPPORTED_MEDIA, "'Content-Type' is '%.80s', which this route does not accept",
+                           req->headers.content_type);
+    }
+    return why_set(why, ERR_BAD_JSON, "the body must not be empty");
+}

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the route of a request, and checks the request against it. Thread: the request's. */
+#ifndef HTTP_ROUTER_H
+#define HTTP_ROUTER_H
+
+#include "http/request/internal/exchange.h"
+#include "http/request/route.h"
+
+/* Returns the first route with this path, whatever its method, or NULL. */
+const struct route *routes_find_path(const struct path *path);
+/* Returns the route with the same path and this method, or NULL. */
+const struct route *routes_find_method(const struct route *path_route, const char *method);
+/* Returns whether the route is for monitoring or administration. These have places and memory of
+ * their own, so that they work when clients use up everything else. route may be NULL. */
+bool route_is_for_operators(const struct route *route);
+/* Returns the methods of a path, for example "GET, HEAD, OPTIONS", in arena. */
+const char *routes_allow(const struct route *path_route, struct arena *arena);
+/* Takes the ids of the request from its headers, or makes one. */
+void request_set_id(struct request *req);
+/* Reads target, method and headers: finds the route, checks access, and parses the path and the query. Everything that
+ * can be checked without the body is checked here. After an error, the fields read so far are set. */
+MUST_USE enum err request_read_head(struct request *req, const char *method, struct why *why);
+/* Checks the form of the body against what the route accepts. */
+MUST_USE enum err request_read_body(struct request *req, struct why *why);
+
+#endif

@@ -1,0 +1,326 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* APPEND: stores messages and gives each its seq.
+ *
+ * An entry has one or more parts. Each part has messages for one channel. All changes of an entry must be in
+ * one batch, so it is applied in two phases:
+ *
+ *   look_up   reads the heads of all parts, and the dedup rows of all messages with a client_msg_no. This may
+ *             write the open batch of earlier entries.
+ *   settle    stores the messages. It reads nothing and cannot fail.
+ *
+ * The result of a message is, in this order:
+ *   1. If its client_msg_no is known: the first result again, or CLIENT_MSG_NO_REUSED if the stored message has another payload.
+ *      This comes first so that a retry has the same result, whatever condition it carries.
+ *   2. USER_BLOCKED if its user may not send (users.c).
+ *   3. SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
+ *      of deletes.
+ *   4. It is stored.
+ *
+ * In an atomic command, one error prevents all messages from being stored. The others then fail with
+ * BATCH_FAILED, except duplicates of stored messages, which keep their result.
+ *
+ * After a restore, the first message of a channel gets a seq above the base of the slot: the channel may have existed
+ * before, unknown to the backup. So does that of a forgotten channel (forget.c). Until then its last seq is 0, also for
+ * conditions.
+ *
+ * The timestamp is the time of the command. If the last message of the channel is later, because a clock was
+ * ahead, it is one millisecond more than that one. So timestamps never decrease within a channel, and do not
+ * depend on the clock of the replica. */
+#include <string.h>
+
+#include "msg/apply/users.h"
+
+struct plan_part {
+    struct head *head;
+    uint64_t seq_base; /* if the channel has used no seq, it begins above this one */
+    bool mismatch;     /* what the part expects of the channel does not hold */
+};
+
+struct plan {
+    struct plan_part *parts;
+    struct dedup_hit *hits; /* one per message; NULL: no message has a client_msg_no */
+    uint32_t messages_count;
+    uint32_t named_count;              /* messages with a client_msg_no */
+    struct msg_append_result *results; /* in the entry's result, or in msg->arena */
+};
+
+static bool is_named(const struct message_body *message)
+{
+    return message->client_msg_no.len != 0;
+}
+
+static void plan_count(const struct command_append *append, struct plan *plan)
+{
+    for (uint32_t p = 0; p < append->parts_count; p++) {
+        plan->messages_count += append->parts[p].messages_count;
+        for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
+            plan->named_count += is_named(&append->parts[p].messages[m]);
+    }
+}
+
+enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret_head,
+                                uint64_t *ret_seq_base, struct why *why)
+{
+    enum err err = head_get(msg, slot, channel, ret_head, why);
+    *ret_seq_base = slot->state.seq_base;
+    if (err == OK && (*ret_head)->last_seq == 0 && slot->state.forgotten != 0)
+        err = msg_get_seq_base(msg, slot->id, channel, slot->state.seq_base, ret_seq_base, why);
+    return err;
+}
+
+enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head *head,
+                                const struct message_body *message, struct dedup_hit *ret_hit, struct why *why)
+{
+    enum err err = user_look_up(msg, slot, head, message->from_uid, why);
+    return err == OK && is_named(message) ? dedup_find(msg, slot, head, message, ret_hit, why) : err;
+}
+
+static enum err look_up(struct msg *msg, struct slot *slot, const struct command_append *append, struct plan *plan,
+                        struct why *why)
+{
+    enum err err = OK;
+    for (uint32_t p = 0, position = 0; err == OK && p < append->parts_count; p++) {
+        const struct command_part *part = &append->parts[p];
+        struct plan_part *planned = &plan->parts[p];
+        err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
+        for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
+            struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
+            err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
+        }
+    }
+    return err;
+}
+
+static uint64_t timestamp_for(const struct head *head, uint64_t time_ms)
+{
+    if (MUTANT(apply_clock))
+        time_ms += (uintptr_t)head % 1000; /* differs between replicas, as their clocks do */
+    return time_ms >= head->last_timestamp_ms ? time_ms : head->last_timestamp_ms + 1;
+}
+
+void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct row_dedup *row, bool deleted)
+{
+    result->seq = row->seq;
+    result->message_id = message_id_of(slot, row->log_index, row->position);
+    result->timestamp_ms = row->timestamp_ms;
+    result->log_index = row->log_index;
+    result->duplicate = true;
+    result->deleted = deleted;
+}
+
+static void store_message(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
+                          const struct message_body *message, uint32_t position, struct msg_append_result *result)
+{
+    struct head *head = part->head;
+    bool skips = head->last_seq == 0 && part->seq_base != 0;
+    if (skips)
+        delete_skip_base(msg, slot, head, part->seq_base);
+    if (!head->exists)
+        head->row.created_ms = entry->command->time_ms;
+    if (!head->exists || skips)
+        head_put_row(msg, slot, head, entry->index);
+    struct row_message row = {
+        .message_id = message_id_of(slot->id, entry->index, position),
+        .timestamp_ms = timestamp_for(head, entry->command->time_ms),
+        .body = *message,
+    };
+    uint64_t seq = head->last_seq + 1;
+    struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
+    row.totals.bytes = head->totals.bytes + message->payload.len;
+    row.totals.digest = hash128_add(head->totals.digest, hash);
+    store_put_message(msg->batch, slot->id, head->channel, seq, &row);
+    slot_add(slot, hash);
+    recent_add_message(msg->recent, row.message_id, head->channel, seq);
+    head->last_seq = seq;
+    head->last_timestamp_ms = row.timestamp_ms;
+    head->totals = row.totals;
+    head_touch(msg, head);
+    user_wrote(msg, slot, head, message->from_uid, seq, entry->index);
+    result->seq = seq;
+    result->message_id = row.message_id;
+    result->timestamp_ms = row.timestamp_ms;
+    result->log_index = entry->index;
+}
+
+static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan,
+                           const struct plan_part *part, const struct message_body *message, uint32_t position)
+{
+    struct msg_append_result *result = &plan->results[position];
+    struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
+    if (hit != NULL && !(part->mismatch && MUTANT(condition_first))) {
+        if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
+            dedup_find_fresh(msg, message, hit);
+        if (hit->reused) {
+            result->err = ERR_CLIENT_MSG_NO_REUSED;
+            return;
+        }
+        if (hit->found) {
+            append_set_duplicate(result, slot->id, &hit->row, hit->deleted);
+            return;
+        }
+    }
+    if (user_is_blocked(slot, message->from_uid)) {
+        result->err = ERR_USER_BLOCKED;
+        return;
+    }
+    if (part->mismatch) {
+        result->err = ERR_SEQ_MISMATCH;
+        return;
+    }
+    store_message(msg, slot, part, entry, message, position, result);
+    if (hit != NULL) {
+        struct row_dedup row = {
+            .seq = result->seq, .log_index = entry->index, .timestamp_ms = result->timestamp_ms, .position = position};
+        dedup_put(msg, slot, part->head->channel, hit->id, message->payload, &row);
+    }
+}
+
+bool append_is_mismatch(const struct command_part *part, const struct head *head)
+{
+    return (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
+           (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
+}
+
+static void settle(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan)
+{
+    const struct command_append *append = &entry->command->append;
+    uint32_t position = 0;
+    for (uint32_t p = 0; p < append->parts_count; p++) {
+        const struct command_part *part = &append->parts[p];
+        struct plan_part *planned = &plan->parts[p];
+        planned->mismatch = append_is_mismatch(part, planned->head);
+        for (uint32_t m = 0; m < part->messages_count; m++, position++)
+            settle_message(msg, slot, entry, plan, planned, &part->messages[m], position);
+    }
+}
+
+/* Returns whether an earlier message of the command has the same client_msg_no and another payload. Adds the
+ * message to `seen` if it is the first with its client_msg_no. */
+static bool is_reused_inside(struct map *seen, struct hash128 id, const struct message_body *message)
+{
+    struct bytes key = bytes_of(&id, sizeof(id));
+    const struct message_body *first = map_find(seen, key);
+    if (first == NULL)
+        map_put(seen, key, (void *)(uintptr_t)message);
+    return first != NULL && !bytes_is_equal(first->payload, message->payload);
+}
+
+/* Sets the error of each message. Returns false if one of them has an error. */
+static bool judge_atomic(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+{
+    bool fine = true;
+    uint32_t position = 0;
+    struct map *seen = plan->named_count > 1 ? map_new() : NULL;
+    for (uint32_t p = 0; p < append->parts_count; p++) {
+        const struct command_part *part = &append->parts[p];
+        bool mismatch = append_is_mismatch(part, plan->parts[p].head);
+        for (uint32_t m = 0; m < part->messages_count; m++, position++) {
+            const struct message_body *message = &part->messages[m];
+            const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
+            bool known = hit != NULL && hit->found;
+            bool reused = known ? hit->reused : hit != NULL && seen != NULL && is_reused_inside(seen, hit->id, message);
+            enum err err = reused                                     ? ERR_CLIENT_MSG_NO_REUSED
+                           : known                                    ? OK
+                           : user_is_blocked(slot, message->from_uid) ? ERR_USER_BLOCKED
+                           : mismatch                                 ? ERR_SEQ_MISMATCH
+                                                                      : OK;
+            plan->results[position].err = err;
+            fine = fine && err == OK;
+        }
+    }
+    map_free(seen, NULL);
+    return fine;
+}
+
+static void fail_atomic(uint32_t slot, const struct plan *plan)
+{
+    for (uint32_t i = 0; i < plan->messages_count; i++) {
+        struct msg_append_result *result = &plan->results[i];
+        if (result->err != OK)
+            continue;
+        if (plan->hits != NULL && plan->hits[i].found) {
+            const struct dedup_hit *hit = &plan->hits[i];
+            append_set_duplicate(result, slot, &hit->row, hit->deleted);
+        } else {
+            result->err = ERR_BATCH_FAILED;
+        }
+    }
+}
+
+static void set_last_seqs(const struct command_append *append, const struct plan *plan)
+{
+    uint32_t position = 0;
+    for (uint32_t p = 0; p < append->parts_count; p++)
+        for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
+            plan->results[position++].last_seq = plan->parts[p].head->last_seq;
+}
+
+/* The Raft log has payloads that no delete will find. A duplicate of a stored message is purged with that message. */
+static void mark_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct plan *plan)
+{
+    bool has_refused = false, has_deleted = false;
+    for (uint32_t i = 0; i < plan->messages_count; i++) {
+        has_refused |= plan->results[i].err != OK;
+        has_deleted |= plan->results[i].deleted || plan->results[i].err == ERR_USER_BLOCKED;
+    }
+    if ((has_refused || has_deleted) && !MUTANT(unstored_stays))
+        store_put_mark(msg->batch, slot, has_deleted ? STORE_SLOT_RETRIED : STORE_SLOT_REMAINS,
+                       (struct row_mark){entry->index, entry->command->time_ms});
+}
+
+enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    const struct command_append *append = &entry->command->append;
+    struct plan plan = {0};
+    plan_count(append, &plan);
+    if (plan.messages_count == 0 || plan.messages_count > ENTRY_MESSAGES_MAX) {
+        return why_set(why, ERR_BAD_FORMAT, "%u messages in an append: must be 1 to %d", plan.messages_count,
+                       ENTRY_MESSAGES_MAX);
+    }
+    struct arena *arena = entry->result != NULL ? &entry->result->arena : &msg->arena;
+    plan.results = arena_zero(arena, plan.messages_count * sizeof(*plan.results));
+    plan.parts = arena_zero(&msg->arena, append->parts_count * sizeof(*plan.parts));
+    if (plan.named_count > 0)
+        plan.hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.hits));
+    users_begin_entry(msg);
+    enum err err = look_up(msg, slot, append, &plan, why);
+    if (err != OK)
+        return err;
+    bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
+    if (atomic && !judge_atomic(slot, append, &plan))
+        fail_atomic(slot->id, &plan);
+    else
+        settle(msg, slot, entry, &plan);
+    mark_unstored(msg, slot->id, entry, &plan);
+    if (entry->result != NULL) {
+        set_last_seqs(append, &plan);
+        entry->result->appends = plan.results;
+        entry->result->appends_count = plan.messages_count;
+    }
+    return OK;
+}
+
+static enum err look_up_early(struct msg *reader, struct slot *slot, const struct command_append *append,
+                              struct plan *plan, struct why *why)
+{
+    plan_count(append, plan);
+    plan->parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan->parts));
+    if (plan->named_count > 0)
+        plan->hits = arena_zero(&reader->arena, plan->messages_count * sizeof(*plan->hits));
+    enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
+    return err == OK ? look_up(reader, slot, append, plan, why) : err;
+}
+
+enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append, struct why *why)
+{
+    return look_up_early(reader, slot, append, &(struct plan){0}, why);
+}
+
+bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct command_append *append)
+{
+    struct plan plan = {0};
+    bool ret = look_up_early(reader, slot, append, &plan, NULL) == OK;
+    for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
+        ret = !plan.hits[i].found;
+    return ret;
+}

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Deduplication of messages with a client_msg_no.
+ *
+ * Such a message has a dedup row (seq, log index, position) with the key (generation, channel, hash of from_uid and
+ * client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore stores nothing,
+ * and its result is `duplicate` and `deleted`. The row must not tell what was deleted, so the payload of a retry is
+ * compared with the stored message. After the delete, any payload counts as a retry.
+ *
+ * New rows belong to the newest generation. A lookup searches all live generations, newest first. The command
+ * DEDUP_GENERATION starts a new generation. It drops a generation if the next one started at least one window
+ * before the time of the command, because all rows of the dropped one are then older than the window.
+ *
+ * `fresh` holds the rows that only the open batch has. So a retry soon after the first try does not cause a
+ * write of the batch. */
+#include <string.h>
+
+#include "msg/apply/state.h"
+
+struct fresh_dedup {
+    struct row_dedup row;
+    struct hash128 payload;
+};
+
+/* Stored messages are compared by this hash, too: the result must not depend on what is in the open batch. */
+static struct hash128 payload_hash(struct bytes payload)
+{
+    return hash128_of(payload, MSG_KEY_REQUEST);
+}
+
+void dedup_find_fresh(const struct msg *msg, const struct message_body *message, struct dedup_hit *hit)
+{
+    const struct fresh_dedup *fresh =
+        msg->fresh == NULL ? NULL : map_find(msg->fresh, bytes_of(&hit->id, sizeof(hit->id)));
+    if (fresh == NULL)
+        return;
+    hit->found = true;
+    hit->row = fresh->row;
+    hit->reused = !hash128_is_equal(fresh->payload, payload_hash(message->payload));
+}
+
+static void put_row(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id,
+                    const struct row_dedup *row)
+{
+    struct generation *newest = &slot->state.generations[slot->state.generations_count - 1];
+    struct hash128 hash = row_dedup_hash(slot->id, newest->id, channel, id, row);
+    dedup_ids_add(msg, slot, id);
+    newest->rows++;
+    newest->digest = hash128_add(newest->digest, hash);
+    slot->state_changed = true;
+    slot_add(slot, hash);
+    store_put_dedup(msg->batch, slot->id, newest->id, channel, id, row);
+    absent_remove(msg, id);
+}
+
+void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
+               const struct row_dedup *row)
+{
+    struct row_dedup stored = *row;
+    if (MUTANT(dedup_keeps_hash))
+        stored.timestamp_ms = payload_hash(payload).low & INT64_MAX;
+    put_row(msg, slot, channel, id, &stored);
+    if (msg->fresh == NULL)
+        msg->fresh = map_new();
+    struct fresh_dedup *fresh = arena_alloc(&msg->fresh_arena, sizeof(*fresh));
+    *fresh = (struct fresh_dedup){*row, payload_hash(payload)};
+    void *old = map_put(msg->fresh, bytes_of(&id, sizeof(id)), fresh);
+    assert(old == NULL);
+}
+
+void dedup_forget_fresh(struct msg *msg)
+{
+    map_free(msg->fresh, NULL);
+    msg->fresh = NULL;
+    arena_clear(&msg->fresh_arena);
+}
+
+static enum err find_stored(struct msg *msg, struct slot *slot, struct channel channel, struct dedup_hit *ret,
+                            struct why *why)
+{
+    for (uint32_t i = slot->state.generations_count; i-- > 0;) {
+        if (slot->state.generations[i].rows == 0 || dedup_ids_lack(msg, slot, i, ret->id))
+            continue;
+        enum err err = store_get_dedup(msg->store, msg->snapshot, slot->id, slot->state.generations[i].id, channel,
+                                       ret->id, &ret->row);
+        if (err == OK) {
+            ret->found = true;
+            return OK;
+        }
+        if (err != ERR_NOT_FOUND)
+            return why_set(why, err, "cannot read a dedup row of slot %u", slot->id);
+    }
+    return OK;
+}
+
+/* Only generations that began before the last FORGET can have rows of forgotten channels. */
+static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_hit *ret, struct why *why)
+{
+    if (slot->state.forgotten <= slot->state.generations[0].id || MUTANT(forget_loses_retries))
+        return OK;
+    enum err err = find_stored(msg, slot, CHANNEL_FORGOTTEN, ret, why);
+    ret->deleted = ret->found;
+    return err;
+}
+
+/* Sets hit->deleted if the message of the dedup row was deleted. */
+static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
+{
+    if (head->row.deleted_count == 0)
+        return OK;
+    if (head->deleted_batch_no == msg->batch_no) {
+        enum err err = msg_apply_flush(msg, why);
+        if (err != OK)
+            return err;
+    }
+    struct row_deleted interval;
+    enum err err =
+        store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &interval);
+    if (err == ERR_NOT_FOUND)
+        return OK;
+    if (err != OK)
+        return why_set(why, err, "cannot read a deleted interval of slot %u", head->slot);
+    hit->deleted = interval.end >= hit->row.seq;
+    return OK;
+}
+
+/* Sets hit->reused. The message of the row is stored, and not deleted. */
+static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
+                                struct why *why)
+{
+    struct row_message first;
+    enum err err =
+        store_get_message(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &msg->value, &first);
+    if (err != OK)
+        return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
+                       "cannot read the message of a dedup row of slot %u", head->slot);
+    hit->reused = !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
+    return OK;
+}
+
+enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const struct message_body *message,
+                    struct dedup_hit *ret, struct why *why)
+{
+    *ret = (struct dedup_hit){.id = row_dedup_id(head->channel, message->from_uid, message->client_msg_no)};
+    dedup_find_fresh(msg, message, ret);
+    if (ret->found)
+        return OK; /* a delete of its message would have written the batch */
+    if (absent_has(msg, ret->id))
+        return OK;
+    enum err err = find_stored(msg, slot, head->channel, ret, why);
+    if (err == OK && ret->found)
+        err = find_deleted(msg, head, ret, why);
+    else if (err == OK)
+        err = find_forgotten(msg, slot, ret, why);
+    if (err == OK && ret->found && !ret->deleted)
+        err = compare_payload(msg, head, message->payload, ret, why);
+    if (err == OK && !ret->found)
+        absent_add(msg, ret->id);
+    if (MUTANT(dedup_dies) && ret->deleted)
+        *ret = (struct dedup_hit){.id = ret->id};
+    return err;
+}
+
+/* The rows come without their channels, so they are stored like those of forgotten ones. No id may be stored twice: a
+ * later FORGET would give both rows one key. */
+enum err dedup_replay(struct msg *msg, struct slot *slot, uint64_t index, const struct msg_retry *retries,
+                      uint32_t count, struct why *why)
+{
+    enum err err = msg_apply_flush(msg, why);
+    if (err != OK)
+        return err;
+    struct map *lacking = map_new();
+    for (uint32_t i = 0; i < count; i++)
+        map_put(lacking, bytes_of(&retries[i].id, sizeof(retries[i].id)), slot);
+    struct store_iter *iter = store_iter_dedup(msg->store, NULL, slot->id);
+    while (store_iter_next(iter)) {
+        uint64_t generation;
+        struct hash128 id;
+        (void)store_iter_dedup_row(iter, &generation, &id);
+        (void)map_remove(lacking, bytes_of(&id, sizeof(id)));
+    }
+    err = store_iter_done(iter);
+    for (const struct msg_retry *at = retries; err == OK && at < retries + count; at++)
+        if (map_remove(lacking, bytes_of(&at->id, sizeof(at->id))) != NULL)
+            put_row(msg, slot, CHANNEL_FORGOTTEN, at->id,
+                    &(struct row_dedup){at->seq, at->log_index, at->timestamp_ms, at->position});
+    map_free(lacking, NULL);
+    if (err != OK)
+        return why_set(why, err, "cannot read the dedup rows of slot %u", slot->id);
+    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, index);
+    slot->state_changed = true;
+    return OK;
+}
+
+static void put_generations(struct msg *msg, struct slot *slot, struct hash128 old_hash)
+{
+    if (slot->state.has_generations_row)
+        slot_sub(slot, old_hash);
+    slot->state.has_generations_row = true;
+    struct bytes value = slot_encode_generations(&slot->state, &msg->arena);
+    slot_add(slot, slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, value));
+    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_GENERATIONS, value);
+    slot->state_changed = true;
+}
+
+/* Drops each generation whose successor started at before_ms or earlier. Returns the number of rows removed. */
+static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t before_ms)
+{
+    uint64_t removed = 0;
+    uint32_t drop = 0;
+    while (drop + 1 < slot->state.generations_count && slot->state.generations[drop + 1].started_ms <= before_ms) {
+        const struct generation *old = &slot->state.generations[drop++];
+        if (old->rows != 0) {
+            store_remove_dedup_generation(msg->batch, slot->id, old->id);
+            slot_sub(slot, old->digest);
+            removed += old->rows;
+        }
+    }
+    dedup_ids_drop(msg, slot, drop);
+    slot->state.generations_count -= drop;
+    memmove(slot->state.generations, slot->state.generations + drop,
+            slot->state.generations_count * sizeof(slot->state.generations[0]));
+    return removed;
+}
+
+enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    /* The open batch and `fresh` may have rows of a generation that is dropped. New generations are rare, so
+     * the cost of a write does not matter. */
+    enum err err = msg_apply_flush(msg, why);
+    if (err != OK)
+        return err;
+    struct hash128 old_hash =
+        slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, slot_encode_generations(&slot->state, &msg->arena));
+    uint64_t time_ms = entry->command->time_ms;
+    uint64_t window_ms = entry->command->dedup_generation.window_ms;
+    uint64_t removed = 0;
+    if (time_ms >= window_ms)
+        removed = drop_generations(msg, slot, time_ms - window_ms);
+    if (removed > 0 && !MUTANT(expired_records_stay))
+        store_put_mark(msg->batch, slot->id, STORE_SLOT_EXPIRED, (struct row_mark){entry->index, time_ms});
+    /* At the maximum the newest generation continues: its rows are kept longer than the window. */
+    if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
+        uint64_t started_ms = slot->state.generations[slot->state.generations_count - 1].started_ms;
+        slot->state.generations[slot->state.generations_count++] =
+            (struct generation){.id = entry->index, .started_ms = MAX(time_ms, started_ms)};
+    }
+    put_generations(msg, slot, old_hash);
+    if (entry->result != NULL)
+        entry->result->removed = removed;
+    return OK;
+}

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* FORGET: removes a channel that has no messages, so that no row has its name.
+ *
+ *   delete records   stay, with a trace of the channel in place of its name (struct channel_trace).
+ *   dedup rows       stay until they expire, as rows of CHANNEL_FORGOTTEN: a retry must not store its message again.
+ *   rows of users    are removed. Their keys begin with the user, so the command lists them (query/forgets.c). The list
+ *                    is complete as long as the channel has no new message and no new delete.
+ *   the channel row  and its one deleted interval are removed. The last seq goes to the table of forgotten seqs, and a
+ *                    last delete record says that the channel has ended. It also makes the purge due.
+ *
+ * One command changes a limited number of rows. If that is not enough, the channel stays for now, and the caller sends
+ * another command. Each state in between is valid, also if a new message then keeps the channel.
+ *
+ * The table of forgotten seqs has the highest last seq for each short hash of a name. Its entries are stored as deleted
+ * intervals of CHANNEL_FORGOTTEN, [hash, hash + seq], so digests, installs and backups have them like other rows. */
+#include "msg/apply/users.h"
+#include "store/raw.h"
+
+enum { FORGET_STEPS_MAX = 2000, RANGES_PER_STEP = 50 }; /* all replicas must use the same values */
+
+struct forget {
+    struct msg *msg;
+    struct slot *slot;
+    struct channel channel;
+    struct channel_trace trace;
+    uint64_t steps, steps_max;
+};
+
+/* ---- the table of seqs ------------------------------------------------------------------------ */
+
+static struct row_deleted table_row(uint32_t hash, uint64_t seq)
+{
+    return (struct row_deleted){.start = hash, .end = hash + seq};
+}
+
+static enum err read_seq(const struct msg *msg, uint32_t slot, uint32_t hash, uint64_t *ret, struct why *why)
+{
+    struct row_deleted row;
+    enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot, CHANNEL_FORGOTTEN, hash, &row);
+    *ret = err == OK && row.start == hash ? row.end - row.start : 0;
+    if (*ret > MSG_SEQ_MAX)
+        err = ERR_CORRUPT;
+    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a forgotten seq of slot %u", slot);
+}
+
+static enum err raise_seq(struct msg *msg, struct slot *slot, uint32_t hash, uint64_t seq, struct why *why)
+{
+    uint64_t old_seq;
+    enum err err = read_seq(msg, slot->id, hash, &old_seq, why);
+    if (err != OK || seq <= old_seq || MUTANT(forget_reuses_seqs))
+        return err;
+    struct row_deleted old = table_row(hash, old_seq), row = table_row(hash, seq);
+    if (old_seq > 0)
+        slot_sub(slot, row_deleted_hash(slot->id, CHANNEL_FORGOTTEN, &old));
+    slot_add(slot, row_deleted_hash(slot->id, CHANNEL_FORGOTTEN, &row));
+    store_put_deleted(msg->batch, slot->id, CHANNEL_FORGOTTEN, &row);
+    return OK;
+}
+
+enum err msg_get_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t slot_base, uint64_t *ret,
+                          struct why *why)
+{
+    uint64_t seq;
+    enum err err = read_seq(msg, slot, channel_short_hash(channel), &seq, why);
+    /* A sum, because the channel may have begun again after the backup that a restore has used. */
+    *ret = seq > SEQ_BASE_MAX / 2 ? MAX(seq, slot_base) : seq + slot_base;
+    return err;
+}
+
+/* ---- rows that stay without the name ---------------------------------------------------------- */
+
+static void put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
+{
+    store_put_delete_record(msg->batch, slot->id, record);
+    slot_add(slot, row_delete_record_hash(slot->id, record));
+    slot->state.delete_records++;
+}
+
+static enum err hide_records(struct forget *forget)
+{
+    struct msg *msg = forget->msg;
+    struct slot *slot = forget->slot;
+    struct store_iter *iter =
+        store_iter_delete_log(msg->store, msg->snapshot, slot->id, &forget->channel, 0, UINT64_MAX);
+    while (forget->steps < forget->steps_max && store_iter_next(iter) && !MUTANT(forget_keeps_name)) {
+        struct row_delete_record record = *store_iter_delete_record(iter);
+        store_remove_delete_record(msg->batch, slot->id, &record);
+        slot_sub(slot, row_delete_record_hash(slot->id, &record));
+        slot->state.delete_records--;
+        record.channel.id = BYTES_NONE;
+        record.trace = forget->trace;
+        put_record(msg, slot, &record);
+        forget->steps += 1 + record.ranges_count / RANGES_PER_STEP;
+    }
+    return store_iter_done(iter);
+}
+
+static void hide_retry(struct forget *forget, struct generation *generation, const struct store_row *old)
+{
+    struct slot *slot = forget->slot;
+    struct hash128 id = old->dedup_id;
+    struct hash128 change = hash128_sub(row_dedup_hash(slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup),
+                                        row_dedup_hash(slot->id, generation->id, old->channel, id, &old->dedup));
+    store_remove_dedup(forget->msg->batch, slot->id, generation->id, old->channel, id);
+    store_put_dedup(forget->msg->batch, slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup);
+    generation->digest = hash128_add(generation->digest, change);
+    slot_add(slot, change);
+}
+
+static enum err hide_retries(struct forget *forget, struct generation *generation)
+{
+    struct store_raw_range range = {
+        .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
+    struct store_raw *raw = store_raw_open(forget->msg->store, forget->msg->snapshot, &range);
+    enum err err = OK;
+    for (; err == OK && forget->steps < forget->steps_max && store_raw_next(raw); forget->steps++) {
+        struct store_row row;
+        err = store_row_decode(STORE_DEDUP, store_raw_key(raw), store_raw_value(raw), NULL, &row);
+        if (err == OK)
+            hide_retry(forget, generation, &row);
+    }
+    enum err done = store_raw_done(raw);
+    return err == OK ? done : err;
+}
+
+/* ---- rows that are removed -------------------------------------------------------------------- */
+
+static enum err remove_user(struct forget *forget, struct bytes from_uid)
+{
+    struct msg *msg = forget->msg;
+    struct slot *slot = forget->slot;
+    struct row_user_channel row;
+    enum err err = store_get_user_channel(msg->store, msg->snapshot, slot->id, from_uid, forget->channel, &row);
+    if (err == OK) {
+        slot_sub(slot, row_user_channel_hash(slot->id, forget->channel, from_uid, &row));
+        store_remove_user_channel(msg->batch, slot->id, from_uid, forget->channel);
+    }
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static enum err remove_channel(struct forget *forget, const struct head *head)
+{
+    struct msg *msg = forget->msg;
+    struct slot *slot = forget->slot;
+    if (head->last_seq > 0) {
+        struct row_deleted all;
+        enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, 1, &all);
+        if (err != OK || all.end != head->last_seq)
+            return err == OK || err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        slot_sub(slot, row_deleted_hash(slot->id, head->channel, &all));
+        store_remove_deleted(msg->batch, slot->id, head->channel, &all.start, 1);
+    }
+    slot_sub(slot, head->row_hash);
+    store_remove_channel(msg->batch, slot->id, head->channel);
+    slot->state.channels--;
+    return raise_seq(msg, slot, forget->trace.hash, head->last_seq, NULL);
+}
+
+/* *ret_is_gone: the channel row is removed. */
+static enum err change_rows(struct forget *forget, const struct head *head, const struct command_forget *command,
+                            bool *ret_is_gone)
+{
+    struct slot_state *state = &forget->slot->state;
+    enum err err = hide_records(forget);
+    for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
+        err = state->generations[i].rows == 0 ? OK : hide_retries(forget, &state->generations[i]);
+    if (forget->steps >= forget->steps_max)
+        return err; /* the rows of users stay, because a job finds the channel by them */
+    for (uint32_t i = 0; err == OK && i < command->users_count; i++)
+        err = remove_user(forget, command->users[i]);
+    *ret_is_gone = !command->has_more_users;
+    return err == OK && *ret_is_gone ? remove_channel(forget, head) : err;
+}
+
+static void put_last_record(const struct forget *forget, const struct head *head, const struct entry *entry)
+{
+    struct range all = {1, MAX(head->last_seq, 1)}; /* a record has at least one range */
+    struct row_delete_record record = {.log_index = entry->index,
+                                       .deleted_at_ms = entry->command->time_ms,
+                                       .channel.type = head->channel.type,
+                                       .trace = forget->trace,
+                                       .ranges = &all,
+                                       .ranges_count = 1,
+                                       .already_deleted = head->last_seq - skipped_in(head->row.skipped, all),
+                                       .origin = entry->command->forget.origin};
+    record.trace.is_last = true;
+    put_record(forget->msg, forget->slot, &record);
+    if (entry->result != NULL)
+        entry->result->deleted = (struct msg_delete_result){.logged = true, .deleted_at_ms = record.deleted_at_ms};
+}
+
+enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    const struct command_forget *command = &entry->command->forget;
+    struct head *head;
+    enum err err = head_get(msg, slot, command->channel, &head, why);
+    if (err != OK || !head->exists || head->row.log_index > command->planned_at ||
+        (head->row.deleted_count != head->last_seq && !MUTANT(forget_with_messages)))
+        return err;
+    err = msg_apply_flush(msg, why); /* what it reads may be in the open batch */
+    if (err != OK)
+        return err;
+    bool is_replayed = entry->used_from > 0, is_gone = false;
+    const struct slot before = *slot;
+    struct forget forget = {.msg = msg,
+                            .slot = slot,
+                            .channel = head->channel,
+                            .trace = {.number = head->row.number, .hash = channel_short_hash(head->channel)},
+                            .steps_max = is_replayed ? UINT64_MAX : FORGET_STEPS_MAX};
+    err = change_rows(&forget, head, command, &is_gone);
+    if (err != OK) {
+        store_batch_clear(msg->batch); /* nothing else is in it */
+        *slot = before;
+        return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
+    }
+    if (is_gone && !is_replayed)
+        put_last_record(&forget, head, entry);
+    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
+    if ((entry->command->flags & COMMAND_ERASE) != 0)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+    slot->state_changed = true;
+    if (msg->recent != NULL)
+        recent_forget(msg->recent, slot->id, entry->index, head->channel);
+    head_forget(msg, head);
+    users_forget(msg);
+    return OK;
+}
+
+enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why)
+{
+    enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
+    reader->batch = store_batch_new(reader->store); /* it is never written */
+    if (err == OK)
+        err = forget_apply(reader, slot, &(struct entry){.index = UINT64_MAX, .command = command}, why);
+    store_batch_free(reader->batch);
+    reader->batch = NULL;
+    return err;
+}
+
+enum err forget_replay_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record,
+                              struct why *why)
+{
+    enum err err = msg_apply_flush(msg, why);
+    if (err == OK)
+        err = raise_seq(msg, slot, record->trace.hash, record->ranges[record->ranges_count - 1].end, why);
+    if (err != OK)
+        return err;
+    put_record(msg, slot, record);
+    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, record->log_index);
+    slot->state_changed = true;
+    return OK;
+}

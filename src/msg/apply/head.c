@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The cache of channel heads.
+ *
+ * A head has what an append needs of a channel: the last seq, the last timestamp and the running totals. The
+ * heads of recently used channels are in memory, so that an append reads no row. Other heads are loaded from
+ * the channel row, the last deleted interval and the last message row; the one with the highest seq counts.
+ * The channel row is written at each delete, so last_seq does not decrease when the newest messages are
+ * deleted.
+ *
+ * Invariant: if the open batch changes rows of a channel, the head of that channel is in the cache. Loading a
+ * head therefore never misses changes of the open batch. heads_trim writes the batch before it removes such a
+ * head. It runs only between entries, so an entry can keep pointers to heads. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "msg/apply/state.h"
+
+enum {
+    HEAD_KEY_MAX = 4 + 1 + CHANNEL_ID_MAX_BYTES,
+    HEAD_OVERHEAD_BYTES = 96 /* its entry in the map, and what the allocator rounds up */
+};
+
+static struct bytes head_key(uint32_t slot, struct channel channel, uint8_t space[HEAD_KEY_MAX])
+{
+    memcpy(space, &slot, sizeof(slot));
+    space[4] = channel.type;
+    memcpy(space + 5, channel.id.data, channel.id.len);
+    return bytes_of(space, 5 + channel.id.len);
+}
+
+bool head_is_changed(const struct msg *msg, const struct head *head)
+{
+    return head->batch_no == msg->batch_no;
+}
+
+void head_touch(struct msg *msg, struct head *head)
+{
+    head->batch_no = msg->batch_no;
+}
+
+uint64_t head_first_seq(const struct head *head)
+{
+    uint64_t first = head->first_deleted_end + 1;
+    return first > head->last_seq ? 0 : first;
+}
+
+static enum err read_fault(const struct head *head, enum err err, const char *what, struct why *why)
+{
+    return why_set(why, err, "cannot read the %s of channel %u/'%.*s' in slot %u", what, head->channel.type,
+                   (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
+}
+
+static enum err load_row(struct msg *msg, struct head *head, struct why *why)
+{
+    enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &head->row);
+    if (err == ERR_NOT_FOUND) {
+        head->row = (struct row_channel){0};
+        return OK;
+    }
+    if (err != OK)
+        return read_fault(head, err, "row", why);
+    if (head->row.retention.len > MSG_RETENTION_BYTES)
+        return read_fault(head, ERR_CORRUPT, "settings", why);
+    head->exists = true;
+    head->row_hash = row_channel_hash(head->slot, head->channel, &head->row);
+    if (head->row.retention.len != 0)
+        memcpy(head->retention, head->row.retention.data, head->row.retention.len);
+    head->row.retention.data = head->retention;
+    struct bytes skipped = head->row.skipped;
+    head->row.skipped = skipped.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(skipped.data, skipped.len), skipped.len);
+    if (!MUTANT(seq_from_rows)) {
+        head->last_seq = head->row.last_seq;
+        head->last_timestamp_ms = head->row.last_timestamp_ms;
+        head->totals = head->row.totals_at_last;
+    }
+    return OK;
+}
+
+static enum err load_intervals(struct msg *msg, struct head *head, struct why *why)
+{
+    struct row_deleted interval;
+    enum err err =
+        store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, MSG_SEQ_MAX, &interval);
+    if (err == ERR_NOT_FOUND)
+        return OK;
+    if (err != OK)
+        return read_fault(head, err, "last deleted interval", why);
+    if (!MUTANT(seq_from_rows) && interval.end > head->last_seq) {
+        head->last_seq = interval.end;
+        head->totals = interval.at_end;
+    }
+    if (interval.start != 1) {
+        err = store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, 1, &interval);
+        if (err == ERR_NOT_FOUND)
+            return OK;
+        if (err != OK)
+            return read_fault(head, err, "first deleted interval", why);
+    }
+    head->first_deleted_end = interval.end;
+    return OK;
+}
+
+/* Also detects a batch that was written in part: its rows are above the applied index. */
+static enum err load_last_message(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
+{
+    struct store_iter *iter =
+        store_iter_messages(msg->store, msg->snapshot, head->slot, head->channel, 0, MSG_SEQ_MAX, true);
+    if (head->row.deleted_count > 0)
+        store_iter_expect_removed(iter);
+    uint64_t index = 0;
+    if (store_iter_next(iter)) {
+        const struct row_message *row = store_iter_message(iter);
+        index = message_id_log_index(row->message_id);
+        if (store_iter_seq(iter) > head->last_seq) {
+            head->last_seq = store_iter_seq(iter);
+            head->last_timestamp_ms = row->timestamp_ms;
+            head->totals = row->totals;
+        }
+    }
+    enum err err = store_iter_done(iter);
+    if (err != OK)
+        return read_fault(head, err, "last message", why);
+    return index <= slot->applied.index
+               ? OK
+               : read_fault(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
+}
+
+void head_free(void *value)
+{
+    struct head *head = value;
+    free((void *)head->row.skipped.data);
+    free(head);
+}
+
+static enum err head_load(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
+{
+    enum err err = load_row(msg, head, why);
+    if (err != OK || !head->exists)
+        return err;
+    if (head->row.deleted_count > 0)
+        err = load_intervals(msg, head, why);
+    return err == OK ? load_last_message(msg, slot, head, why) : err;
+}
+
+/* One thread writes the counters, so they need no atomic addition. */
+static void count(atomic_uint_fast64_t *counter, int64_t change)
+{
+    atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + (uint64_t)change,
+                          memory_order_relaxed);
+}
+
+struct msg_cache_stats msg_cache_stats(const struct msg *msg)
+{
+    return (struct msg_cache_stats){atomic_load(&msg->heads_bytes), msg->heads_max_bytes, atomic_load(&msg->head_hits),
+                                    atomic_load(&msg->head_misses)};
+}
+
+enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret, struct why *why)
+{
+    assert(channel.id.len >= 1);
+    assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
+    uint8_t space[HEAD_KEY_MAX];
+    struct bytes key = head_key(slot->id, channel, space);
+    struct head *head = map_find(msg->heads, key);
+    count(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
+    if (head != NULL) {
+        list_remove(&head->lru);
+        list_append(&msg->heads_lru, &head->lru);
+        *ret = head;
+        return OK;
+    }
+    head = alloc_zero(sizeof(*head) + channel.id.len);
+    head->slot = slot->id;
+    memcpy(head->id_bytes, channel.id.data, channel.id.len);
+    head->channel = (struct channel){channel.type, bytes_of(head->id_bytes, channel.id.len)};
+    enum err err = head_load(msg, slot, head, why);
+    if (err != OK) {
+        head_free(head);
+        return err;
+    }
+    head->bytes = (uint32_t)(sizeof(*head) + channel.id.len + key.len + head->row.skipped.len + HEAD_OVERHEAD_BYTES);
+    count(&msg->heads_bytes, head->bytes);
+    map_put(msg->heads, key, head);
+    list_append(&msg->heads_lru, &head->lru);
+    *ret = head;
+    return OK;
+}
+
+void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index)
+{
+    if (head->exists) {
+        slot_sub(slot, head->row_hash);
+    } else {
+        head->exists = true;
+        /* One entry creates at most ENTRY_MESSAGES_MAX channels, and the count rises with each. */
+        head->row.number = message_id_of(0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
+        slot->state.channels++;
+        slot->state_changed = true;
+    }
+    head->row.log_index = index;
+    head->row.last_seq = head->last_seq;
+    head->row.last_timestamp_ms = head->last_timestamp_ms;
+    head->row.totals_at_last = head->totals;
+    head->row_hash = row_channel_hash(slot->id, head->channel, &head->row);
+    slot_add(slot, head->row_hash);
+    store_put_channel(msg->batch, slot->id, head->channel, &head->row);
+    head_touch(msg, head);
+}
+
+void head_forget(struct msg *msg, struct head *head)
+{
+    uint8_t space[HEAD_KEY_MAX];
+    count(&msg->heads_bytes, -(int64_t)head->bytes);
+    map_remove(msg->heads, head_key(head->slot, head->channel, space));
+    list_remove(&head->lru);
+    head_free(head);
+}
+
+enum err heads_trim(struct msg *msg, struct why *why)
+{
+    while (atomic_load(&msg->heads_bytes) > msg->heads_max_bytes) {
+        struct head *head = CONTAINER_OF(list_first(&msg->heads_lru), struct head, lru);
+        if (head_is_changed(msg, head)) {
+            enum err err = msg_apply_flush(msg, why);
+            if (err != OK)
+                return err;
+        }
+        head_forget(msg, head);
+    }
+    return OK;
+}
+
+void heads_forget(struct msg *msg, uint32_t slot)
+{
+    struct list *next;
+    for (struct list *at = msg->heads_lru.next; at != &msg->heads_lru; at = next) {
+        struct head *head = CONTAINER_OF(at, struct head, lru);
+        next = at->next;
+        if (head->slot == slot)
+            head_forget(msg, head);
+    }
+}

@@ -1,0 +1,320 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Applies log entries to the open batch.
+ *
+ * Entries of all slots add their changes to one open batch. msg_apply_flush writes it, without sync, as one
+ * WriteBatch together with the applied index and the digest of each slot that it changes. Invariants:
+ *   - The changes of an entry and its applied index are in the same batch. Code that writes the open batch
+ *     while an entry is applied does so before the first change of that entry.
+ *   - The state in memory (slots, heads, fresh dedup rows) is that after the last entry applied. The state in
+ *     the store is that after the last flush.
+ *   - An entry never reads a row from the store that the open batch changes. Heads have the changes of
+ *     appends, `fresh` has new dedup rows, and all other code writes the batch first. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "msg/apply/consumers.h"
+#include "msg/apply/users.h"
+
+enum { MEMORY_BYTES = 64 << 20, USER_MARKS_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
+
+struct msg *msg_new(const struct msg_options *options)
+{
+    assert(options->store != NULL);
+    assert(options->slot_count >= 1);
+    assert(options->slot_count <= SLOTS_MAX);
+    struct msg *msg = alloc_zero(sizeof(*msg));
+    msg->store = options->store;
+    msg->slot_count = options->slot_count;
+    uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : MEMORY_BYTES;
+    uint64_t marks_bytes = MIN(memory_bytes / 8, (uint64_t)USER_MARKS_MAX_BYTES);
+    msg->heads_max_bytes = memory_bytes - marks_bytes;
+    msg->batch_max_bytes = options->batch_max_bytes != 0 ? options->batch_max_bytes : BATCH_MAX_BYTES;
+    msg->slots = alloc_array(msg->slot_count, sizeof(*msg->slots));
+    msg->touched_slots = alloc_array(msg->slot_count, sizeof(*msg->touched_slots));
+    msg->batch = store_batch_new(msg->store);
+    msg->batch_no = 1;
+    msg->recent = recent_new(msg->slot_count, options->recent_changes);
+    memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
+    msg->heads = map_new();
+    list_init(&msg->heads_lru);
+    arena_init(&msg->fresh_arena);
+    arena_init(&msg->arena);
+    arena_init(&msg->users_arena);
+    msg->user_marks = user_marks_new(msg->store, marks_bytes);
+    store_value_init(&msg->value);
+    return msg;
+}
+
+void msg_free(struct msg *msg)
+{
+    if (msg == NULL)
+        return;
+    for (uint32_t i = 0; i < msg->slot_count; i++)
+        slot_free(msg, msg->slots[i]);
+    free(msg->slots);
+    free(msg->touched_slots);
+    recent_free(msg->recent);
+    store_batch_free(msg->batch);
+    map_free(msg->heads, head_free);
+    absent_forget(msg);
+    dedup_forget_fresh(msg);
+    arena_done(&msg->fresh_arena);
+    arena_done(&msg->arena);
+    users_forget(msg);
+    arena_done(&msg->users_arena);
+    free(msg->user_marks);
+    store_value_done(&msg->value);
+    free(msg);
+}
+
+enum err msg_apply_flush(struct msg *msg, struct why *why)
+{
+    if (msg->touched_count == 0)
+        return OK;
+    if (MUTANT(split_batch)) {
+        enum err first = store_write_applied(msg->store, msg->batch, why);
+        if (first != OK)
+            return first;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    for (uint32_t i = 0; i < msg->touched_count; i++) {
+        struct slot *slot = msg->slots[msg->touched_slots[i]];
+        store_put_applied(msg->batch, slot->id, &slot->applied);
+        if (slot->state_changed)
+            store_put_slot_value(msg->batch, slot->id, STORE_SLOT_STATE, slot_encode_counts(&slot->state, &arena));
+        slot->is_touched = false;
+        slot->state_changed = false;
+    }
+    arena_done(&arena);
+    msg->touched_count = 0;
+    msg->batch_no++;
+    dedup_forget_fresh(msg);
+    return store_write_applied(msg->store, msg->batch, why);
+}
+
+/* Sets the applied index, after the changes of the entry are in the open batch. */
+static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index, uint64_t term, struct why *why)
+{
+    slot->applied.index = index;
+    slot->applied.term = term;
+    recent_end_entry(msg->recent, slot->id, index);
+    slot_touch(msg, slot);
+    if (store_batch_bytes(msg->batch) > msg->batch_max_bytes) {
+        enum err err = msg_apply_flush(msg, why);
+        if (err != OK)
+            return err;
+    }
+    return heads_trim(msg, why);
+}
+
+static enum err run_command(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    switch ((enum command_kind)entry->command->kind) {
+    case COMMAND_APPEND:
+        return append_apply(msg, slot, entry, why);
+    case COMMAND_DELETE:
+        return delete_apply(msg, slot, entry, why);
+    case COMMAND_DEDUP_GENERATION:
+        return dedup_apply_generation(msg, slot, entry, why);
+    case COMMAND_RAISE_FLOOR:
+        return floor_apply(msg, slot, entry, why);
+    case COMMAND_CHECK:
+        return OK; /* the caller checks a snapshot at this index */
+    case COMMAND_SET_RETENTION:
+        return retention_apply(msg, slot, entry, why);
+    case COMMAND_MEMBERS:
+        return members_apply(msg, slot, entry, why);
+    case COMMAND_USER_DELETION:
+        return user_deletion_apply(msg, slot, entry, why);
+    case COMMAND_FORGET:
+        return forget_apply(msg, slot, entry, why);
+    case COMMAND_CONSUMER:
+        return consumer_apply(msg, slot, entry, why);
+    }
+    return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
+}
+
+static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *entry, struct msg_result **ret_result,
+                              struct why *why)
+{
+    if (ret_result != NULL) {
+        entry->result = msg_result_new(entry->command->kind);
+        entry->result->slot = slot->id;
+        entry->result->log_index = entry->index;
+        entry->result->term = entry->term;
+    }
+    enum err err = run_command(msg, slot, entry, why);
+    if (err == OK)
+        err = finish_entry(msg, slot, entry->index, entry->term, why);
+    if (err == OK && entry->command->kind == COMMAND_FORGET)
+        err = msg_apply_flush(msg, why); /* no cache has its changes */
+    if (err != OK) {
+        msg_result_free(entry->result);
+        return err;
+    }
+    if (ret_result != NULL)
+        *ret_result = entry->result;
+    return OK;
+}
+
+enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct bytes command,
+                   struct msg_result **ret_result, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    arena_clear(&msg->arena);
+    struct command decoded;
+    err = command_decode(command, &msg->arena, &decoded, why);
+    if (err == OK) {
+        struct entry entry = {.index = index, .term = term, .command = &decoded};
+        err = apply_decoded(msg, slot, &entry, ret_result, why);
+    }
+    if (MUTANT(skip_unknown) && err == ERR_WRONG_FORMAT) {
+        if (ret_result != NULL)
+            *ret_result = msg_result_new(0);
+        return finish_entry(msg, slot, index, term, why);
+    }
+    return err;
+}
+
+enum err msg_skip_seqs(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct channel channel,
+                       uint64_t through_seq, uint64_t time_ms, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    arena_clear(&msg->arena);
+    err = delete_skip(msg, slot, index, channel, through_seq, time_ms, why);
+    return err == OK ? finish_entry(msg, slot, index, term, why) : err;
+}
+
+enum err msg_raise_seq_base(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, uint64_t seq_base,
+                            struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index && seq_base > slot->state.seq_base);
+    if (seq_base > SEQ_BASE_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "new channels cannot begin above seq %" PRIu64, seq_base);
+    slot_put_index(msg, slot, STORE_SLOT_SEQ_BASE, &slot->state.seq_base, seq_base);
+    return finish_entry(msg, slot, index, term, why);
+}
+
+enum err msg_set_ancestors(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
+                           const struct msg_ancestors *ancestors, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    err = ancestors_put(msg, slot, ancestors, why);
+    if (err == OK)
+        err = finish_entry(msg, slot, index, term, why);
+    return err == OK ? msg_apply_flush(msg, why) : err;
+}
+
+enum err msg_restore_consumers(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    arena_clear(&msg->arena);
+    err = consumers_restore(msg, slot, why);
+    return err == OK ? finish_entry(msg, slot, index, term, why) : err;
+}
+
+enum err msg_replay_delete(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
+                           const struct command *command, uint64_t known_seq, struct why *why)
+{
+    struct slot *slot;
+    const struct command_delete *delete_ = &command->delete_;
+    assert(command->kind == COMMAND_DELETE && delete_->ranges_count > 0);
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    arena_clear(&msg->arena);
+    err = delete_skip(msg, slot, index, delete_->channel, delete_->ranges[delete_->ranges_count - 1].end,
+                      command->time_ms, why);
+    if (err != OK)
+        return err;
+    slot_touch(msg, slot); /* the delete reads rows that were just changed */
+    struct entry entry = {.index = index, .term = term, .command = command, .used_from = known_seq + 1};
+    return apply_decoded(msg, slot, &entry, NULL, why);
+}
+
+enum err msg_replay_jobs(struct msg *msg, uint32_t slot_id, uint64_t *index, uint64_t term,
+                         const struct msg_replayed_jobs *jobs, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(*index >= slot->applied.index);
+    arena_clear(&msg->arena);
+    err = user_deletions_replay(msg, slot, index, jobs, why);
+    if (err == OK)
+        err = finish_entry(msg, slot, ++*index, term, why);
+    return err == OK ? msg_apply_flush(msg, why) : err;
+}
+
+enum err msg_replay_retries(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
+                            const struct msg_retry *retries, uint32_t count, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    err = dedup_replay(msg, slot, index, retries, count, why);
+    if (err == OK)
+        err = finish_entry(msg, slot, index, term, why);
+    return err == OK ? msg_apply_flush(msg, why) : err;
+}
+
+enum err msg_replay_forget(struct msg *msg, uint32_t slot_id, uint64_t term, const struct command_forget *forget,
+                           struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    const struct command command = {.kind = COMMAND_FORGET, .forget = *forget};
+    struct entry entry = {.index = slot->applied.index, .term = term, .command = &command, .used_from = 1};
+    return apply_decoded(msg, slot, &entry, NULL, why);
+}
+
+enum err msg_replay_trace(struct msg *msg, uint32_t slot_id, uint64_t term, const struct row_delete_record *record,
+                          struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(record->log_index > slot->applied.index && record->channel.id.len == 0 && record->ranges_count > 0);
+    err = forget_replay_record(msg, slot, record, why);
+    if (err == OK)
+        err = finish_entry(msg, slot, record->log_index, term, why);
+    return err == OK ? msg_apply_flush(msg, why) : err;
+}
+
+enum err msg_apply_nothing(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct why *why)
+{
+    struct slot *slot;
+    enum err err = slot_open(msg, slot_id, &slot, why);
+    if (err != OK)
+        return err;
+    assert(index > slot->applied.index);
+    return finish_entry(msg, slot, index, term, why);
+}

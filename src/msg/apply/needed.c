@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the rows that a command needs, on any thread. It reads as the functions that apply commands do, but in a
+ * state machine of its own that never writes. All rows are from one snapshot, because entries are applied meanwhile: rows
+ * of different states could seem to be damaged. */
+#include "msg/apply/consumers.h"
+#include "msg/apply/users.h"
+
+/* The end of a job removes the rows of its users. */
+static enum err check_job(struct msg *reader, uint32_t slot, const struct command_user_deletion *command,
+                          struct why *why)
+{
+    struct user_deletions jobs;
+    if (command->step == USER_DELETION_BEGIN)
+        return OK;
+    enum err err = user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why);
+    for (uint32_t i = 0; err == OK && command->step == USER_DELETION_END && i < jobs.count; i++) {
+        if (jobs.rows[i].state != USER_DELETION_RUNNING || !bytes_is_equal(jobs.rows[i].job, command->job))
+            continue;
+        struct store_batch *batch = store_batch_new(reader->store); /* it is never written */
+        err = user_channels_remove(reader->store, batch, slot, &jobs.rows[i], &(struct hash128){0}, NULL, why);
+        store_batch_free(batch);
+    }
+    return err;
+}
+
+static enum err check_floor(struct msg *reader, uint32_t slot, uint64_t floor, struct why *why)
+{
+    struct user_deletions jobs;
+    struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, NULL, 0, floor);
+    while (store_iter_next(iter))
+        continue;
+    enum err err = store_iter_done(iter);
+    if (err != OK)
+        return why_set(why, err, "cannot read the delete log of slot %u", slot);
+    return user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why);
+}
+
+static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
+{
+    struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
+    struct consumers consumers;
+    struct head *head;
+    switch ((enum command_kind)command->kind) {
+    case COMMAND_APPEND:
+        return append_check(reader, &slot, &command->append, why);
+    case COMMAND_DELETE:
+        return delete_check(reader, &slot, command, why);
+    case COMMAND_SET_RETENTION:
+        return head_get(reader, &slot, command->set_retention.channel, &head, why);
+    case COMMAND_USER_DELETION:
+        return check_job(reader, id, &command->user_deletion, why);
+    case COMMAND_FORGET:
+        return forget_check(reader, &slot, command, why);
+    case COMMAND_CONSUMER:
+        return consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
+    case COMMAND_RAISE_FLOOR:
+        return check_floor(reader, id, command->raise_floor.floor, why);
+    case COMMAND_DEDUP_GENERATION:
+    case COMMAND_CHECK:
+    case COMMAND_MEMBERS:
+        break; /* these need no row of a channel */
+    }
+    return OK;
+}
+
+static void reader_open(struct msg *ret, struct store *store)
+{
+    *ret = (struct msg){.store = store, .snapshot = store_snapshot_new(store), .heads = map_new(), .batch_no = 1};
+    list_init(&ret->heads_lru);
+    arena_init(&ret->arena);
+    arena_init(&ret->users_arena);
+    store_value_init(&ret->value);
+}
+
+static void reader_close(struct msg *reader)
+{
+    map_free(reader->heads, head_free);
+    users_forget(reader);
+    arena_done(&reader->users_arena);
+    store_value_done(&reader->value);
+    arena_done(&reader->arena);
+    store_snapshot_free(reader->store, (struct store_snapshot *)(uintptr_t)reader->snapshot);
+}
+
+enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why)
+{
+    struct arena arena;
+    struct command command;
+    arena_init(&arena);
+    enum err err = command_decode(encoded, &arena, &command, why);
+    if (err == OK) {
+        struct msg reader;
+        reader_open(&reader, msg->store);
+        err = check_command(&reader, slot, &command, why);
+        reader_close(&reader);
+    }
+    arena_done(&arena);
+    return err;
+}
+
+static enum err read_message(struct msg *reader, struct slot *slot, const struct command_append *append,
+                             struct msg_missing_message missing, struct why *why)
+{
+    const struct command_part *part = &append->parts[missing.part];
+    /* In place of a cached head, one with which no lookup is left out. */
+    struct head cached = {.slot = slot->id, .channel = part->channel, .exists = true, .row.deleted_count = 1};
+    struct head *head = &cached;
+    struct dedup_hit hit;
+    uint64_t seq_base;
+    enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
+    return err == OK ? append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why) : err;
+}
+
+/* Reads what slot_open reads after the state. */
+static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
+{
+    struct user_deletions jobs;
+    enum err err = store_get_applied(reader->store, reader->snapshot, slot, &(struct row_applied){0});
+    if (err != OK)
+        return why_set(why, err, "cannot read the applied index of slot %u", slot);
+    return user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why);
+}
+
+enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, const struct msg_missing *missing,
+                          uint32_t share, uint32_t shares, struct why *why)
+{
+    struct msg reader;
+    struct command command;
+    struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
+    reader_open(&reader, msg->store);
+    enum err err = slot_read_state(reader.store, reader.snapshot, id, &slot.state, why);
+    if (err == OK && missing->count == 0)
+        err = read_slot(&reader, id, why);
+    if (err == OK && encoded.len > 0)
+        err = command_decode(encoded, &reader.arena, &command, why);
+    if (err == OK && encoded.len > 0 && missing->count == 0)
+        err = check_command(&reader, id, &command, why);
+    uint64_t end = (uint64_t)missing->count * (share + 1) / shares;
+    for (uint64_t i = (uint64_t)missing->count * share / shares; err == OK && i < end; i++)
+        err = read_message(&reader, &slot, &command.append, missing->messages[i], why);
+    reader_close(&reader);
+    return err;
+}
+
+/* A retry has the result of the first request, also if its user is blocked. */
+static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_append *append)
+{
+    bool has_named = false;
+    for (uint32_t p = 0; p < append->parts_count; p++) {
+        for (uint32_t m = 0; m < append->parts[p].messages_count; m++) {
+            if (!user_is_known_blocked(msg, slot, append->parts[p].messages[m].from_uid))
+                return false;
+            has_named |= append->parts[p].messages[m].client_msg_no.len > 0;
+        }
+    }
+    if (!has_named)
+        return true;
+    struct msg reader;
+    reader_open(&reader, msg->store);
+    bool ret = append_has_no_retry(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, append);
+    reader_close(&reader);
+    return ret;
+}
+
+bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
+{
+    if (!users_have_blocks(msg) || command_kind_of(encoded) != COMMAND_APPEND)
+        return false;
+    struct arena arena;
+    struct command command;
+    arena_init(&arena);
+    bool was_forbidden = store_forbid_waiting(true);
+    bool ret = command_decode(encoded, &arena, &command, NULL) == OK && is_blocked(msg, slot, &command.append);
+    store_forbid_waiting(was_forbidden);
+    arena_done(&arena);
+    return ret;
+}
+
+bool msg_has_retry(struct msg *msg, uint32_t slot, struct bytes encoded)
+{
+    if (command_kind_of(encoded) != COMMAND_APPEND)
+        return false;
+    struct msg reader;
+    struct command command;
+    struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
+    struct msg_result *result = msg_result_new(COMMAND_APPEND);
+    bool has_retry = false;
+    reader_open(&reader, msg->store);
+    enum err err = command_decode(encoded, &reader.arena, &command, NULL);
+    if (err == OK)
+        err = screen_foresee(msg, &reader, &state, &command.append, result, &has_retry);
+    reader_close(&reader);
+    msg_result_free(result);
+    return err != OK || has_retry;
+}
+
+struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes encoded)
+{
+    if (command_kind_of(encoded) != COMMAND_APPEND)
+        return NULL;
+    struct msg reader;
+    struct command command;
+    struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
+    struct msg_screened *ret = NULL;
+    reader_open(&reader, msg->store);
+    if (command_decode(encoded, &reader.arena, &command, NULL) == OK)
+        ret = screen_append(msg, &reader, &state, &command);
+    reader_close(&reader);
+    return ret;
+}

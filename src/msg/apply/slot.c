@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The state of a slot beside its rows. It is stored as a few values of the slot:
+ *
+ *   FLOOR        the log index up to which delete records were collected, le64. Absent: 0.
+ *   GENERATIONS  the live dedup generations. Absent: only generation 0, which exists before the first
+ *                DEDUP_GENERATION command.
+ *   MEMBERS      slot 0 only: the revision, le64, and the table of the cluster's members
+ *                (wire/members.h). Absent: no command has set it.
+ *   ERASE        the log index of the last delete that asked for an immediate purge, le64. Absent: 0.
+ *   SEQ_BASE     the first message of a channel gets the seq after this one, le64. A restore raises it. Absent: 0.
+ *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
+ *   ANCESTORS    the histories before the restores of the slot (ancestors.c). Absent: none.
+ *   CONSUMERS    the named readers of the feed (consumers.c). Absent: there never was one.
+ *   STATE        counts, and the digest of each dedup generation, so that a generation can be dropped
+ *                without reading its rows. Absent: zeros.
+ *
+ * The digest of the slot includes all but STATE. They are written with the command that
+ * changes them. STATE is derived from rows and written once per batch;
+ * msg_recompute compares STATE with the rows. */
+#include <stdlib.h>
+
+#include "msg/apply/users.h"
+
+#include "base/codec.h"
+
+void slot_add(struct slot *slot, struct hash128 hash)
+{
+    slot->applied.digest = hash128_add(slot->applied.digest, hash);
+}
+
+void slot_sub(struct slot *slot, struct hash128 hash)
+{
+    slot->applied.digest = hash128_sub(slot->applied.digest, hash);
+}
+
+void slot_free(struct msg *msg, struct slot *slot)
+{
+    if (slot != NULL) {
+        dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
+        map_free(slot->subjects, free);
+        map_free(slot->jobs, free);
+        free(slot);
+    }
+}
+
+void slot_touch(struct msg *msg, struct slot *slot)
+{
+    if (slot->is_touched)
+        return;
+    slot->is_touched = true;
+    msg->touched_slots[msg->touched_count++] = slot->id;
+}
+
+static void generations_fields(struct codec *codec, struct slot_state *state)
+{
+    codec_count(codec, &state->generations_count, MSG_GENERATIONS_MAX);
+    codec_check(codec, state->generations_count > 0);
+    for (uint32_t i = 0; i < state->generations_count; i++)
+        CODEC_NUMBERS(codec, &state->generations[i].id, &state->generations[i].started_ms);
+}
+
+static void counts_fields(struct codec *codec, struct slot_state *state)
+{
+    uint32_t count = state->generations_count;
+    CODEC_NUMBERS(codec, &state->channels, &state->delete_records);
+    codec_count(codec, &count, MSG_GENERATIONS_MAX);
+    codec_check(codec, count == state->generations_count);
+    for (uint32_t i = 0; i < state->generations_count; i++) {
+        CODEC_NUMBERS(codec, &state->generations[i].rows);
+        codec_hash(codec, &state->generations[i].digest);
+    }
+}
+
+typedef void state_fields(struct codec *codec, struct slot_state *state);
+
+static struct bytes encode(state_fields *fields, const struct slot_state *state, struct arena *arena)
+{
+    struct buf buf = BUF_INIT;
+    struct codec codec = codec_writer(&buf);
+    fields(&codec, (struct slot_state *)state);
+    struct bytes copy = arena_copy(arena, buf_bytes(&buf));
+    buf_done(&buf);
+    return copy;
+}
+
+struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena)
+{
+    return encode(generations_fields, state, arena);
+}
+
+struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena)
+{
+    return encode(counts_fields, state, arena);
+}
+
+struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value)
+{
+    struct buf buf = BUF_INIT;
+    buf_put_le32(&buf, slot);
+    buf_put_u8(&buf, (uint8_t)key);
+    buf_append_bytes(&buf, value);
+    struct hash128 hash = hash128_of(buf_bytes(&buf), MSG_KEY_SLOT_VALUE);
+    buf_done(&buf);
+    return hash;
+}
+
+struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value)
+{
+    bool is_logical = key == STORE_SLOT_FLOOR || key == STORE_SLOT_GENERATIONS || key == STORE_SLOT_MEMBERS ||
+                      key == STORE_SLOT_ERASE || key == STORE_SLOT_SEQ_BASE || key == STORE_SLOT_FORGOTTEN ||
+                      key == STORE_SLOT_ANCESTORS || key == STORE_SLOT_CONSUMERS;
+    return is_logical && value.len != 0 ? slot_value_hash(slot, key, value) : (struct hash128){0};
+}
+
+void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index)
+{
+    struct buf buf = BUF_INIT;
+    if (*at != 0) {
+        buf_put_le64(&buf, *at);
+        slot_sub(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
+        buf_clear(&buf);
+    }
+    buf_put_le64(&buf, index);
+    slot_add(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
+    store_put_slot_value(msg->batch, slot->id, key, buf_bytes(&buf));
+    buf_done(&buf);
+    *at = index;
+}
+
+static enum err bad_value(uint32_t slot, const char *name, struct why *why)
+{
+    return why_set(why, ERR_CORRUPT, "slot %u has a damaged '%s' value", slot, name);
+}
+
+/* A value that may be absent: then *ret is empty. */
+static enum err read_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                           enum store_slot_key key, struct store_value *value, struct bytes *ret, struct why *why)
+{
+    enum err err = store_get_slot_value(store, snapshot, slot, key, value, ret);
+    if (err == ERR_NOT_FOUND) {
+        *ret = BYTES_NONE;
+        return OK;
+    }
+    return err == OK ? OK : why_set(why, err, "cannot read value %d of slot %u", (int)key, slot);
+}
+
+/* 0: there is none. */
+static enum err read_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                           enum store_slot_key key, const char *name, struct store_value *value, uint64_t *ret,
+                           struct why *why)
+{
+    struct bytes bytes;
+    enum err err = read_value(store, snapshot, slot, key, value, &bytes, why);
+    *ret = 0;
+    if (err == OK && bytes.len != 0) {
+        struct reader reader = reader_of(bytes);
+        *ret = reader_le64(&reader);
+        err = reader_is_done(&reader) ? OK : bad_value(slot, name, why);
+    }
+    return err;
+}
+
+enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why)
+{
+    if (value.len == 0) {
+        ret->generations_count = 1;
+        ret->generations[0] = (struct generation){0};
+        return OK;
+    }
+    struct codec codec = codec_reader(value, NULL);
+    generations_fields(&codec, ret);
+    ret->has_generations_row = true;
+    return codec_is_done(&codec) ? OK : bad_value(slot, "generations", why);
+}
+
+enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                         struct slot_state *ret, struct why *why)
+{
+    struct slot_state row = {0};
+    struct store_value value;
+    store_value_init(&value);
+    struct bytes bytes;
+    enum err err = read_index(store, snapshot, slot, STORE_SLOT_FLOOR, "floor", &value, &row.floor, why);
+    if (err == OK)
+        err = read_index(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &row.erase, why);
+    if (err == OK)
+        err = read_index(store, snapshot, slot, STORE_SLOT_SEQ_BASE, "seq base", &value, &row.seq_base, why);
+    if (err == OK && row.seq_base > SEQ_BASE_MAX)
+        err = bad_value(slot, "seq base", why);
+    if (err == OK)
+        err = read_index(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &row.forgotten, why);
+    if (err == OK)
+        err = read_value(store, snapshot, slot, STORE_SLOT_GENERATIONS, &value, &bytes, why);
+    if (err == OK)
+        err = slot_decode_generations(slot, bytes, &row, why);
+    if (err == OK)
+        err = read_value(store, snapshot, slot, STORE_SLOT_STATE, &value, &bytes, why);
+    if (err == OK && bytes.len != 0) {
+        struct codec codec = codec_reader(bytes, NULL);
+        counts_fields(&codec, &row);
+        err = codec_is_done(&codec) ? OK : bad_value(slot, "state", why);
+    }
+    if (err == OK)
+        err = read_value(store, snapshot, slot, STORE_SLOT_MEMBERS, &value, &bytes, why);
+    if (err == OK && bytes.len != 0) {
+        struct reader reader = reader_of(bytes);
+        row.members_revision = reader_le64(&reader);
+        row.members_hash = slot_value_hash(slot, STORE_SLOT_MEMBERS, bytes);
+        err = row.members_revision != 0 ? OK : bad_value(slot, "members", why);
+    }
+    store_value_done(&value);
+    if (err == OK)
+        *ret = row;
+    return err;
+}
+
+enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *why)
+{
+    assert(id < msg->slot_count);
+    if (msg->slots[id] != NULL) {
+        *ret = msg->slots[id];
+        return OK;
+    }
+    struct slot_state state;
+    enum err err = slot_read_state(msg->store, NULL, id, &state, why);
+    if (err != OK)
+        return err;
+    struct row_applied applied;
+    err = store_get_applied(msg->store, NULL, id, &applied);
+    if (err != OK)
+        return why_set(why, err, "cannot read the applied index of slot %u", id);
+    struct slot *slot = alloc_zero(sizeof(*slot));
+    slot->id = id;
+    slot->applied = applied;
+    slot->state = state;
+    err = users_load(msg, slot, why);
+    if (err != OK) {
+        slot_free(msg, slot);
+        return err;
+    }
+    msg->slots[id] = slot;
+    recent_begin(msg->recent, id, applied.index);
+    *ret = slot;
+    return OK;
+}
+
+void slot_forget(struct msg *msg, uint32_t id)
+{
+    assert(msg->slots[id] == NULL || !msg->slots[id]->is_touched);
+    heads_forget(msg, id);
+    recent_begin(msg->recent, id, 0);
+    users_forget(msg);
+    if (!MUTANT(absent_after_install))
+        absent_forget(msg);
+    users_forget_blocks(msg, id);
+    slot_free(msg, msg->slots[id]);
+    msg->slots[id] = NULL;
+}

@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Format: u8 version, le64 cluster, v ancestor, v filter, u8 began_now, v slot count, the slots, the scan, le32 CRC32C.
+ *
+ * The slots are varints. An even one skips half as many slots, which are not included. An odd one is an included slot:
+ * bit 1 is is_restored, and the higher bits are the difference from the index of the last included slot, with the sign
+ * in their lowest bit. The scan is u8 phase and, unless that is 0, u8 repairs, v slot, v target, v number, and
+ * the position. */
+#include "msg/feed.h"
+
+#include "base/crc.h"
+#include "msg/remote.h"
+
+enum { VERSION = 0xf1, CRC_BYTES = 4 };
+#define INDEX_MAX (((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1)
+#define NUMBER_MAX (((uint64_t)1 << 63) - 1)
+
+uint16_t feed_filter_hash(struct feed_filter filter)
+{
+    return (uint16_t)hash64_of(filter.prefix.len == 0 ? bytes_of_string("") : filter.prefix, (uint64_t)filter.type + 1);
+}
+
+bool feed_filter_matches(struct feed_filter filter, struct channel channel)
+{
+    return (filter.type < 0 || filter.type == channel.type) && channel.id.len >= filter.prefix.len &&
+           bytes_is_equal(bytes_of(channel.id.data, filter.prefix.len), filter.prefix);
+}
+
+struct feed_cursor feed_cursor_new(uint64_t cluster, struct feed_filter filter, uint32_t slot_count,
+                                   struct arena *arena)
+{
+    return (struct feed_cursor){.cluster = cluster,
+                                .filter = feed_filter_hash(filter),
+                                .slot_count = slot_count,
+                                .slots = arena_zero(arena, slot_count * sizeof(struct feed_slot))};
+}
+
+static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
+{
+    uint64_t last = 0, skipped = 0;
+    for (uint32_t i = 0; i < cursor->slot_count; i++) {
+        const struct feed_slot *slot = &cursor->slots[i];
+        if (!slot->is_included) {
+            skipped++;
+            continue;
+        }
+        if (skipped > 0)
+            buf_put_varint(buf, skipped << 1);
+        uint64_t step = slot->index >= last ? (slot->index - last) << 1 : (last - slot->index) << 1 | 1;
+        buf_put_varint(buf, step << 2 | (uint64_t)slot->is_restored << 1 | 1);
+        last = slot->index;
+        skipped = 0;
+    }
+    if (skipped > 0)
+        buf_put_varint(buf, skipped << 1);
+}
+
+static void read_slots(struct codec *codec, struct feed_cursor *cursor)
+{
+    uint64_t last = 0;
+    for (uint64_t i = 0; i < cursor->slot_count && !codec->in.failed;) {
+        uint64_t word = reader_varint(&codec->in);
+        if ((word & 1) == 0) {
+            codec_check(codec, word != 0 && word >> 1 <= cursor->slot_count - i);
+            i += word >> 1;
+            continue;
+        }
+        last = (word & 4) != 0 ? last - (word >> 3) : last + (word >> 3);
+        codec_check(codec, last <= INDEX_MAX && ((word & 2) == 0 || cursor->ancestor != 0));
+        cursor->slots[i++] = (struct feed_slot){.index = last, .is_included = true, .is_restored = (word & 2) != 0};
+    }
+}
+
+static void head_fields(struct codec *codec, struct feed_cursor *cursor)
+{
+    codec_u64(codec, &cursor->ancestor, UINT64_MAX);
+    codec_u16(codec, &cursor->filter, UINT16_MAX);
+    codec_bool(codec, &cursor->began_now);
+    codec_u32(codec, &cursor->slot_count, SLOTS_MAX);
+}
+
+void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
+{
+    codec_u8(codec, &scan->phase, FEED_NUMBERS);
+    if (scan->phase == FEED_NO_SCAN)
+        return;
+    codec_bool(codec, &scan->repairs);
+    codec_u32(codec, &scan->slot, SLOTS_MAX - 1);
+    codec_u64(codec, &scan->target, INDEX_MAX);
+    codec_u64(codec, &scan->number, NUMBER_MAX);
+    msg_position_fields(codec, &scan->position);
+}
+
+void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
+{
+    struct codec codec = codec_writer(buf);
+    struct feed_cursor copy = *cursor;
+    size_t start = buf->len;
+    buf_put_u8(buf, VERSION);
+    buf_put_le64(buf, cursor->cluster);
+    head_fields(&codec, &copy);
+    write_slots(buf, cursor);
+    feed_scan_fields(&codec, &copy.scan);
+    buf_put_le32(buf, crc32c(bytes_of(buf->data + start, buf->len - start)));
+}
+
+static bool has_valid_scan(const struct feed_cursor *cursor)
+{
+    const struct feed_scan *scan = &cursor->scan;
+    return scan->phase == FEED_NO_SCAN || (scan->slot < cursor->slot_count && cursor->slots[scan->slot].is_included &&
+                                           scan->target >= cursor->slots[scan->slot].index);
+}
+
+enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena, struct feed_cursor *ret,
+                            struct why *why)
+{
+    if (encoded.len <= CRC_BYTES || encoded.len > FEED_CURSOR_MAX_BYTES || encoded.data[0] != VERSION)
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
+    struct bytes body = bytes_of(encoded.data, encoded.len - CRC_BYTES);
+    struct reader crc = reader_of(bytes_of(body.data + body.len, CRC_BYTES));
+    if (reader_le32(&crc) != crc32c(body))
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+    struct codec codec = codec_reader(bytes_of(body.data + 1, body.len - 1), arena);
+    struct feed_cursor cursor = {.cluster = reader_le64(&codec.in)};
+    head_fields(&codec, &cursor);
+    if (!codec.in.failed && cursor.slot_count != slot_count)
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is of a cluster with %u slots; this one has %u",
+                       cursor.slot_count, slot_count);
+    cursor.slots = arena_zero(arena, slot_count * sizeof(*cursor.slots));
+    read_slots(&codec, &cursor);
+    feed_scan_fields(&codec, &cursor.scan);
+    if (!codec_is_done(&codec) || cursor.cluster == 0 || !has_valid_scan(&cursor))
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+    *ret = cursor;
+    return OK;
+}
+
+static bool has_restored(const struct feed_cursor *cursor)
+{
+    for (uint32_t i = 0; i < cursor->slot_count; i++)
+        if (cursor->slots[i].is_restored)
+            return true;
+    return false;
+}
+
+/* After two restores, all slots go back to the older cluster. That repeats events, and misses none. */
+void feed_cursor_restore(struct feed_cursor *cursor, uint64_t cluster)
+{
+    if (!has_restored(cursor))
+        cursor->ancestor = cursor->cluster;
+    cursor->cluster = cluster;
+    cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
+    for (uint32_t i = 0; i < cursor->slot_count; i++)
+        cursor->slots[i].is_restored = cursor->slots[i].is_included;
+}
+
+struct feed_place feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)
+{
+    const struct feed_slot *part = &cursor->slots[slot];
+    return (struct feed_place){.index = part->index,
+                               .ancestor = part->is_restored ? cursor->ancestor : 0,
+                               .scan = cursor->scan.slot == slot ? cursor->scan : (struct feed_scan){0}};
+}
+
+void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_place *place)
+{
+    cursor->slots[slot] = (struct feed_slot){place->index, .is_included = true, .is_restored = place->ancestor != 0};
+    if (place->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
+        cursor->scan = place->scan;
+}
+
+bool feed_cursor_covers(const struct feed_cursor *cursor, uint32_t slot, uint64_t log_index)
+{
+    return slot < cursor->slot_count && cursor->slots[slot].is_included && cursor->slots[slot].index >= log_index;
+}

@@ -1,0 +1,201 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* How an install begins on the receiver, and how it continues after a restart.
+ *
+ * While an install is unfinished, the slot has two more values: INSTALLING is the caller's marker, SINK is
+ * the progress of the sink (sink_fields). The first batch writes both. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "msg/install/installing.h"
+
+#include "base/codec.h"
+#include "wire/limits.h"
+
+/* ---- what is stored ------------------------------------------------------------------------------- */
+static void sink_fields(struct codec *codec, struct msg_sink *sink)
+{
+    struct slot_state *state = &sink->run.state;
+    struct bytes cursor = buf_bytes(&sink->cursor);
+    uint8_t kind = (uint8_t)sink->kind;
+    codec_u8(codec, &kind, MSG_INSTALL_FULL);
+    codec_check(codec, kind != 0);
+    codec_bool(codec, &sink->has_changed);
+    CODEC_NUMBERS(codec, &sink->base, &sink->target.index, &sink->target.term, &sink->next_number, &sink->rows,
+                  &sink->bytes);
+    for (int i = 0; i < STORE_FAMILIES; i++)
+        CODEC_NUMBERS(codec, &sink->counts[i]);
+    codec_hash(codec, &sink->run.digest);
+    CODEC_NUMBERS(codec, &state->floor, &state->channels, &state->delete_records);
+    codec_bool(codec, &state->has_generations_row);
+    codec_count(codec, &state->generations_count, MSG_GENERATIONS_MAX);
+    codec_check(codec, state->generations_count > 0);
+    for (uint32_t i = 0; i < state->generations_count; i++) {
+        struct generation *generation = &state->generations[i];
+        CODEC_NUMBERS(codec, &generation->id, &generation->started_ms, &generation->rows);
+        codec_hash(codec, &generation->digest);
+    }
+    codec_block(codec, &cursor, WIRE_CURSOR_MAX_BYTES);
+    if (codec_is_reading(codec)) {
+        sink->kind = (enum msg_install_kind)kind;
+        buf_clear(&sink->cursor);
+        buf_append_bytes(&sink->cursor, cursor);
+    }
+}
+
+void sink_put_state(const struct msg_sink *sink, struct store_batch *batch)
+{
+    struct buf buf = BUF_INIT;
+    struct codec codec = codec_writer(&buf);
+    sink_fields(&codec, (struct msg_sink *)sink);
+    store_put_slot_value(batch, sink->slot, STORE_SLOT_SINK, buf_bytes(&buf));
+    buf_done(&buf);
+}
+
+static struct msg_sink *sink_new(struct msg *msg, uint32_t slot)
+{
+    assert(slot < msg->slot_count);
+    struct msg_sink *sink = alloc_zero(sizeof(*sink));
+    sink->msg = msg;
+    sink->store = msg->store;
+    sink->slot = slot;
+    sink->batch = store_batch_new(msg->store);
+    store_value_init(&sink->value);
+    store_value_init(&sink->scrap);
+    return sink;
+}
+
+void msg_sink_free(struct msg_sink *sink)
+{
+    if (sink == NULL)
+        return;
+    sink_channel_leave(sink);
+    store_batch_free(sink->batch);
+    store_value_done(&sink->value);
+    store_value_done(&sink->scrap);
+    buf_done(&sink->cursor);
+    buf_done(&sink->extra);
+    free(sink);
+}
+
+/* Loads the progress of an unfinished install. ERR_NOT_FOUND: there is none. */
+static enum err load(struct msg_sink *sink, struct why *why)
+{
+    struct bytes value;
+    enum err err = store_get_slot_value(sink->store, NULL, sink->slot, STORE_SLOT_SINK, &sink->value, &value);
+    if (err == ERR_NOT_FOUND)
+        return why_set(why, err, "slot %u has no unfinished install", sink->slot);
+    if (err == OK) {
+        struct codec codec = codec_reader(value, NULL);
+        sink_fields(&codec, sink);
+        err = codec_is_done(&codec) ? OK : ERR_CORRUPT;
+    }
+    if (err != OK)
+        return sink_fault(sink, err, "unfinished state", why);
+    sink->saved = sink->run;
+    return OK;
+}
+
+enum err msg_sink_resume(struct msg *msg, uint32_t slot, struct msg_sink **ret, struct why *why)
+{
+    struct msg_sink *sink = sink_new(msg, slot);
+    enum err err = load(sink, why);
+    if (err != OK) {
+        msg_sink_free(sink);
+        return err;
+    }
+    *ret = sink;
+    return OK;
+}
+
+void msg_sink_info(const struct msg_sink *sink, struct msg_sink_info *ret)
+{
+    *ret = (struct msg_sink_info){.kind = sink->kind,
+                                  .base = sink->base,
+                                  .target = sink->target,
+                                  .next_number = sink->next_number,
+                                  .cursor = buf_bytes(&sink->cursor),
+                                  .rows = sink->rows,
+                                  .bytes = sink->bytes};
+}
+
+/* ---- begin ----------------------------------------------------------------------------------------- */
+static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options *options, struct why *why)
+{
+    struct row_applied applied;
+    enum err err = store_get_applied(sink->store, NULL, sink->slot, &applied);
+    if (err != OK)
+        return sink_fault(sink, err, "applied index", why);
+    if (options->base > applied.index || applied.index > options->target.index) {
+        return why_set(why, ERR_CONFLICT,
+                       "a delta of slot %u from %" PRIu64 " to %" PRIu64 ", but the applied index is %" PRIu64,
+                       sink->slot, options->base, options->target.index, applied.index);
+    }
+    err = load(sink, why);
+    if (err == OK && sink->kind == MSG_INSTALL_FULL)
+        return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
+    if (err == OK && sink->has_changed && sink->target.index > options->target.index)
+        return why_set(why, ERR_CONFLICT, "slot %u has rows of a delta up to %" PRIu64, sink->slot, sink->target.index);
+    if (err == ERR_NOT_FOUND) {
+        sink->run.digest = applied.digest;
+        err = slot_read_state(sink->store, NULL, sink->slot, &sink->run.state, why);
+    }
+    return err;
+}
+
+static void begin_full(struct msg_sink *sink, struct store_batch *batch)
+{
+    static const struct row_applied nothing;
+    sink->run.state.generations_count = 1; /* generation 0, until GENERATIONS arrives */
+    sink->has_changed = true;
+    if (!MUTANT(merge_snapshot))
+        store_remove_slot_state(batch, sink->slot);
+    store_put_applied(batch, sink->slot, &nothing);
+}
+
+enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options, struct store_batch *batch,
+                        struct msg_sink **ret, struct why *why)
+{
+    assert(options->marker.len != 0);
+    enum err err = msg_apply_flush(msg, why);
+    if (err != OK)
+        return err;
+    slot_forget(msg, options->slot);
+    struct msg_sink *sink = sink_new(msg, options->slot);
+    if (options->kind == MSG_INSTALL_DELTA) {
+        err = begin_delta(sink, options, why);
+    } else {
+        assert(options->kind == MSG_INSTALL_FULL);
+        begin_full(sink, batch);
+    }
+    if (err != OK) {
+        msg_sink_free(sink);
+        return err;
+    }
+    sink->kind = options->kind;
+    sink->base = options->base;
+    sink->target = options->target;
+    sink->next_number = sink->rows = sink->bytes = 0;
+    memset(sink->counts, 0, sizeof(sink->counts));
+    buf_clear(&sink->cursor);
+    sink->saved = sink->run;
+    if (!MUTANT(no_marker))
+        store_put_slot_value(batch, sink->slot, STORE_SLOT_INSTALLING, options->marker);
+    sink_put_state(sink, batch);
+    *ret = sink;
+    return OK;
+}
+
+enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch, struct why *why)
+{
+    static const struct row_applied nothing;
+    assert(marker.len != 0);
+    enum err err = msg_apply_flush(msg, why);
+    if (err != OK)
+        return err;
+    slot_forget(msg, slot);
+    store_remove_slot_state(batch, slot);
+    store_put_applied(batch, slot, &nothing);
+    store_put_slot_value(batch, slot, STORE_SLOT_SINK, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_INSTALLING, marker);
+    return OK;
+}

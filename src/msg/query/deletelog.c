@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Queries about the delete log. Records at or below the floor were removed. Above the floor the log is
+ * complete. */
+#include "msg/query/view.h"
+
+enum { SEEN_MAX = 2000 }; /* records that one query reads */
+
+void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_delete_record *row,
+                        struct msg_delete_record *ret)
+{
+    struct bytes ranges = bytes_of(row->ranges, row->ranges_count * sizeof(*row->ranges));
+    *ret = (struct msg_delete_record){
+        .slot = slot,
+        .log_index = row->log_index,
+        .deleted_at_ms = row->deleted_at_ms,
+        .channel = {row->channel.type, arena_copy(arena, row->channel.id)},
+        .ranges = (const void *)arena_copy(arena, ranges).data,
+        .ranges_count = row->ranges_count,
+        .deleted_count = row->deleted_count,
+        .already_deleted = row->already_deleted,
+        .origin = row->origin,
+        .trace = row->trace,
+    };
+    fields_keep(arena, delete_origin_fields(&ret->origin));
+}
+
+static bool is_wanted(const struct msg_deletes_query *query, const struct row_delete_record *row)
+{
+    if (query->since_ms != 0 && row->deleted_at_ms < query->since_ms)
+        return false;
+    if (query->until_ms != 0 && row->deleted_at_ms > query->until_ms)
+        return false;
+    if (query->operator_name.len != 0 && !bytes_is_equal(row->origin.operator_name, query->operator_name))
+        return false;
+    return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
+}
+
+/* Sets after_index to the log index of the previous record of the slot, or to the floor if there is none. */
+static enum err find_before(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t floor,
+                            struct msg_delete_record *record)
+{
+    record->after_index = floor < record->log_index ? floor : 0;
+    enum err err = store_find_delete_before(msg->store, snapshot, slot, record->after_index, record->log_index,
+                                            &record->after_index);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot,
+                                const struct msg_deletes_query *query, uint64_t floor, struct arena *arena,
+                                struct msg_deletes *ret, struct why *why)
+{
+    uint32_t limit = query->limit == 0 || query->limit > MSG_LIST_MAX ? MSG_LIST_MAX : query->limit;
+    uint32_t count = 0, capacity = 0, seen = 0;
+    struct msg_delete_record *records = NULL;
+    uint64_t bytes = 0;
+    bool more = false;
+    uint64_t before = 0; /* log index of the previous record that the iterator returned */
+    struct store_iter *iter = query->since_index == UINT64_MAX
+                                  ? NULL
+                                  : store_iter_delete_log(msg->store, snapshot, query->slot, query->channel,
+                                                          query->since_index + 1, UINT64_MAX);
+    while (iter != NULL && store_iter_next(iter)) {
+        const struct row_delete_record *row = store_iter_delete_record(iter);
+        bool wanted = is_wanted(query, row);
+        more = seen++ == SEEN_MAX || bytes > MSG_LIST_MAX_BYTES || (wanted && count == limit);
+        if (more)
+            break;
+        if (wanted && count == capacity)
+            records = arena_grow(arena, records, count, &capacity, sizeof(*records));
+        if (wanted) {
+            delete_record_copy(arena, query->slot, row, &records[count]);
+            bytes += sizeof(*records) + row->ranges_count * sizeof(struct range);
+            records[count++].after_index = query->channel == NULL ? before : 0;
+        }
+        before = row->log_index;
+    }
+    enum err err = store_iter_done(iter);
+    for (uint32_t i = 0; err == OK && i < count; i++)
+        if (records[i].after_index == 0)
+            err = find_before(msg, snapshot, query->slot, floor, &records[i]);
+    if (err != OK)
+        return why_set(why, err, "cannot read the delete log of slot %u", query->slot);
+    ret->records = records;
+    ret->count = count;
+    ret->more = more;
+    ret->next_index = more ? before : 0;
+    return OK;
+}
+
+/* Collects the limits and the retries of the channels after ret->next. Sets ret->more if something is left. */
+static enum err collect_channels(struct retries_walk *walk, struct msg_deletes *ret)
+{
+    struct msg_limits *limits = NULL;
+    uint32_t capacity = 0, seen = 0;
+    enum err err = OK;
+    struct store_iter *iter = store_iter_channels(walk->store, walk->snapshot, walk->slot, -1, BYTES_NONE, ret->next);
+    while (err == OK && !ret->more && store_iter_next(iter)) {
+        const struct row_channel *row = store_iter_channel_row(iter);
+        struct channel channel = store_iter_channel(iter);
+        ret->next = (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
+        if (row->deleted_count > 0 && row->log_index > walk->state->generations[0].id)
+            err = retries_collect(walk, ret->next, (struct msg_retries_at){0});
+        ret->more |= ++seen == SEEN_MAX;
+        if (row->retention.len == 0)
+            continue;
+        struct msg_channel found = {0};
+        retention_decode(row->retention, &found);
+        if (ret->limits_count == capacity)
+            limits = arena_grow(walk->arena, limits, ret->limits_count, &capacity, sizeof(*limits));
+        limits[ret->limits_count++] = (struct msg_limits){ret->next, found.retention_max_age_ms,
+                                                          found.retention_max_messages, found.retention_max_bytes};
+    }
+    ret->limits = limits;
+    enum err done = store_iter_done(iter);
+    return err == OK ? done : err;
+}
+
+/* What a restore needs besides the deletes. It has no history, so the journal gets its present state. The retries of
+ * forgotten channels come last, because a channel can be forgotten between two queries. */
+static enum err collect_state(struct msg *msg, struct retries_walk *walk, const struct msg_deletes_query *query,
+                              struct why *why)
+{
+    struct msg_deletes *ret = walk->ret;
+    struct msg_user_deletions jobs = {0};
+    struct msg_retries_at at = query->retries_at;
+    ret->next = query->next;
+    if (ret->more) {
+        ret->retries_at = at;
+        return OK;
+    }
+    ret->next_index = ret->count > 0 ? ret->records[ret->count - 1].log_index : query->since_index;
+    enum err err = at.of == MSG_RETRIES_OF_NEXT && query->next.id.len > 0 ? retries_collect(walk, query->next, at) : OK;
+    if (err == OK && !ret->more && at.of != MSG_RETRIES_FORGOTTEN)
+        err = collect_channels(walk, ret);
+    if (err == OK && !ret->more)
+        err =
+            retries_collect(walk, CHANNEL_FORGOTTEN, at.of == MSG_RETRIES_FORGOTTEN ? at : (struct msg_retries_at){0});
+    if (err != OK)
+        return why_set(why, err, "cannot read the channels of slot %u and their dedup rows", query->slot);
+    if (!ret->more)
+        err = user_deletions_list(msg, walk->snapshot, query->slot, BYTES_NONE, walk->arena, &jobs, why);
+    ret->jobs = jobs.items;
+    ret->jobs_count = jobs.count;
+    return err;
+}
+
+enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query, struct arena *arena,
+                          struct msg_deletes *ret, struct why *why)
+{
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    struct row_applied applied;
+    struct slot_state state;
+    struct msg_deletes found = {0};
+    enum err err = store_get_applied(msg->store, snapshot, query->slot, &applied);
+    if (err != OK)
+        why_set(why, err, "cannot read the applied index of slot %u", query->slot);
+    else
+        err = slot_read_state(msg->store, snapshot, query->slot, &state, why);
+    if (err == OK)
+        err = collect_records(msg, snapshot, query, state.floor, arena, &found, why);
+    if (err == OK && query->is_journal) {
+        found.erase = state.erase;
+        struct retries_walk walk = {.store = msg->store,
+                                    .snapshot = snapshot,
+                                    .slot = query->slot,
+                                    .state = &state,
+                                    .arena = arena,
+                                    .ret = &found};
+        err = collect_state(msg, &walk, query, why);
+    }
+    if (err == OK) {
+        found.last_index = state.floor;
+        enum err none =
+            store_find_delete_before(msg->store, snapshot, query->slot, state.floor, UINT64_MAX, &found.last_index);
+        err = none == ERR_NOT_FOUND ? OK : none;
+    }
+    store_snapshot_free(msg->store, snapshot);
+    if (err == OK) {
+        found.floor = state.floor;
+        found.applied_index = applied.index;
+        *ret = found;
+    }
+    return err;
+}
+
+enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index, uint64_t max,
+                         struct msg_deletes_sum *ret, struct why *why)
+{
+    struct msg_deletes_sum sum = {0};
+    struct store_iter *iter = since_index >= through_index
+                                  ? NULL
+                                  : store_iter_delete_log(msg->store, NULL, slot, NULL, since_index + 1, through_index);
+    while (sum.count < max && iter != NULL && store_iter_next(iter)) {
+        const struct row_delete_record *row = store_iter_delete_record(iter);
+        sum.oldest_ms = sum.count == 0 ? row->deleted_at_ms : sum.oldest_ms;
+        sum.last_index = row->log_index;
+        sum.messages += row->deleted_count;
+        sum.count++;
+    }
+    enum err err = store_iter_done(iter);
+    if (err != OK)
+        return why_set(why, err, "cannot read the delete log of slot %u", slot);
+    *ret = sum;
+    return OK;
+}
+
+static enum err get_record(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t log_index,
+                           struct arena *arena, struct msg_delete_record *ret, struct why *why)
+{
+    struct store_value value;
+    store_value_init(&value);
+    struct row_delete_record row;
+    enum err err = store_get_delete_record(msg->store, snapshot, slot, log_index, &value, &row);
+    if (err == OK) {
+        delete_record_copy(arena, slot, &row, ret);
+    } else if (err == ERR_NOT_FOUND) {
+        struct slot_state state;
+        err = slot_read_state(msg->store, snapshot, slot, &state, why);
+        if (err == OK && log_index <= state.floor)
+            err = why_set(why, ERR_COLLECTED, "delete records up to %u-%" PRIu64 " were removed", slot, state.floor);
+        else if (err == OK)
+            err = why_set(why, ERR_NOT_FOUND, "no delete has the id %u-%" PRIu64, slot, log_index);
+    } else {
+        why_set(why, err, "cannot read the delete record %u-%" PRIu64, slot, log_index);
+    }
+    store_value_done(&value);
+    return err;
+}
+
+/* Adds the earlier deletes of the same request to *record, which has the last one. */
+static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapshot, struct arena *arena,
+                            struct msg_delete_record *record, struct why *why)
+{
+    struct ranges ranges;
+    struct msg_delete_record part = *record;
+    enum err err = OK;
+    ranges_init(&ranges);
+    for (;;) {
+        for (uint32_t i = 0; i < part.ranges_count; i++)
+            ranges_add(&ranges, part.ranges[i].start, part.ranges[i].end);
+        uint64_t later = part.log_index;
+        if (part.origin.previous_index == 0 || ranges.count > DELETE_RANGES_MAX)
+            break;
+        err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
+        if (err == OK && (part.log_index >= later || !channel_is_equal(part.channel, record->channel)))
+            err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " continues a wrong one", record->slot, later);
+        if (err != OK)
+            break;
+        record->origin.first_index = MIN(record->origin.first_index, part.origin.first_index);
+        record->deleted_count += part.deleted_count;
+        record->already_deleted += part.already_deleted;
+    }
+    if (err == OK && ranges.count > DELETE_RANGES_MAX)
+        err = why_set(why, ERR_CONFLICT, "a delete has more ranges than a request can have");
+    record->ranges = (const void *)arena_copy(arena, bytes_of(ranges.items, ranges.count * sizeof(*ranges.items))).data;
+    record->ranges_count = (uint32_t)ranges.count;
+    ranges_done(&ranges);
+    return err;
+}
+
+enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index, struct arena *arena,
+                        struct msg_delete_record *ret, struct why *why)
+{
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    struct msg_delete_record record = {.slot = slot};
+    enum err err = get_record(msg, snapshot, slot, log_index, arena, &record, why);
+    if (err == OK && record.origin.previous_index != 0)
+        err = add_earlier(msg, snapshot, arena, &record, why);
+    if (err == OK)
+        *ret = record;
+    store_snapshot_free(msg->store, snapshot);
+    return err;
+}

@@ -1,0 +1,408 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The steps of a feed; see msg/feed.h.
+ *
+ * A reader that keeps up follows the recent changes (msg/recent.h), which name the rows to read. Otherwise the slot is
+ * scanned, from the reader's index to the applied index at the start of the scan, the target:
+ *
+ *   RECORDS   the delete log. Only it shows the deletes of channels that are forgotten before the scan reaches them.
+ *   CHANNELS  the new messages of each channel, from msg_get_changes.
+ *
+ * If the delete log was collected, the scan repairs the reader instead:
+ *
+ *   CHANNELS  as above, with the deleted intervals of each channel that has changed.
+ *   NUMBERS   if a channel was forgotten: all numbers that no channel has. This comes last, so that it includes the
+ *             channels that are forgotten during the scan. */
+#include <stdlib.h>
+
+#include "msg/query/view.h"
+
+enum { EVENT_BYTES = 128, GAPS_PER_ITEM = 4 };
+
+struct walk {
+    struct msg *msg;
+    const struct feed_query *query;
+    struct arena *arena;
+    struct view view;
+    struct slot_state state;
+    struct feed_place at;
+    struct feed_event *events;
+    uint32_t count, capacity;
+    uint64_t bytes;
+    bool needs_scan;
+};
+
+/* ---- events ------------------------------------------------------------------------------------- */
+
+static bool is_full(const struct walk *walk)
+{
+    return walk->bytes >= walk->query->max_bytes || walk->count >= FEED_ITEMS_MAX;
+}
+
+static void add_event(struct walk *walk, struct feed_event event)
+{
+    if (walk->count == walk->capacity)
+        walk->events = arena_grow(walk->arena, walk->events, walk->count, &walk->capacity, sizeof(event));
+    walk->events[walk->count++] = event;
+    walk->bytes += EVENT_BYTES + event.channel.id.len + event.ranges_count * sizeof(struct range);
+    if (event.message != NULL)
+        walk->bytes += fields_len(message_fields(&event.message->body));
+}
+
+static struct channel keep_channel(struct walk *walk, struct channel channel)
+{
+    return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
+}
+
+static const struct range *keep_ranges(struct walk *walk, const struct range *ranges, uint32_t count)
+{
+    return (const void *)arena_copy(walk->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
+}
+
+/* A channel without an id was forgotten, and may have had the prefix. */
+static bool may_match(struct feed_filter filter, struct channel channel)
+{
+    if (channel.id.len == 0)
+        filter.prefix = BYTES_NONE;
+    return feed_filter_matches(filter, channel);
+}
+
+/* A record loses its name only while its channel is empty, so the reader can drop all that it has of the channel. */
+static void add_record(struct walk *walk, const struct row_delete_record *row)
+{
+    if (!may_match(walk->query->filter, row->channel))
+        return;
+    if (row->channel.id.len > 0) {
+        add_event(walk, (struct feed_event){.kind = FEED_DELETE,
+                                            .channel = keep_channel(walk, row->channel),
+                                            .number = row->log_index,
+                                            .ranges = keep_ranges(walk, row->ranges, row->ranges_count),
+                                            .ranges_count = row->ranges_count,
+                                            .deleted_at_ms = row->deleted_at_ms});
+    } else if (!MUTANT(feed_needs_names)) {
+        struct range number = {row->trace.number, row->trace.number};
+        add_event(walk,
+                  (struct feed_event){.kind = FEED_FORGET, .ranges = keep_ranges(walk, &number, 1), .ranges_count = 1});
+    }
+}
+
+/* ---- following the recent changes --------------------------------------------------------------- */
+
+struct taken {
+    struct walk *walk;
+    struct recent_change *changes;
+    uint32_t count, capacity;
+    uint64_t through; /* they are all that match in the entries up to this one */
+};
+
+static uint64_t id_in(const struct walk *walk, const struct recent_change *change, uint32_t offset)
+{
+    return message_id_of(walk->view.slot, change->index, change->position + offset);
+}
+
+static bool take_change(void *arg, const struct recent_change *change)
+{
+    struct taken *taken = arg;
+    struct walk *walk = taken->walk;
+    bool is_done = change->count > 0 &&
+                   (change->channel.id.len == 0 || id_in(walk, change, change->count - 1u) <= walk->at.sent_id);
+    if (is_done || !may_match(walk->query->filter, change->channel))
+        return true;
+    if (taken->count == walk->query->max_items) {
+        taken->through = change->index - 1;
+        return false;
+    }
+    if (taken->count == taken->capacity)
+        taken->changes = arena_grow(walk->arena, taken->changes, taken->count, &taken->capacity, sizeof(*change));
+    taken->changes[taken->count] = *change;
+    taken->changes[taken->count++].channel = keep_channel(walk, change->channel);
+    return true;
+}
+
+static enum err follow_delete(struct walk *walk, uint64_t index, struct why *why)
+{
+    struct view *view = &walk->view;
+    struct row_delete_record row;
+    enum err err = store_get_delete_record(view->store, view->snapshot, view->slot, index, &view->scrap, &row);
+    if (err == OK)
+        add_record(walk, &row);
+    else if (err != ERR_NOT_FOUND) /* a FORGET that leaves work for the next one has no record */
+        return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+    walk->at.index = index;
+    return OK;
+}
+
+static enum err follow_messages(struct walk *walk, const struct recent_change *change, struct why *why)
+{
+    struct view *view = &walk->view;
+    enum err err = view_move(view, change->channel, why);
+    for (uint32_t i = 0; err == OK && i < change->count && !is_full(walk); i++) {
+        struct row_message row;
+        if (id_in(walk, change, i) <= walk->at.sent_id)
+            continue;
+        walk->at.sent_id = id_in(walk, change, i);
+        err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scrap,
+                                &row);
+        if (err == OK) {
+            struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
+            message_copy(walk->arena, change->seq + i, &row, message);
+            add_event(walk, (struct feed_event){FEED_MESSAGE, view->channel, view->row.number, .message = message});
+        }
+        err = err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a message", change->seq + i, why);
+    }
+    return err;
+}
+
+static enum err follow(struct walk *walk, const struct taken *taken, struct why *why)
+{
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < taken->count && !is_full(walk); i++) {
+        const struct recent_change *change = &taken->changes[i];
+        walk->at.index = change->index - 1;
+        err = change->count == 0 ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
+    }
+    if (!is_full(walk) || MUTANT(feed_skips_rest))
+        walk->at.index = taken->through;
+    return err;
+}
+
+/* ---- scanning ----------------------------------------------------------------------------------- */
+
+static void begin_phase(struct walk *walk, enum feed_phase phase)
+{
+    struct feed_scan *scan = &walk->at.scan;
+    *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target};
+    walk->at.at = (struct channel){0};
+    if (phase == FEED_NO_SCAN)
+        walk->at = (struct feed_place){.index = MUTANT(feed_skips_target) ? walk->view.applied.index : scan->target};
+}
+
+static enum err scan_records(struct walk *walk, struct why *why)
+{
+    struct view *view = &walk->view;
+    struct feed_scan *scan = &walk->at.scan;
+    uint64_t after = MAX(scan->number, walk->at.index);
+    scan->repairs = walk->state.floor > after && !MUTANT(feed_trusts_log);
+    struct store_iter *iter =
+        scan->repairs || after >= scan->target
+            ? NULL
+            : store_iter_delete_log(view->store, view->snapshot, view->slot, NULL, after + 1, scan->target);
+    bool more = false;
+    for (uint32_t seen = 1; !more && iter != NULL && store_iter_next(iter); seen++) {
+        add_record(walk, store_iter_delete_record(iter));
+        scan->number = store_iter_seq(iter);
+        more = is_full(walk) || seen == walk->query->max_items;
+    }
+    if (!more)
+        begin_phase(walk, FEED_CHANNELS);
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+}
+
+static struct store_iter *open_channels(struct walk *walk, struct feed_filter filter, struct channel after)
+{
+    return store_iter_channels(walk->view.store, walk->view.snapshot, walk->view.slot, filter.type, filter.prefix,
+                               after);
+}
+
+static enum err close_channels(struct walk *walk, struct store_iter *iter, struct why *why)
+{
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
+}
+
+/* A cursor has only the number of the channel. If that is gone, the phase begins again. */
+static enum err find_name(struct walk *walk, struct why *why)
+{
+    struct store_iter *iter = open_channels(walk, walk->query->filter, (struct channel){0});
+    while (walk->at.at.id.len == 0 && store_iter_next(iter))
+        if (store_iter_channel_row(iter)->number == walk->at.scan.number)
+            walk->at.at = keep_channel(walk, store_iter_channel(iter));
+    if (walk->at.at.id.len == 0)
+        begin_phase(walk, FEED_CHANNELS);
+    return close_channels(walk, iter, why);
+}
+
+/* The next channels of a scan. */
+struct batch {
+    struct msg_reader *readers;
+    uint64_t *numbers;
+    uint32_t count;
+};
+
+static enum err list_batch(struct walk *walk, struct batch *ret, struct why *why)
+{
+    const struct feed_query *query = walk->query;
+    const struct feed_place *at = &walk->at;
+    ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
+    ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
+    ret->count = 0;
+    if (at->at.id.len > 0 && at->scan.position.history != 0 && !MUTANT(feed_leaves_channel)) {
+        ret->readers[0] = (struct msg_reader){.channel = keep_channel(walk, at->at), .position = at->scan.position};
+        ret->numbers[ret->count++] = at->scan.number;
+    }
+    struct store_iter *iter = open_channels(walk, query->filter, at->at);
+    while (ret->count < query->max_items && store_iter_next(iter)) {
+        ret->readers[ret->count] = (struct msg_reader){.channel = keep_channel(walk, store_iter_channel(iter)),
+                                                       .position = {query->history, .index = at->index},
+                                                       .is_by_index = true};
+        ret->numbers[ret->count++] = store_iter_channel_row(iter)->number;
+    }
+    return close_channels(walk, iter, why);
+}
+
+static void add_change(struct walk *walk, struct channel channel, uint64_t number, const struct msg_change *change)
+{
+    if (walk->at.scan.repairs && change->deleted_count > 0)
+        add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
+                                            .ranges_count = change->deleted_count});
+    for (uint32_t i = 0; i < change->messages_count; i++)
+        add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
+    walk->at.at = channel;
+    walk->at.scan.number = number;
+    walk->at.scan.position = change->more ? change->next : (struct msg_position){0};
+}
+
+static enum err scan_channels(struct walk *walk, struct why *why)
+{
+    const struct feed_query *query = walk->query;
+    struct feed_scan *scan = &walk->at.scan;
+    struct batch batch;
+    enum err err = scan->number != 0 && walk->at.at.id.len == 0 ? find_name(walk, why) : OK;
+    if (err == OK)
+        err = list_batch(walk, &batch, why);
+    if (err != OK)
+        return err;
+    if (batch.count == 0) {
+        bool has_forgotten = scan->repairs && walk->state.forgotten > walk->at.index && !MUTANT(feed_keeps_forgotten);
+        begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
+        return OK;
+    }
+    struct msg_changes_query asked = {.slot = query->slot,
+                                      .history = query->history,
+                                      .readers = batch.readers,
+                                      .readers_count = batch.count,
+                                      .limit = FEED_ITEMS_MAX,
+                                      .max_bytes = query->max_bytes,
+                                      .through_index = scan->target};
+    struct msg_changes changes;
+    err = msg_get_changes(walk->msg, &asked, walk->arena, &changes, why);
+    for (uint32_t i = 0; err == OK && i < changes.count; i++) {
+        if (changes.items[i].err != OK || changes.items[i].is_behind)
+            return why_set(why, ERR_BAD_PARAMETER, "'cursor' has a wrong place in slot %u", query->slot);
+        add_change(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
+        if (changes.items[i].more || walk->count >= FEED_ITEMS_MAX)
+            break;
+    }
+    return err;
+}
+
+/* Returns the numbers above scan.number, ascending, and then one above all that were ever given. It ignores the filter:
+ * an application may keep the channels of several feeds together. */
+static enum err list_numbers(struct walk *walk, struct buf *ret, struct why *why)
+{
+    uint64_t end = message_id_of(0, walk->view.applied.index + 1, 0);
+    struct store_iter *iter = open_channels(walk, (struct feed_filter){.type = -1}, (struct channel){0});
+    while (store_iter_next(iter))
+        if (store_iter_channel_row(iter)->number > walk->at.scan.number)
+            buf_append(ret, &store_iter_channel_row(iter)->number, sizeof(uint64_t));
+    buf_append(ret, &end, sizeof(end));
+    qsort(ret->data, ret->len / sizeof(uint64_t), sizeof(uint64_t), compare_u64s);
+    return close_channels(walk, iter, why);
+}
+
+static enum err scan_numbers(struct walk *walk, struct why *why)
+{
+    struct feed_scan *scan = &walk->at.scan;
+    struct buf list = BUF_INIT;
+    enum err err = list_numbers(walk, &list, why);
+    const uint64_t *numbers = (const void *)list.data;
+    size_t all = list.len / sizeof(*numbers), taken = MIN(all, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+    struct range *gaps = arena_alloc(walk->arena, taken * sizeof(*gaps));
+    uint32_t count = 0;
+    for (size_t i = 0; i < taken; i++) {
+        if (numbers[i] > scan->number + 1)
+            gaps[count++] = (struct range){scan->number + 1, numbers[i] - 1};
+        scan->number = MAX(scan->number, numbers[i]);
+    }
+    if (count > 0)
+        add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = count});
+    if (taken == all)
+        begin_phase(walk, FEED_NO_SCAN);
+    buf_done(&list);
+    return err;
+}
+
+/* ---- one step ----------------------------------------------------------------------------------- */
+
+static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
+{
+    struct taken taken = {.walk = walk, .through = walk->view.applied.index};
+    bool has_records = walk->state.floor <= walk->at.index || MUTANT(feed_trusts_ring);
+    if (has_records &&
+        recent_visit(walk->msg->recent, walk->view.slot, walk->at.index, taken.through, take_change, &taken))
+        return follow(walk, &taken, why);
+    walk->needs_scan = !walk->query->may_scan;
+    if (walk->needs_scan)
+        return OK;
+    walk->at.scan.target = walk->view.applied.index;
+    begin_phase(walk, FEED_RECORDS);
+    return scan_records(walk, why);
+}
+
+static enum err go_back(struct walk *walk, struct why *why)
+{
+    struct view *view = &walk->view;
+    uint64_t shared;
+    enum err err = ancestor_find(view->store, view->snapshot, view->slot, walk->at.ancestor, &shared, why);
+    if (err != OK || walk->query->max_items == 0)
+        return err;
+    if (!MUTANT(feed_keeps_lost))
+        add_event(walk, (struct feed_event){.kind = FEED_LOST,
+                                            .number = message_id_of(view->slot, shared, ENTRY_MESSAGES_MAX - 1)});
+    walk->at = (struct feed_place){.index = MUTANT(feed_keeps_index) ? walk->at.index : MIN(walk->at.index, shared)};
+    return OK;
+}
+
+static enum err take_step(struct walk *walk, struct why *why)
+{
+    struct view *view = &walk->view;
+    const struct feed_scan *scan = &walk->at.scan;
+    if (walk->at.ancestor != 0)
+        return go_back(walk, why);
+    if (MAX(walk->at.index, scan->target) > view->applied.index)
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is ahead of slot %u", view->slot);
+    if (walk->query->max_items == 0 || (walk->at.index == view->applied.index && scan->phase == FEED_NO_SCAN))
+        return OK;
+    enum err err = slot_read_state(view->store, view->snapshot, view->slot, &walk->state, why);
+    if (err != OK)
+        return err;
+    switch ((enum feed_phase)scan->phase) {
+    case FEED_NO_SCAN:
+        return follow_or_begin_scan(walk, why);
+    case FEED_RECORDS:
+        return scan_records(walk, why);
+    case FEED_CHANNELS:
+        return scan_channels(walk, why);
+    case FEED_NUMBERS:
+        return scan_numbers(walk, why);
+    }
+    return OK;
+}
+
+enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena, struct feed_step *ret,
+                      struct why *why)
+{
+    assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
+    struct walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->place};
+    walk.at.at = keep_channel(&walk, walk.at.at);
+    enum err err = view_open_slot(msg, query->slot, &walk.view, why);
+    if (err != OK)
+        return err;
+    err = take_step(&walk, why);
+    uint64_t applied_index = walk.view.applied.index;
+    view_close(&walk.view);
+    bool more = walk.at.index < applied_index || walk.at.scan.phase != FEED_NO_SCAN || walk.at.ancestor != 0;
+    if (err == OK)
+        *ret = (struct feed_step){walk.events, walk.count, walk.at, more, walk.needs_scan, applied_index};
+    return err;
+}

@@ -1,0 +1,317 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds single messages by seq, client_msg_no or message_id. This needs no extra index: the seq is part of the
+ * key, a client_msg_no has a dedup row during the dedup window, and the message ids of a channel ascend with its
+ * seqs. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "msg/query/view.h"
+
+/* Reads the message row of seq. Works in a view without bounds.
+ * Errors: ERR_SEQ_NOT_FOUND  seq is 0 or was never used, or the channel does not exist
+ *         ERR_SEQ_DELETED    *ret_interval covers it
+ *         ERR_NOT_FOUND      no row: the slot is damaged unless seq is above the last one */
+static enum err find_row(struct view *view, uint64_t seq, struct row_message *ret, struct range *ret_interval,
+                         struct why *why)
+{
+    if (seq == 0 || !view->exists)
+        return ERR_SEQ_NOT_FOUND;
+    bool is_deleted;
+    enum err err = view_find_interval(view, seq, &is_deleted, ret_interval, why);
+    if (err != OK)
+        return err;
+    if (is_deleted) {
+        bool is_skipped = skipped_in(view->row.skipped, (struct range){seq, seq}) > 0;
+        return is_skipped ? ERR_SEQ_NOT_FOUND : ERR_SEQ_DELETED;
+    }
+    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, ret);
+    return err == OK || err == ERR_NOT_FOUND ? err : view_fault(view, err, "a message", seq, why);
+}
+
+/* Finds the delete record that deleted seq: the first one of the channel that covers it. A message is deleted
+ * after it was stored, so the search starts at the log index of the newest visible message before seq. */
+static enum err find_delete_index(struct view *view, uint64_t seq, uint64_t *ret_index, struct why *why)
+{
+    uint64_t from = 0, found_seq;
+    struct row_message row;
+    enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap,
+                                             &found_seq, &row);
+    if (err == OK)
+        from = message_id_log_index(row.message_id);
+    else if (err != ERR_NOT_FOUND)
+        return view_fault(view, err, "a message", seq, why);
+    *ret_index = 0;
+    struct store_iter *iter =
+        store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel, from, UINT64_MAX);
+    while (*ret_index == 0 && store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        for (uint32_t i = 0; i < record->ranges_count; i++) {
+            if (record->ranges[i].start <= seq && seq <= record->ranges[i].end) {
+                *ret_index = record->log_index;
+                break;
+            }
+        }
+    }
+    err = store_iter_done(iter);
+    return err == OK ? OK : view_fault(view, err, "the delete log", seq, why);
+}
+
+enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
+                         struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
+                         struct why *why)
+{
+    struct view view;
+    enum err err = view_open_row(msg, channel, &view, why);
+    if (err != OK)
+        return err;
+    struct row_message row;
+    struct range interval;
+    uint64_t delete_index = 0;
+    err = find_row(&view, seq, &row, &interval, why);
+    if (err == ERR_NOT_FOUND) { /* is it above the last seq? */
+        err = view_load_bounds(&view, why);
+        err = err != OK             ? err
+              : seq > view.last_seq ? ERR_SEQ_NOT_FOUND
+                                    : view_fault(&view, ERR_CORRUPT, "a message", seq, why);
+    }
+    if (err == OK) {
+        message_copy(arena, seq, &row, ret);
+    } else if (err == ERR_SEQ_DELETED) {
+        enum err found = find_delete_index(&view, seq, &delete_index, why);
+        err = found == OK ? why_set(why, ERR_SEQ_DELETED, "seq %" PRIu64 " was deleted", seq) : found;
+    } else if (err == ERR_SEQ_NOT_FOUND) {
+        bool is_skipped = skipped_in(view.row.skipped, (struct range){seq, seq}) > 0;
+        why_set(why, err,
+                is_skipped ? "seq %" PRIu64 " was skipped by a restore, or belongs to a forgotten channel"
+                           : "seq %" PRIu64 " is above the last seq, %" PRIu64,
+                seq, view.last_seq);
+    }
+    if (ret_delete_index != NULL)
+        *ret_delete_index = delete_index;
+    if (ret_applied_index != NULL)
+        *ret_applied_index = view.applied.index;
+    view_close(&view);
+    return err;
+}
+
+/* ---- by several seqs ---------------------------------------------------------------------- */
+struct picker {
+    struct view *view;
+    struct arena *arena;
+    struct msg_message *messages;
+    uint32_t messages_count, messages_capacity;
+    uint64_t bytes;
+    struct intervals intervals;
+    struct ranges deleted;
+    uint64_t next_seq; /* the answer is full: the next one starts here; 0: not full */
+};
+
+static void take(struct picker *picker, uint64_t seq, const struct row_message *row)
+{
+    uint64_t bytes = message_bytes(row);
+    if (picker->messages_count > 0 && picker->bytes + bytes > MSG_PAGE_MAX_BYTES) {
+        picker->next_seq = seq;
+        return;
+    }
+    if (picker->messages_count == picker->messages_capacity) {
+        picker->messages = arena_grow(picker->arena, picker->messages, picker->messages_count,
+                                      &picker->messages_capacity, sizeof(*picker->messages));
+    }
+    picker->bytes += bytes;
+    message_copy(picker->arena, seq, row, &picker->messages[picker->messages_count++]);
+}
+
+static void picker_fill(const struct picker *picker, struct msg_page *ret)
+{
+    struct range *deleted = NULL;
+    if (picker->deleted.count != 0) {
+        deleted = arena_alloc(picker->arena, picker->deleted.count * sizeof(*deleted));
+        memcpy(deleted, picker->deleted.items, picker->deleted.count * sizeof(*deleted));
+    }
+    *ret = (struct msg_page){
+        .messages = picker->messages,
+        .messages_count = picker->messages_count,
+        .deleted = deleted,
+        .deleted_count = (uint32_t)picker->deleted.count,
+        .first_seq = picker->view->first_seq,
+        .last_seq = picker->view->last_seq,
+        .more = picker->next_seq != 0,
+        .next_seq = picker->next_seq,
+        .applied_index = picker->view->applied.index,
+    };
+}
+
+/* Adds the message of seq. Seqs must ascend. */
+static enum err pick(struct picker *picker, uint64_t seq, struct why *why)
+{
+    struct view *view = picker->view;
+    struct row_message row;
+    if (seq == 0 || seq > view->last_seq)
+        return OK;
+    if (intervals_has(&picker->intervals, seq)) {
+        if (skipped_in(view->row.skipped, (struct range){seq, seq}) == 0)
+            ranges_add(&picker->deleted, seq, seq);
+        return OK;
+    }
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    if (err != OK)
+        return view_fault(view, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "a message", seq, why);
+    take(picker, seq, &row);
+    return OK;
+}
+
+static void picker_init(struct picker *picker, struct view *view, struct arena *arena)
+{
+    *picker = (struct picker){.view = view, .arena = arena};
+    ranges_init(&picker->deleted);
+    if (view->row.deleted_count > 0) {
+        intervals_open(&picker->intervals, view->store, view->snapshot, view->slot, view->channel,
+                       (struct range){1, view->last_seq});
+    }
+}
+
+/* Frees the picker, and fills *ret if err is OK. Returns the first error. */
+static enum err picker_end(struct picker *picker, enum err err, struct msg_page *ret, struct why *why)
+{
+    enum err closed = intervals_close(&picker->intervals);
+    if (err == OK && closed != OK)
+        err = view_fault(picker->view, closed, "deleted intervals", 1, why);
+    if (err == OK)
+        picker_fill(picker, ret);
+    ranges_done(&picker->deleted);
+    return err;
+}
+
+enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_page *ret,
+                      struct why *why)
+{
+    struct view view;
+    enum err err = view_open(msg, query->channel, &view, why);
+    if (err != OK)
+        return err;
+    uint32_t count = query->seqs_count;
+    uint64_t *sorted = arena_alloc(arena, count * sizeof(*sorted));
+    if (count != 0) {
+        memcpy(sorted, query->seqs, count * sizeof(*sorted));
+        qsort(sorted, count, sizeof(*sorted), compare_u64s);
+    }
+    struct picker picker;
+    picker_init(&picker, &view, arena);
+    for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++)
+        if (sorted[i] >= query->number && (i == 0 || sorted[i] != sorted[i - 1]))
+            err = pick(&picker, sorted[i], why);
+    err = picker_end(&picker, err, ret, why);
+    view_close(&view);
+    return err;
+}
+
+/* ---- by client_msg_no -------------------------------------------------------------------------- */
+/* Adds the messages of query->from_uid with this client_msg_no, found by their dedup rows. Newer generations have
+ * higher seqs. */
+static enum err pick_from_dedup(struct picker *picker, const struct msg_query *query, struct why *why)
+{
+    struct view *view = picker->view;
+    struct slot_state state;
+    struct hash128 id = row_dedup_id(view->channel, query->from_uid, query->names[0]);
+    enum err err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
+    for (uint32_t i = 0; err == OK && i < state.generations_count && picker->next_seq == 0; i++) {
+        struct row_dedup row;
+        err =
+            store_get_dedup(view->store, view->snapshot, view->slot, state.generations[i].id, view->channel, id, &row);
+        if (err == OK && row.seq >= query->number)
+            err = pick(picker, row.seq, why);
+        else if (err == ERR_NOT_FOUND)
+            err = OK;
+        else if (err != OK)
+            err = view_fault(view, err, "a dedup row", 0, why);
+    }
+    return err;
+}
+
+static int compare_names(const void *left, const void *right)
+{
+    return bytes_compare(*(const struct bytes *)left, *(const struct bytes *)right);
+}
+
+/* Adds the messages of any sender with one of these client_msg_nos. The key of a dedup row depends on the sender, so
+ * this searches the messages of the channel, the newest first. */
+static enum err pick_from_rows(struct picker *picker, const struct msg_query *query, struct why *why)
+{
+    struct view *view = picker->view;
+    struct bytes *names = arena_alloc(picker->arena, query->names_count * sizeof(*names));
+    memcpy(names, query->names, query->names_count * sizeof(*names));
+    qsort(names, query->names_count, sizeof(*names), compare_names);
+    struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel, 1,
+                                                  query->number != 0 ? query->number : MSG_SEQ_MAX, true);
+    if (view->row.deleted_count > 0)
+        store_iter_expect_removed(iter);
+    uint64_t bytes = 0;
+    for (uint32_t seen = 0; picker->next_seq == 0 && store_iter_next(iter); seen++) {
+        const struct row_message *row = store_iter_message(iter);
+        if (seen == MSG_LOOK_BACK_MAX || bytes > MSG_LOOK_BACK_MAX_BYTES) {
+            picker->next_seq = store_iter_seq(iter);
+            break;
+        }
+        bytes += message_bytes(row);
+        if (row->body.client_msg_no.len > 0 &&
+            bsearch(&row->body.client_msg_no, names, query->names_count, sizeof(*names), compare_names) != NULL) {
+            take(picker, store_iter_seq(iter), row);
+        }
+    }
+    enum err err = store_iter_done(iter);
+    if (err != OK)
+        return view_fault(view, err, "messages", view->last_seq, why);
+    reverse_messages(picker->messages, picker->messages_count);
+    return OK;
+}
+
+enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, struct arena *arena,
+                                struct msg_page *ret, struct why *why)
+{
+    struct view view;
+    enum err err = view_open(msg, query->channel, &view, why);
+    if (err != OK)
+        return err;
+    struct picker picker;
+    picker_init(&picker, &view, arena);
+    if (query->names_count != 0)
+        err = query->from_uid.len != 0 ? pick_from_dedup(&picker, query, why) : pick_from_rows(&picker, query, why);
+    err = picker_end(&picker, err, ret, why);
+    view_close(&view);
+    return err;
+}
+
+/* ---- by message_id ----------------------------------------------------------------------------- */
+enum err msg_find_message_id(struct msg *msg, struct channel channel, uint64_t message_id, struct arena *arena,
+                             struct msg_message *ret, struct why *why)
+{
+    struct view view;
+    enum err err = view_open(msg, channel, &view, why);
+    if (err != OK)
+        return err;
+    uint64_t low = 1, high = message_id_slot(message_id) == view.slot ? view.last_seq : 0;
+    bool found = false;
+    while (err == OK && !found && low <= high) {
+        uint64_t middle = low + (high - low) / 2, seq;
+        struct row_message row;
+        err = store_find_message_before(view.store, view.snapshot, view.slot, view.channel, middle, &view.scrap, &seq,
+                                        &row);
+        if (err == ERR_NOT_FOUND || (err == OK && seq < low)) {
+            err = OK;
+            low = middle + 1;
+        } else if (err != OK) {
+            view_fault(&view, err, "a message", middle, why);
+        } else if (row.message_id == message_id) {
+            message_copy(arena, seq, &row, ret);
+            found = true;
+        } else if (row.message_id < message_id) {
+            low = middle + 1;
+        } else {
+            high = seq - 1;
+        }
+    }
+    view_close(&view);
+    if (err == OK && !found)
+        err = why_set(why, ERR_NOT_FOUND, "there is no message with id %" PRIu64, message_id);
+    return err;
+}

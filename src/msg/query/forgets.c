@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Plans FORGET commands: finds channels without messages, and the users that have rows for them. The keys of these
+ * rows begin with the user, so one scan of all of them serves many channels. */
+#include "msg/query/view.h"
+
+enum { CANDIDATES_MAX = 500, CHANNELS_READ_MAX = 20000 };
+
+struct candidate {
+    struct channel channel;
+    struct bytes selected; /* one user of the selection who has written in it; empty: none */
+    struct bytes *users;   /* the others */
+    uint32_t count, capacity;
+    bool has_more;
+};
+
+struct planner {
+    const struct msg_forgets_query *query;
+    struct view view;
+    struct arena *arena;
+    struct candidate *candidates; /* in arena */
+    uint32_t count;
+    struct map *by_name; /* owned */
+};
+
+static struct bytes name_key(struct channel channel, struct buf *space)
+{
+    buf_clear(space);
+    buf_put_u8(space, channel.type);
+    buf_append_bytes(space, channel.id);
+    return buf_bytes(space);
+}
+
+static enum err consider(struct planner *planner, struct channel channel, const struct row_channel *row,
+                         struct why *why)
+{
+    const struct msg_forgets_query *query = planner->query;
+    if (row->deleted_count != row->last_seq || message_id_log_index(row->number) >= query->below_index ||
+        !selection_has_channel(&query->selection, channel))
+        return OK;
+    enum err err = view_load_row(&planner->view, channel, row, why);
+    if (err != OK || planner->view.last_seq != row->last_seq)
+        return err;
+    struct buf key = BUF_INIT;
+    struct candidate *candidate = &planner->candidates[planner->count++];
+    candidate->channel = (struct channel){channel.type, arena_copy(planner->arena, channel.id)};
+    map_put(planner->by_name, name_key(channel, &key), candidate);
+    buf_done(&key);
+    return OK;
+}
+
+static enum err find_channels(struct planner *planner, struct msg_forgets *ret, struct why *why)
+{
+    const struct view *view = &planner->view;
+    const struct selection *selection = &planner->query->selection;
+    struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
+    struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
+                                                  (int)selection->channel_types - 1, prefix, planner->query->after);
+    enum err err = OK;
+    for (uint32_t read = 1; err == OK && !ret->more && store_iter_next(iter); read++) {
+        struct channel channel = store_iter_channel(iter);
+        err = consider(planner, channel, store_iter_channel_row(iter), why);
+        ret->more = planner->count == CANDIDATES_MAX || read == CHANNELS_READ_MAX;
+        if (ret->more)
+            ret->last = (struct channel){channel.type, arena_copy(planner->arena, channel.id)};
+    }
+    enum err done = store_iter_done(iter);
+    return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+}
+
+/* With users, their rows name the channels. So a job for one person does not read the others. */
+static enum err find_channels_of_users(struct planner *planner, struct msg_forgets *ret, struct why *why)
+{
+    struct view *view = &planner->view;
+    const struct msg_user_query query = {.slot = view->slot,
+                                         .selection = planner->query->selection,
+                                         .rows_max = CHANNELS_READ_MAX,
+                                         .next = planner->query->after};
+    struct msg_user listed;
+    enum err err = view_list_selected(view, &query, planner->arena, &listed);
+    if (err != OK)
+        return why_set(why, err, "cannot read the users of slot %u", view->slot);
+    ret->more = listed.more;
+    ret->last = listed.next;
+    for (uint32_t i = 0; err == OK && i < listed.channels_count && planner->count < CANDIDATES_MAX; i++) {
+        struct channel channel = listed.channels[i].channel;
+        struct row_channel row;
+        err = store_get_channel(view->store, view->snapshot, view->slot, channel, &view->value, &row);
+        if (err == OK)
+            err = consider(planner, channel, &row, why);
+        else
+            err = err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a channel of slot %u", view->slot);
+        if (planner->count == CANDIDATES_MAX) {
+            ret->more = true;
+            ret->last = channel;
+        }
+    }
+    return err;
+}
+
+static void append_user(struct arena *arena, struct candidate *candidate, struct bytes from_uid)
+{
+    if (candidate->count == candidate->capacity)
+        candidate->users =
+            arena_grow(arena, candidate->users, candidate->count, &candidate->capacity, sizeof(*candidate->users));
+    candidate->users[candidate->count++] = from_uid;
+}
+
+static bool is_selected(const struct selection *selection, struct bytes from_uid)
+{
+    for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
+        if (bytes_is_equal(name, from_uid))
+            return true;
+    return false;
+}
+
+static enum err find_users(struct planner *planner, struct why *why)
+{
+    const struct view *view = &planner->view;
+    struct buf key = BUF_INIT;
+    struct store_iter *iter =
+        store_iter_user_channels(view->store, view->snapshot, view->slot, BYTES_NONE, (struct channel){0});
+    while (store_iter_next(iter)) {
+        struct bytes from_uid;
+        (void)store_iter_user_channel_row(iter, &from_uid);
+        struct candidate *candidate = map_find(planner->by_name, name_key(store_iter_channel(iter), &key));
+        if (candidate == NULL)
+            continue;
+        if (candidate->selected.len == 0 && is_selected(&planner->query->selection, from_uid))
+            candidate->selected = arena_copy(planner->arena, from_uid);
+        else if (candidate->count < FORGET_USERS_MAX - 1)
+            append_user(planner->arena, candidate, arena_copy(planner->arena, from_uid));
+        else
+            candidate->has_more = true;
+    }
+    buf_done(&key);
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
+}
+
+/* The row of a selected user goes with the last command, so that the next plan has the channel again. */
+static void make_commands(const struct planner *planner, struct msg_forgets *ret)
+{
+    struct command_forget *commands = arena_zero(planner->arena, planner->count * sizeof(*commands) + 1);
+    ret->commands = commands;
+    for (uint32_t i = 0; i < planner->count; i++) {
+        struct candidate *one = &planner->candidates[i];
+        if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
+            continue;
+        if (one->selected.len > 0 && !one->has_more)
+            append_user(planner->arena, one, one->selected);
+        commands[ret->count++] = (struct command_forget){.channel = one->channel,
+                                                         .planned_at = planner->view.applied.index,
+                                                         .users = one->users,
+                                                         .users_count = one->count,
+                                                         .has_more_users = one->has_more};
+    }
+}
+
+enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
+                          struct msg_forgets *ret, struct why *why)
+{
+    struct planner planner = {
+        .query = query,
+        .view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot},
+        .arena = arena,
+        .candidates = arena_zero(arena, CANDIDATES_MAX * sizeof(struct candidate)),
+        .by_name = map_new()};
+    struct view *view = &planner.view;
+    store_value_init(&view->value);
+    store_value_init(&view->scrap);
+    *ret = (struct msg_forgets){0};
+    enum err err = store_get_applied(view->store, view->snapshot, view->slot, &view->applied);
+    if (err != OK)
+        why_set(why, err, "cannot read the applied index of slot %u", view->slot);
+    else if (query->selection.from_uid.len > 0)
+        err = find_channels_of_users(&planner, ret, why);
+    else
+        err = find_channels(&planner, ret, why);
+    if (err == OK && planner.count > 0)
+        err = find_users(&planner, why);
+    if (err == OK)
+        make_commands(&planner, ret);
+    ret->applied_index = view->applied.index;
+    map_free(planner.by_name, NULL);
+    view_close(view);
+    return err;
+}

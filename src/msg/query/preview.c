@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Resolves a delete request into ranges and counts the messages that it would delete. The leader proposes the
+ * ranges, so that all replicas delete the same seqs whatever their clocks say. This reads deleted intervals
+ * and, for `before`, a few messages; it does not read the messages that would be deleted. */
+#include "msg/query/view.h"
+
+struct preview {
+    struct view *view;
+    struct range *ranges;
+    uint32_t count;
+};
+
+/* Adds [start, end], cut at last_seq. */
+static enum err add_range(struct preview *preview, uint64_t start, uint64_t end, bool clamp, struct why *why)
+{
+    uint64_t last_seq = preview->view->last_seq;
+    if (start == 0 || start > end)
+        return why_set(why, ERR_BAD_RANGE, "invalid range %" PRIu64 "-%" PRIu64, start, end);
+    if (end > last_seq && !clamp)
+        return why_set(why, ERR_END_BEYOND_LAST, "end %" PRIu64 " is above the last seq, %" PRIu64, end, last_seq);
+    end = MIN(end, last_seq);
+    if (start > end)
+        return OK;
+    struct range *last = preview->count > 0 ? &preview->ranges[preview->count - 1] : NULL;
+    if (last != NULL && start <= last->end)
+        return why_set(why, ERR_BAD_RANGE, "the ranges must ascend and not overlap (at seq %" PRIu64 ")", start);
+    if (last != NULL && last->end + 1 == start)
+        last->end = end;
+    else
+        preview->ranges[preview->count++] = (struct range){start, end};
+    return OK;
+}
+
+static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why *why)
+{
+    struct view *view = preview->view;
+    uint64_t visible = view->last_seq - view->row.deleted_count;
+    if (visible <= keep)
+        return OK;
+    uint64_t kept = view->last_seq + 1;
+    if (keep > 0) {
+        enum err err = view_find_newest(view, keep, &kept, why);
+        if (err != OK)
+            return err;
+    }
+    return add_range(preview, view->first_seq, kept - 1, false, why);
+}
+
+static enum err resolve_before(struct preview *preview, uint64_t before_ms, struct why *why)
+{
+    struct view *view = preview->view;
+    uint64_t seq;
+    if (view->first_seq == 0)
+        return OK;
+    enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &seq, why);
+    if (err != OK || seq == 0)
+        return err;
+    return add_range(preview, view->first_seq, seq, false, why);
+}
+
+static enum err resolve(struct preview *preview, const struct msg_delete_request *request, struct why *why)
+{
+    switch ((enum msg_delete_form)request->form) {
+    case MSG_DELETE_RANGES:
+        for (uint32_t i = 0; i < request->ranges_count; i++) {
+            enum err err = add_range(preview, request->ranges[i].start, request->ranges[i].end, request->clamp, why);
+            if (err != OK)
+                return err;
+        }
+        return OK;
+    case MSG_DELETE_THROUGH:
+        return add_range(preview, 1, request->through_seq, request->clamp, why);
+    case MSG_DELETE_KEEP:
+        return resolve_keep(preview, request->keep, why);
+    case MSG_DELETE_BEFORE:
+        return resolve_before(preview, request->before_ms, why);
+    case MSG_DELETE_ALL:
+        return preview->view->last_seq == 0 ? OK : add_range(preview, 1, preview->view->last_seq, false, why);
+    }
+    return why_set(why, ERR_BAD_PARAMETER, "unknown form of delete: %d", (int)request->form);
+}
+
+/* The deleted intervals around the ranges, for the functions below. */
+static void open_intervals(const struct preview *preview, struct intervals *ret)
+{
+    const struct view *view = preview->view;
+    struct range all = {preview->ranges[0].start - 1, preview->ranges[preview->count - 1].end + 1};
+    *ret = (struct intervals){0};
+    if (view->row.deleted_count > 0)
+        intervals_open(ret, view->store, view->snapshot, view->slot, view->channel, all);
+}
+
+static enum err close_intervals(const struct preview *preview, struct intervals *intervals, struct why *why)
+{
+    enum err err = intervals_close(intervals);
+    return err == OK ? OK : view_fault(preview->view, err, "deleted intervals", preview->ranges[0].start, why);
+}
+
+static enum err count_deleted(const struct preview *preview, uint64_t *ret_already, struct why *why)
+{
+    struct intervals intervals;
+    open_intervals(preview, &intervals);
+    *ret_already = 0;
+    for (uint32_t i = 0; i < preview->count; i++) {
+        struct range range = preview->ranges[i];
+        bool found = intervals_reach(&intervals, range.start);
+        while (found && intervals.at.start <= range.end) {
+            *ret_already += range_overlap(range, (struct range){intervals.at.start, intervals.at.end});
+            if (intervals.at.end > range.end)
+                break; /* it may also overlap the next range */
+            found = intervals_reach(&intervals, intervals.at.end + 1);
+        }
+    }
+    return close_intervals(preview, &intervals, why);
+}
+
+/* The first visible seq once the ranges are gone: walks over intervals and ranges in turn. */
+static enum err first_after(const struct preview *preview, uint64_t *ret_seq, struct why *why)
+{
+    const struct view *view = preview->view;
+    struct intervals intervals;
+    open_intervals(preview, &intervals);
+    uint64_t at = view->first_seq;
+    for (uint32_t i = 0; at != 0 && i < preview->count && preview->ranges[i].start <= at; i++) {
+        if (preview->ranges[i].end >= at)
+            at = preview->ranges[i].end + 1;
+        if (intervals_has(&intervals, at))
+            at = intervals.at.end + 1;
+    }
+    *ret_seq = at > view->last_seq ? 0 : at;
+    return close_intervals(preview, &intervals, why);
+}
+
+/* Makes the range of `keep` or `before` begin at seq 1, and end before the first message that stays. The bytes of
+ * messages that were deleted earlier may still be in the files. */
+static enum err add_deleted(struct preview *preview, struct why *why)
+{
+    uint64_t kept = preview->view->first_seq;
+    enum err err = preview->count == 0 ? OK : first_after(preview, &kept, why);
+    uint64_t end = kept == 0 ? preview->view->last_seq : kept - 1;
+    preview->count = 0;
+    return err != OK || end == 0 ? err : add_range(preview, 1, end, false, why);
+}
+
+/* Log indexes ascend with seqs. If the first message is deleted or damaged, that of the channel's creation is a bound.
+ * Skipped seqs have none: a forgotten channel of the same name may have used them. */
+static uint64_t first_index_of(const struct preview *preview)
+{
+    const struct view *view = preview->view;
+    struct store_value value;
+    struct row_message row;
+    uint64_t seq = preview->ranges[0].start;
+    if (skipped_in(view->row.skipped, (struct range){seq, seq}) > 0)
+        return 0;
+    store_value_init(&value);
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &value, &row);
+    store_value_done(&value);
+    return message_id_log_index(err == OK ? row.message_id : view->row.number);
+}
+
+static enum err fill_result(const struct preview *preview, struct msg_delete_result *ret, struct why *why)
+{
+    *ret = (struct msg_delete_result){.first_seq = preview->view->first_seq, .last_seq = preview->view->last_seq};
+    if (preview->count == 0)
+        return OK;
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < preview->count; i++)
+        size += preview->ranges[i].end - preview->ranges[i].start + 1;
+    enum err err = count_deleted(preview, &ret->already_deleted, why);
+    if (err == OK)
+        err = first_after(preview, &ret->first_seq, why);
+    ret->logged = true;
+    ret->first_index = first_index_of(preview);
+    ret->ranges = preview->ranges;
+    ret->ranges_count = preview->count;
+    ret->start_seq = preview->ranges[0].start;
+    ret->end_seq = preview->ranges[preview->count - 1].end;
+    ret->deleted_count = size - ret->already_deleted;
+    for (uint32_t i = 0; i < preview->count; i++)
+        ret->already_deleted -= skipped_in(preview->view->row.skipped, preview->ranges[i]);
+    return err;
+}
+
+enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request, struct arena *arena,
+                            struct msg_delete_result *ret, uint64_t *ret_applied_index, struct why *why)
+{
+    struct view view;
+    enum err err = view_open(msg, request->channel, &view, why);
+    if (err != OK)
+        return err;
+    struct preview preview = {.view = &view};
+    uint32_t capacity = request->form == MSG_DELETE_RANGES ? request->ranges_count : 1;
+    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
+    struct msg_delete_result result;
+    err = resolve(&preview, request, why);
+    if (err == OK && request->erase && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
+        err = add_deleted(&preview, why);
+    if (err == OK)
+        err = fill_result(&preview, &result, why);
+    if (err == ERR_END_BEYOND_LAST) { /* the answer: what the last seq is */
+        result = (struct msg_delete_result){.err = err, .last_seq = view.last_seq};
+        err = OK;
+    }
+    if (err == OK)
+        *ret = result;
+    if (ret_applied_index != NULL)
+        *ret_applied_index = view.applied.index;
+    view_close(&view);
+    return err;
+}

@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* msg_ask, which answers a query of any kind, and msg_visit_changed. */
+#include "msg/apply/state.h"
+
+struct listener {
+    msg_on_changed *on_changed;
+    void *arg;
+};
+
+static bool report_change(void *arg, const struct recent_change *change)
+{
+    const struct listener *listener = arg;
+    listener->on_changed(listener->arg, change->hash, change->index);
+    return true;
+}
+
+bool msg_visit_changed(struct msg *msg, uint32_t slot, uint64_t after, uint64_t through, msg_on_changed *on_changed,
+                       void *arg)
+{
+    return recent_visit(msg->recent, slot, after, through, report_change, &(struct listener){on_changed, arg});
+}
+
+static enum err ask_found(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                          struct why *why)
+{
+    enum err err = query->kind == MSG_QUERY_PAGE   ? msg_get_page(msg, &query->page, arena, &ret->page, why)
+                   : query->kind == MSG_QUERY_SEQS ? msg_get_seqs(msg, query, arena, &ret->page, why)
+                                                   : msg_find_client_msg_no(msg, query, arena, &ret->page, why);
+    ret->applied_index = ret->page.applied_index;
+    return err;
+}
+
+static enum err ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                    struct why *why)
+{
+    enum err err;
+    switch ((enum msg_query_kind)query->kind) {
+    case MSG_QUERY_PAGE:
+    case MSG_QUERY_SEQS:
+    case MSG_QUERY_CLIENT_MSG_NO:
+        return ask_found(msg, query, arena, ret, why);
+    case MSG_QUERY_MESSAGE:
+        return msg_get_message(msg, query->channel, query->number, arena, &ret->message, &ret->delete_index,
+                               &ret->applied_index, why);
+    case MSG_QUERY_MESSAGE_ID:
+        return msg_find_message_id(msg, query->channel, query->number, arena, &ret->message, why);
+    case MSG_QUERY_CHANNEL:
+        err = msg_get_channel(msg, query->channel, arena, &ret->channel, why);
+        if (err == ERR_CORRUPT && query->channels.takes_damaged)
+            err = msg_get_damaged_channel(msg, query->channel, arena, &ret->channel, why);
+        ret->applied_index = ret->channel.applied_index;
+        return err;
+    case MSG_QUERY_CHANNELS:
+        return msg_list_channels(msg, &query->channels, arena, &ret->channels, why);
+    case MSG_QUERY_DELETES:
+        err = msg_list_deletes(msg, &query->deletes, arena, &ret->deletes, why);
+        ret->applied_index = ret->deletes.applied_index;
+        return err;
+    case MSG_QUERY_DELETE:
+        return msg_get_delete(msg, query->slot, query->number, arena, &ret->record, why);
+    case MSG_QUERY_PREVIEW:
+        return msg_preview_delete(msg, &query->preview, arena, &ret->preview, &ret->applied_index, why);
+    case MSG_QUERY_USER:
+        err = msg_get_user(msg, &query->user, arena, &ret->user, why);
+        ret->applied_index = ret->user.applied_index;
+        return err;
+    case MSG_QUERY_USER_DELETIONS:
+        err = msg_list_user_deletions(msg, query->slot, query->names_count == 0 ? BYTES_NONE : query->names[0], arena,
+                                      &ret->user_deletions, why);
+        ret->applied_index = ret->user_deletions.applied_index;
+        if (err == OK && query->names_count > 0)
+            err = msg_list_consumers(msg, query->slot, false, arena, &ret->consumers, why);
+        return err;
+    case MSG_QUERY_CONSUMERS:
+        err = msg_list_consumers(msg, query->slot, query->number != 0, arena, &ret->consumers, why);
+        ret->applied_index = ret->consumers.applied_index;
+        return err;
+    case MSG_QUERY_FEED:
+        err = msg_get_feed(msg, &query->feed, arena, &ret->feed, why);
+        ret->applied_index = ret->feed.applied_index;
+        return err;
+    case MSG_QUERY_CHANGES:
+        err = msg_get_changes(msg, &query->changes, arena, &ret->changes, why);
+        ret->applied_index = ret->changes.applied_index;
+        return err;
+    case MSG_QUERY_KINDS:
+        break;
+    }
+    return why_set(why, ERR_NOT_SUPPORTED, "unknown kind of query: %u", query->kind);
+}
+
+enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                 struct why *why)
+{
+    struct why own = {.err = OK};
+    *ret = (struct msg_answer){.err = OK};
+    ret->err = ask(msg, query, arena, ret, &own);
+    if (ret->err == OK)
+        return OK;
+    const char *text = own.text[0] != '\0' ? own.text : err_sentence(ret->err);
+    ret->text = arena_copy(arena, bytes_of_string(text));
+    return why_set(why, ret->err, "%s", text);
+}

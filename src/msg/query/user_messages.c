@@ -1,0 +1,416 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the messages of a selection. With users, their rows name the channels; there, all messages from the first one of
+ * these users on are read. Without users, the rows of the channels are walked. Seqs, log indexes and timestamps ascend
+ * together, so a limit ends the channel. */
+#include <stdlib.h>
+
+#include "msg/apply/users.h"
+#include "msg/jobs.h"
+#include "msg/query/view.h"
+
+enum { ROWS_DEFAULT = 2000 };
+
+struct walk {
+    const struct msg_user_query *query;
+    struct store *store;                   /* borrowed */
+    const struct store_snapshot *snapshot; /* borrowed */
+    struct arena *arena;
+    struct map *users; /* owned; the names of the selection. NULL: all users */
+    struct msg_user *ret;
+    struct msg_user_channel *channels; /* in the arena, with their capacity */
+    uint32_t capacity;
+    struct msg_message *messages; /* of the current channel */
+    struct range *ranges;
+    uint32_t messages_capacity, ranges_capacity;
+    uint64_t rows, found, bytes;
+    bool wants_names; /* of all channels, without their messages */
+};
+
+static struct store_iter *begin(const struct walk *walk, struct store_iter *iter)
+{
+    if (walk->query->skips_damaged)
+        store_iter_skip_damaged(iter);
+    return iter;
+}
+
+static enum err end(const struct walk *walk, struct store_iter *iter)
+{
+    enum err err = store_iter_done(iter);
+    bool is_skipped = err == ERR_CORRUPT && walk->query->skips_damaged;
+    walk->ret->has_damage |= is_skipped;
+    return is_skipped ? OK : err;
+}
+
+static bool is_full(const struct walk *walk)
+{
+    const struct msg_user_query *query = walk->query;
+    return walk->rows >= (query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max) ||
+           (query->limit != 0 && walk->found >= query->limit) ||
+           walk->bytes >= (query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes);
+}
+
+static bool is_past(const struct msg_user_query *query, const struct row_message *row)
+{
+    return (query->below_index != 0 && message_id_log_index(row->message_id) >= query->below_index) ||
+           (query->selection.before_ms != 0 && row->timestamp_ms >= query->selection.before_ms);
+}
+
+/* Returns false if the channel has as many ranges as a delete can have. */
+static bool add_range(struct walk *walk, struct msg_user_channel *channel, uint64_t seq)
+{
+    struct range *last = channel->ranges_count == 0 ? NULL : &walk->ranges[channel->ranges_count - 1];
+    if (last != NULL && last->end + 1 == seq) {
+        last->end = seq;
+        return true;
+    }
+    if (channel->ranges_count == DELETE_RANGES_MAX)
+        return false;
+    if (channel->ranges_count == walk->ranges_capacity) {
+        walk->ranges =
+            arena_grow(walk->arena, walk->ranges, channel->ranges_count, &walk->ranges_capacity, sizeof(*walk->ranges));
+    }
+    walk->ranges[channel->ranges_count++] = (struct range){seq, seq};
+    channel->ranges = walk->ranges;
+    return true;
+}
+
+static bool add(struct walk *walk, struct msg_user_channel *channel, uint64_t seq, const struct row_message *row)
+{
+    if (walk->query->wants == MSG_USER_RANGES && !add_range(walk, channel, seq))
+        return false;
+    if (walk->query->wants == MSG_USER_MESSAGES) {
+        uint32_t at = (uint32_t)channel->count;
+        if (at == walk->messages_capacity) {
+            walk->messages =
+                arena_grow(walk->arena, walk->messages, at, &walk->messages_capacity, sizeof(*walk->messages));
+        }
+        message_copy(walk->arena, seq, row, &walk->messages[at]);
+        channel->messages = walk->messages;
+        walk->bytes += message_bytes(row);
+    }
+    walk->ret->first_index = MIN(walk->ret->first_index, message_id_log_index(row->message_id));
+    walk->found++;
+    channel->count++;
+    channel->bytes += row->body.payload.len;
+    return true;
+}
+
+static void add_channel(struct walk *walk, struct msg_user_channel channel)
+{
+    struct msg_user *ret = walk->ret;
+    if (ret->channels_count == walk->capacity) {
+        walk->channels =
+            arena_grow(walk->arena, walk->channels, ret->channels_count, &walk->capacity, sizeof(*walk->channels));
+    }
+    walk->channels[ret->channels_count++] = channel;
+    ret->channels = walk->channels;
+}
+
+/* Reads the messages of a channel from seq on. If it stops early, sets `more`. */
+static enum err walk_messages(struct walk *walk, struct channel name, uint64_t seq)
+{
+    struct msg_user *ret = walk->ret;
+    struct msg_user_channel channel = {.channel = name};
+    walk->messages = NULL;
+    walk->ranges = NULL;
+    walk->messages_capacity = walk->ranges_capacity = 0;
+    struct store_iter *iter =
+        begin(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq, MSG_SEQ_MAX, false));
+    while (store_iter_next(iter)) {
+        const struct row_message *row = store_iter_message(iter);
+        if (is_past(walk->query, row))
+            break;
+        bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
+        ret->more = is_full(walk) || (is_selected && !add(walk, &channel, store_iter_seq(iter), row));
+        if (ret->more) {
+            ret->next = name;
+            ret->next_seq = store_iter_seq(iter);
+            break;
+        }
+        walk->rows++;
+    }
+    if (channel.count > 0)
+        add_channel(walk, channel);
+    return end(walk, iter);
+}
+
+/* Walks a channel that a row has named. */
+static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq, uint64_t first_index)
+{
+    struct msg_user *ret = walk->ret;
+    walk->rows++; /* a channel without messages takes time, too */
+    bool is_selected = selection_has_channel(&walk->query->selection, channel) || MUTANT(job_in_any_channel);
+    if (is_selected)
+        ret->first_index = MIN(ret->first_index, first_index);
+    if (is_selected && walk->wants_names)
+        add_channel(walk, (struct msg_user_channel){.channel = channel});
+    enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
+    if (!ret->more && is_full(walk)) {
+        ret->more = true;
+        ret->next = channel;
+        ret->next_seq = MSG_SEQ_MAX;
+    }
+    return err;
+}
+
+static struct channel keep_channel(const struct walk *walk, const struct store_iter *iter)
+{
+    struct channel channel = store_iter_channel(iter);
+    return (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
+}
+
+static enum err walk_all_channels(struct walk *walk)
+{
+    const struct msg_user_query *query = walk->query;
+    const struct selection *selection = &query->selection;
+    struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
+    struct store_iter *iter = begin(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
+                                                              (int)selection->channel_types - 1, prefix, query->next));
+    enum err err = OK;
+    while (err == OK && !walk->ret->more && store_iter_next(iter))
+        err = visit(walk, keep_channel(walk, iter), 1, message_id_log_index(store_iter_channel_row(iter)->number));
+    enum err done = end(walk, iter);
+    return err == OK ? done : err;
+}
+
+/* The channels in which one user has written. */
+struct user_rows {
+    struct store_iter *iter; /* owned; NULL: no row is left */
+    struct channel channel;  /* of the current row; borrowed from iter */
+    uint64_t first_seq, first_index;
+};
+
+static enum err next_row(const struct walk *walk, struct user_rows *rows)
+{
+    struct bytes from_uid;
+    if (store_iter_next(rows->iter)) {
+        const struct row_user_channel *row = store_iter_user_channel_row(rows->iter, &from_uid);
+        rows->first_seq = row->first_seq;
+        rows->first_index = row->first_index;
+        rows->channel = store_iter_channel(rows->iter);
+        return OK;
+    }
+    enum err err = end(walk, rows->iter);
+    rows->iter = NULL;
+    return err;
+}
+
+/* Returns the user whose current channel comes first; NULL if all rows were read. */
+static const struct user_rows *first_of(const struct user_rows *users, uint32_t count)
+{
+    const struct user_rows *first = NULL;
+    for (const struct user_rows *at = users; at < users + count; at++)
+        if (at->iter != NULL &&
+            (first == NULL || at->channel.type < first->channel.type ||
+             (at->channel.type == first->channel.type && bytes_compare(at->channel.id, first->channel.id) < 0)))
+            first = at;
+    return first;
+}
+
+/* Merges the rows of the users, so that a channel is read once however many of them have written in it. */
+static enum err walk_channels_of_users(struct walk *walk)
+{
+    const struct msg_user_query *query = walk->query;
+    struct user_rows *users = alloc_array(map_count(walk->users), sizeof(*users));
+    uint32_t count = 0;
+    enum err err = OK;
+    for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
+        users[count].iter =
+            begin(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
+        err = next_row(walk, &users[count]);
+        count += users[count].iter != NULL;
+    }
+    for (const struct user_rows *first; err == OK && !walk->ret->more && (first = first_of(users, count)) != NULL;) {
+        struct channel channel = keep_channel(walk, first->iter);
+        uint64_t first_seq = first->first_seq, first_index = first->first_index;
+        for (uint32_t i = 0; err == OK && i < count; i++) {
+            if (users[i].iter != NULL && channel_is_equal(users[i].channel, channel)) {
+                first_seq = MIN(first_seq, users[i].first_seq);
+                first_index = MIN(first_index, users[i].first_index);
+                err = next_row(walk, &users[i]);
+            }
+        }
+        if (err == OK)
+            err = visit(walk, channel, first_seq, first_index);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        enum err done = end(walk, users[i].iter);
+        err = err == OK ? done : err;
+    }
+    free(users);
+    return err;
+}
+
+static enum err walk_channels(struct walk *walk)
+{
+    const struct msg_user_query *query = walk->query;
+    enum err err = OK;
+    if (query->selection.from_uid.len > 0)
+        walk->users = map_new();
+    for (struct bytes names = query->selection.from_uid, name; selection_next_user(&names, &name);)
+        map_put(walk->users, name, walk);
+    /* The place to continue at can be from a client. */
+    if (!walk->wants_names && query->next.id.len > 0 && selection_has_channel(&query->selection, query->next))
+        err = walk_messages(walk, query->next, query->next_seq);
+    if (err == OK && !walk->ret->more)
+        err = walk->users == NULL ? walk_all_channels(walk) : walk_channels_of_users(walk);
+    map_free(walk->users, NULL);
+    return err;
+}
+
+enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,
+                            struct msg_user *ret)
+{
+    *ret = (struct msg_user){0};
+    return walk_channels(&(struct walk){.query = query,
+                                        .store = view->store,
+                                        .snapshot = view->snapshot,
+                                        .arena = arena,
+                                        .ret = ret,
+                                        .wants_names = true});
+}
+
+static enum err read_block(const struct walk *walk)
+{
+    struct store_iter *iter = store_iter_user_deletions(walk->store, walk->snapshot, walk->query->slot);
+    while (store_iter_next(iter)) {
+        const struct row_user_deletion *row = store_iter_user_deletion(iter);
+        walk->ret->is_blocked |=
+            row->blocks && bytes_is_equal(row->selection.from_uid, walk->query->selection.from_uid);
+    }
+    return store_iter_done(iter);
+}
+
+enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena, struct msg_user *ret,
+                      struct why *why)
+{
+    struct row_applied applied;
+    struct msg_user found = {.first_index = UINT64_MAX};
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
+    enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
+    if (err == OK && query->wants == MSG_USER_COUNTS)
+        err = read_block(&walk);
+    if (err == OK)
+        err = walk_channels(&walk);
+    store_snapshot_free(msg->store, snapshot);
+    if (err != OK)
+        return why_set(why, err, "cannot read the selected messages in slot %u", query->slot);
+    found.applied_index = applied.index;
+    *ret = found;
+    return OK;
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------- */
+
+/* Another job may have removed the rows that tell when a user began, and a raise of the floor may have removed that job,
+ * or deletes of this one. Call this after the deletes are counted: without a snapshot, the floor can rise meanwhile. */
+static enum err widen_span(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+                           struct msg_user_deletion *item)
+{
+    bool is_alone = true;
+    struct store_iter *iter = store_iter_user_deletions(msg->store, snapshot, slot);
+    while (is_alone && store_iter_next(iter))
+        is_alone = store_iter_user_deletion(iter)->log_index == item->log_index;
+    struct slot_state state;
+    enum err err = store_iter_done(iter);
+    if (err == OK)
+        err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
+    if (err != OK)
+        return err;
+    if (!is_alone || state.floor > 0)
+        item->origin.first_index = 0;
+    if (state.floor > item->log_index)
+        item->last_index = MAX(item->last_index, state.floor); /* consumers must confirm all deletes of the job */
+    return OK;
+}
+
+/* A running job has the counts of its deletes in the delete log only. Other deletes may have removed selected messages
+ * before the job found them, so consumers must confirm them, too: last_index covers those since the job began. */
+static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
+                              struct msg_user_deletion *item)
+{
+    struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, item->log_index + 1, UINT64_MAX);
+    item->origin.first_index = item->log_index;
+    while (store_iter_next(iter)) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (bytes_is_equal(record->origin.request_id, item->job) && !record->trace.is_last) {
+            item->origin.first_index = MIN(item->origin.first_index, record->origin.first_index);
+            item->deletes++;
+            item->messages += record->deleted_count;
+            item->last_index = record->log_index;
+        } else if (item->state == USER_DELETION_RUNNING) {
+            item->last_index = record->log_index;
+        }
+    }
+    enum err err = store_iter_done(iter);
+    return err == OK ? widen_span(msg, snapshot, slot, item) : err;
+}
+
+static struct msg_user_deletion item_of(uint32_t slot, const struct row_user_deletion *row)
+{
+    return (struct msg_user_deletion){.slot = slot,
+                                      .log_index = row->log_index,
+                                      .state = row->state,
+                                      .job = row->job,
+                                      .selection = row->selection,
+                                      .blocks = row->blocks,
+                                      .erases = row->erases,
+                                      .origin = row->origin,
+                                      .began_ms = row->began_ms,
+                                      .ended_ms = row->ended_ms,
+                                      .deletes = row->deletes,
+                                      .messages = row->messages,
+                                      .last_index = row->last_index,
+                                      .changed_index = row->changed_index,
+                                      .removed_rows = row->removed_rows};
+}
+
+enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,
+                             struct arena *arena, struct msg_user_deletion *ret, struct why *why)
+{
+    struct row_user_deletion row;
+    enum err err = user_deletion_read(msg->store, NULL, slot, log_index, arena, &row, why);
+    if (err != OK)
+        return err;
+    if (row.state != USER_DELETION_RUNNING)
+        return why_set(why, ERR_NOT_FOUND, "the job has ended");
+    *ret = item_of(slot, &row);
+    err = counts_deletes ? count_deletes(msg, NULL, slot, ret) : OK;
+    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", slot);
+}
+
+enum err user_deletions_list(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,
+                             struct arena *arena, struct msg_user_deletions *ret, struct why *why)
+{
+    struct row_applied applied;
+    struct user_deletions deletions = {0};
+    struct msg_user_deletion *items = NULL;
+    uint32_t count = 0;
+    enum err err = store_get_applied(msg->store, snapshot, slot, &applied);
+    if (err == OK)
+        err = user_deletions_read(msg->store, snapshot, slot, arena, &deletions, why);
+    if (err == OK)
+        items = arena_alloc(arena, deletions.count * sizeof(*items) + 1);
+    for (uint32_t i = 0; err == OK && i < deletions.count; i++) {
+        if (job.len > 0 && !bytes_is_equal(deletions.rows[i].job, job))
+            continue;
+        items[count] = item_of(slot, &deletions.rows[i]);
+        if (items[count].state != USER_DELETION_DONE && job.len > 0)
+            err = count_deletes(msg, snapshot, slot, &items[count]);
+        count++;
+    }
+    if (err != OK)
+        return why_set(why, err, "cannot read the user deletions of slot %u", slot);
+    *ret = (struct msg_user_deletions){items, count, applied.index};
+    return OK;
+}
+
+enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
+                                 struct msg_user_deletions *ret, struct why *why)
+{
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    enum err err = user_deletions_list(msg, snapshot, slot, job, arena, ret, why);
+    store_snapshot_free(msg->store, snapshot);
+    return err;
+}

@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Each slot has a ring of changes. A new one replaces the oldest. */
+#include "msg/recent.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/check.h"
+
+enum { CAPACITY = 131072, RING_LEAST = 4 };
+
+struct ring {
+    pthread_mutex_t lock;
+    struct recent_change *changes; /* owned, with their ids; NULL: none was added yet */
+    uint64_t first, end;           /* change n is at n % capacity */
+    uint64_t after;                /* the ring has all changes of the entries in (after, through] */
+    atomic_uint_fast64_t through;
+};
+
+struct recent {
+    uint32_t slot_count, capacity; /* capacity: of a ring */
+    struct ring rings[];
+};
+
+static struct ring *lock_ring(struct recent *recent, uint32_t slot)
+{
+    assert(slot < recent->slot_count);
+    if (pthread_mutex_lock(&recent->rings[slot].lock) != 0)
+        abort();
+    return &recent->rings[slot];
+}
+
+static void unlock_ring(struct ring *ring)
+{
+    if (pthread_mutex_unlock(&ring->lock) != 0)
+        abort();
+}
+
+static struct recent_change *change_at(const struct recent *recent, const struct ring *ring, uint64_t n)
+{
+    return &ring->changes[n % recent->capacity];
+}
+
+static void remove_name(struct recent_change *change)
+{
+    free((void *)change->channel.id.data);
+    change->channel.id = BYTES_NONE;
+}
+
+static void remove_oldest(struct recent *recent, struct ring *ring)
+{
+    struct recent_change *oldest = change_at(recent, ring, ring->first++);
+    if (!MUTANT(ring_hides_overflow))
+        ring->after = oldest->index;
+    remove_name(oldest);
+}
+
+struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
+{
+    struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct ring));
+    recent->slot_count = slot_count;
+    recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_LEAST);
+    for (uint32_t i = 0; i < slot_count; i++)
+        if (pthread_mutex_init(&recent->rings[i].lock, NULL) != 0)
+            abort();
+    return recent;
+}
+
+void recent_free(struct recent *recent)
+{
+    for (uint32_t i = 0; i < recent->slot_count; i++) {
+        recent_begin(recent, i, 0);
+        free(recent->rings[i].changes);
+        pthread_mutex_destroy(&recent->rings[i].lock);
+    }
+    free(recent);
+}
+
+void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
+{
+    struct ring *ring = lock_ring(recent, slot);
+    while (ring->first < ring->end)
+        remove_oldest(recent, ring);
+    ring->after = applied_index;
+    atomic_store(&ring->through, applied_index);
+    unlock_ring(ring);
+}
+
+static void add(struct recent *recent, struct ring *ring, struct recent_change change)
+{
+    if (ring->changes == NULL)
+        ring->changes = alloc_array(recent->capacity, sizeof(*ring->changes));
+    if (ring->end - ring->first == recent->capacity)
+        remove_oldest(recent, ring);
+    change.hash = channel_hash(change.channel);
+    change.channel.id.data = alloc_copy(change.channel.id.data, change.channel.id.len);
+    *change_at(recent, ring, ring->end++) = change;
+}
+
+void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq)
+{
+    uint64_t index = message_id_log_index(message_id);
+    uint16_t position = (uint16_t)(message_id % ENTRY_MESSAGES_MAX);
+    struct ring *ring = lock_ring(recent, message_id_slot(message_id));
+    struct recent_change *last = ring->first < ring->end ? change_at(recent, ring, ring->end - 1) : NULL;
+    if (last != NULL && last->index == index && last->position + last->count == position &&
+        last->seq + last->count == seq && channel_is_equal(last->channel, channel))
+        last->count++;
+    else
+        add(recent, ring,
+            (struct recent_change){.index = index, .channel = channel, .seq = seq, .position = position, .count = 1});
+    unlock_ring(ring);
+}
+
+void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel)
+{
+    struct ring *ring = lock_ring(recent, slot);
+    add(recent, ring, (struct recent_change){.index = index, .channel = channel});
+    unlock_ring(ring);
+}
+
+void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel)
+{
+    uint64_t hash = channel_hash(channel);
+    struct ring *ring = lock_ring(recent, slot);
+    add(recent, ring, (struct recent_change){.index = index, .channel = channel});
+    for (uint64_t n = ring->first; n < ring->end; n++) {
+        struct recent_change *change = change_at(recent, ring, n);
+        if (change->hash == hash && channel_is_equal(change->channel, channel))
+            remove_name(change);
+    }
+    unlock_ring(ring);
+}
+
+void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index)
+{
+    atomic_store_explicit(&recent->rings[slot].through, index, memory_order_release);
+}
+
+static uint64_t find_first_above(const struct recent *recent, const struct ring *ring, uint64_t index)
+{
+    uint64_t low = ring->first, high = ring->end;
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+        if (change_at(recent, ring, middle)->index > index)
+            high = middle;
+        else
+            low = middle + 1;
+    }
+    return low;
+}
+
+bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after, uint64_t through, recent_visitor *visit,
+                  void *arg)
+{
+    if (after >= through)
+        return true;
+    struct ring *ring = lock_ring(recent, slot);
+    bool is_known = ring->after <= after && through <= atomic_load(&ring->through);
+    for (uint64_t n = find_first_above(recent, ring, after); is_known && n < ring->end; n++) {
+        const struct recent_change *change = change_at(recent, ring, n);
+        if (change->index > through || !visit(arg, change))
+            break;
+    }
+    unlock_ring(ring);
+    return is_known;
+}

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* This node's part of a certificate of erasure: a signed statement about its own files, and one delete or one job that
+ * deleted a user's messages. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "certificate/certificate.h"
+#include "node/calls/calls.h"
+#include "node/engine/engine.h"
+#include "node/erasure/erasure.h"
+
+/* Nodes with a replica, also if it is to be removed. */
+static struct certificate_replicas replicas_of(const struct group *group)
+{
+    struct certificate_replicas replicas = {.count = 0};
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    for (uint32_t i = 0; i < status.config.voters_count; i++)
+        certificate_add_replica(&replicas, status.config.voters[i]);
+    for (uint32_t i = 0; i < status.config.learners_count; i++)
+        certificate_add_replica(&replicas, status.config.learners[i]);
+    return replicas;
+}
+
+/* What every statement of this node has. */
+static struct certificate_statement begin_statement(const struct node *node)
+{
+    return (struct certificate_statement){.cluster = node->identity_shown,
+                                          .node = node->options.id,
+                                          .incarnation = store_identity(node->store)->incarnation,
+                                          .build = LETHE_VERSION,
+                                          .removed = node->removed,
+                                          .removed_count = node->removed_count};
+}
+
+static enum err add_consumers(const struct group *group, const struct selection *selection, uint64_t index,
+                              struct arena *arena, struct certificate_statement *statement)
+{
+    struct msg_consumers consumers;
+    struct arena own; /* a job has many slots */
+    arena_init(&own);
+    enum err err = msg_list_consumers(group->node->msg, group->slot, false, &own, &consumers, NULL);
+    if (err == OK)
+        certificate_add_slot_consumers(&statement->consumers, &consumers, selection, index, arena);
+    arena_done(&own);
+    return err;
+}
+
+void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item)
+{
+    struct node *node = group->node;
+    struct arena arena;
+    struct msg_delete_record record;
+    if (node->world.key == NULL || (item->purged < delete_index && !MUTANT(attest_early)))
+        return;
+    arena_init(&arena);
+    struct certificate_statement statement = begin_statement(node);
+    enum err err = msg_get_delete(node->msg, group->slot, delete_index, &arena, &record, NULL);
+    if (err == OK) {
+        struct selection channel = selection_of_channel(record.channel);
+        err = add_consumers(group, &channel, delete_index, &arena, &statement);
+    }
+    if (err == OK) {
+        const struct certificate_slot slot = {.slot = group->slot, .replicas = replicas_of(group)};
+        statement.purged_ms = item->purged_ms;
+        statement.is_bound = item->is_bound;
+        statement.record = &record;
+        statement.slots = &slot;
+        statement.slots_count = 1;
+        struct node_attested *attested = &item->attested;
+        attested->incarnation = statement.incarnation;
+        (void)snprintf(attested->build, sizeof(attested->build), "%s", statement.build);
+        certificate_key_public(node->world.key, attested->public_key);
+        certificate_sign(node->world.key, &statement, attested->signature);
+        attested->is_signed = true;
+    }
+    arena_done(&arena);
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------- */
+
+struct job_view {
+    struct node *node;
+    struct arena *arena;
+    struct certificate_job job; /* from the first slot that knows it */
+    struct certificate_slot *slots;
+    struct certificate_statement statement;
+    uint32_t unknown;     /* slots here that do not know the job */
+    const char *leftover; /* why rows of removed replicas may still be in the files; NULL: there are none */
+};
+
+static void add_slot(struct job_view *view, const struct group *group, const struct row_user_deletion *row)
+{
+    struct certificate_statement *statement = &view->statement;
+    if (statement->slots_count == 0) {
+        view->job = (struct certificate_job){.id = arena_copy(view->arena, row->job),
+                                             .origin = row->origin,
+                                             .selection = row->selection,
+                                             .slots_count = view->node->groups_count};
+        selection_withhold(&view->job.selection); /* also a blocked user */
+        fields_keep(view->arena, delete_origin_fields(&view->job.origin));
+        fields_keep(view->arena, selection_fields(&view->job.selection));
+    }
+    view->slots[statement->slots_count++] = (struct certificate_slot){.slot = group->slot,
+                                                                      .replicas = replicas_of(group),
+                                                                      .deletes = row->deletes,
+                                                                      .messages = row->messages,
+                                                                      .last_index = row->last_index,
+                                                                      .first_index = row->origin.first_index,
+                                                                      .end_index = row->changed_index,
+                                                                      .began_ms = row->began_ms,
+                                                                      .ended_ms = row->ended_ms};
+}
+
+/* Returns why this node cannot sign for the slot, or NULL. */
+static const char *judge(struct job_view *view, struct group *group, const struct row_user_deletion *row)
+{
+    const char *blocked_by;
+    raft_index purged = purge_get(group, &blocked_by);
+    if (row->state == USER_DELETION_RUNNING)
+        return "running";
+    if (row->state == USER_DELETION_CANCELLED)
+        return "cancelled";
+    if (purged < row->changed_index && !MUTANT(attest_job_early))
+        return blocked_by == NULL ? "not purged yet" : blocked_by;
+    if (purge_awaits_retry(group))
+        return "retry";
+    struct purge_time time = purge_get_time(group, row->changed_index);
+    if (time.time_ms > view->statement.purged_ms) {
+        view->statement.purged_ms = time.time_ms;
+        view->statement.is_bound = time.is_bound;
+    }
+    add_slot(view, group, row);
+    return NULL;
+}
+
+static enum err look_at_slot(struct job_view *view, struct group *group, struct bytes job, const char **ret_reason)
+{
+    bool holds = atomic_load(&group->holds), is_known = false;
+    if (!holds) {
+        view->leftover = group->applied != 0             ? "removing a replica"
+                         : purge_has_removed_rows(group) ? "not purged yet"
+                                                         : view->leftover;
+        return OK;
+    }
+    if (!replica_is_complete(group)) {
+        *ret_reason = "installing";
+        return OK;
+    }
+    enum err err = OK;
+    struct store_iter *iter = store_iter_user_deletions(view->node->store, NULL, group->slot);
+    while (!is_known && store_iter_next(iter)) {
+        const struct row_user_deletion *row = store_iter_user_deletion(iter);
+        is_known = bytes_is_equal(row->job, job);
+        if (is_known)
+            *ret_reason = judge(view, group, row);
+        if (is_known && *ret_reason == NULL)
+            err = add_consumers(group, &row->selection, MAX(row->log_index, row->last_index), view->arena,
+                                &view->statement);
+    }
+    view->unknown += !is_known;
+    enum err done = store_iter_done(iter);
+    return err == OK ? done : err;
+}
+
+static enum err look_at_slots(struct job_view *view, struct bytes job, struct why *why)
+{
+    struct node *node = view->node;
+    const char *reason = NULL;
+    for (uint32_t i = 0; i < node->groups_count && reason == NULL; i++) {
+        enum err err = look_at_slot(view, &node->groups[i], job, &reason);
+        if (err == ERR_CORRUPT)
+            damage_found(node, i);
+        else if (err != OK)
+            node_fail(node, err, "cannot read the jobs that delete messages of users");
+        if (err != OK)
+            return why_set(why, err, "cannot read slot %u", i);
+    }
+    bool is_known = reason != NULL || view->statement.slots_count > 0;
+    if (view->unknown > 0 && !is_known)
+        return why_set(why, ERR_NOT_FOUND, "there is no such job");
+    if (reason == NULL && view->unknown > 0)
+        return why_set(why, ERR_CONFLICT, "%u slots do not know the job", view->unknown);
+    if (reason == NULL && view->statement.consumers.count > CONSUMERS_MAX)
+        reason = "consumers are being created and removed";
+    reason = reason == NULL ? view->leftover : reason;
+    return reason == NULL ? OK : why_set(why, ERR_CONFLICT, "%s", reason);
+}
+
+static void sign(struct job_view *view, struct buf *out)
+{
+    struct node *node = view->node;
+    struct certificate_statement *statement = &view->statement;
+    statement->job = &view->job;
+    statement->slots = view->slots;
+    struct certificate_part part = {.statement = *statement};
+    certificate_key_public(node->world.key, part.public_key);
+    if (statement->slots_count > 0)
+        certificate_sign(node->world.key, statement, part.signature);
+    attested_encode(out, &part);
+}
+
+enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why)
+{
+    struct arena arena;
+    if (node->world.key == NULL)
+        return why_set(why, ERR_NOT_SUPPORTED, "this node has no key");
+    arena_init(&arena);
+    struct job_view view = {.node = node, .arena = &arena, .statement = begin_statement(node)};
+    view.slots = arena_alloc(&arena, node->groups_count * sizeof(*view.slots));
+    enum err err = look_at_slots(&view, job, why);
+    if (err == OK)
+        sign(&view, out);
+    arena_done(&arena);
+    return err;
+}
+
+/* ---- backups ---------------------------------------------------------------------------------- */
+
+static int compare_nodes(const void *a, const void *b)
+{
+    const uint64_t *one = a, *two = b;
+    return *one < *two ? -1 : *one > *two;
+}
+
+enum err purge_attest_backups(struct node *node, struct bytes question, const struct node_backups *backups,
+                              struct buf *out, struct why *why)
+{
+    if (node->world.key == NULL)
+        return why_set(why, ERR_NOT_SUPPORTED, "this node has no key");
+    if (backups->has_more)
+        return why_set(why, ERR_CONFLICT, "it has too many to list: remove some, or wait until they expire");
+    uint64_t nodes[NODE_MEMBERS_MAX];
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        nodes[i] = node->peers[i].member.id;
+    qsort(nodes, node->peers_count, sizeof(*nodes), compare_nodes);
+    struct certificate_backup *items = arena_alloc(&node->scratch, backups->count * sizeof(*items));
+    for (uint32_t i = 0; i < backups->count; i++)
+        items[i] =
+            (struct certificate_backup){backups->items[i].id, backups->items[i].expires_ms, backups->items[i].old_node};
+    struct certificate_list list = {.node = node->options.id,
+                                    .listed_ms = node_time_ms(node),
+                                    .question_hash = certificate_hash_question(question, &node->scratch),
+                                    .nodes = nodes,
+                                    .nodes_count = node->peers_count,
+                                    .backups = items,
+                                    .backups_count = backups->count};
+    certificate_sign_list(node->world.key, &list);
+    listed_encode(out, &list);
+    return OK;
+}

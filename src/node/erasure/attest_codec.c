@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and decodes a node's part of the certificate of a job, and its list of backups. Pure. */
+#include "base/codec.h"
+#include "certificate/certificate.h"
+#include "node/erasure/erasure.h"
+
+/* A part whose texts have a length. */
+struct attested {
+    struct bytes cluster, build;
+    struct certificate_job job;
+    struct certificate_slot *slots;
+    uint32_t slots_count;
+    struct certificate_part part;
+};
+
+static void slot_fields(struct codec *codec, struct certificate_slot *slot)
+{
+    codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
+    codec_count(codec, &slot->replicas.count, CERTIFICATE_REPLICAS_MAX);
+    for (uint32_t i = 0; i < slot->replicas.count; i++)
+        codec_u32(codec, &slot->replicas.nodes[i], UINT32_MAX);
+    CODEC_NUMBERS(codec, &slot->deletes, &slot->messages, &slot->last_index, &slot->first_index, &slot->end_index,
+                  &slot->began_ms, &slot->ended_ms);
+}
+
+static void named_consumer_fields(struct codec *codec, struct certificate_consumer *consumer)
+{
+    codec_block(codec, &consumer->name, CONSUMER_NAME_MAX_BYTES);
+    codec_check(codec, consumer_check_name(consumer->name, NULL) == OK);
+    codec_u32(codec, &consumer->confirmations, SLOTS_MAX);
+}
+
+static void attested_fields(struct codec *codec, struct attested *attested)
+{
+    struct certificate_job *job = &attested->job;
+    struct certificate_statement *statement = &attested->part.statement;
+    codec_block(codec, &attested->cluster, UINT8_MAX);
+    codec_block(codec, &attested->build, UINT8_MAX);
+    codec_block(codec, &job->id, DELETE_TEXT_MAX_BYTES);
+    fields_codec(codec, delete_origin_fields(&job->origin));
+    fields_codec(codec, selection_fields(&job->selection));
+    codec_u32(codec, &job->slots_count, SLOTS_MAX);
+    CODEC_NUMBERS(codec, &statement->node, &statement->incarnation, &statement->purged_ms);
+    codec_bool(codec, &statement->is_bound);
+    codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));
+    codec_fixed(codec, attested->part.signature, sizeof(attested->part.signature));
+    CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields);
+    CODEC_ARRAY(codec, statement->consumers.items, statement->consumers.count, CONSUMERS_MAX, named_consumer_fields);
+    codec_u32(codec, &statement->consumers.sources, SLOTS_MAX);
+}
+
+void attested_encode(struct buf *buf, const struct certificate_part *part)
+{
+    const struct certificate_statement *statement = &part->statement;
+    struct attested attested = {.cluster = bytes_of_string(statement->cluster),
+                                .build = bytes_of_string(statement->build),
+                                .job = *statement->job,
+                                .slots = (struct certificate_slot *)statement->slots,
+                                .slots_count = statement->slots_count,
+                                .part = *part};
+    struct codec codec = codec_writer(buf);
+    attested_fields(&codec, &attested);
+}
+
+bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret)
+{
+    struct codec codec = codec_reader(arena_copy(arena, answer), arena);
+    struct attested *attested = arena_zero(arena, sizeof(*attested));
+    attested_fields(&codec, attested);
+    if (!codec_is_done(&codec))
+        return false;
+    *ret = attested->part;
+    ret->statement.cluster = arena_string(arena, attested->cluster);
+    ret->statement.build = arena_string(arena, attested->build);
+    ret->statement.job = &attested->job;
+    ret->statement.slots = attested->slots;
+    ret->statement.slots_count = attested->slots_count;
+    return true;
+}
+
+static void node_fields(struct codec *codec, uint64_t *node)
+{
+    codec_u64(codec, node, UINT32_MAX);
+}
+
+static void backup_fields(struct codec *codec, struct certificate_backup *backup)
+{
+    struct bytes id = codec_is_reading(codec) ? BYTES_NONE : bytes_of_string(backup->id);
+    codec_block(codec, &id, NODE_BACKUP_ID_BYTES - 1);
+    if (codec_is_reading(codec))
+        backup->id = arena_string(codec->arena, id);
+    CODEC_NUMBERS(codec, &backup->expires_ms, &backup->old_node);
+}
+
+static void list_fields(struct codec *codec, struct certificate_list *list)
+{
+    uint64_t *nodes = (uint64_t *)list->nodes;
+    struct certificate_backup *backups = (struct certificate_backup *)list->backups;
+    CODEC_NUMBERS(codec, &list->node, &list->listed_ms);
+    codec_block(codec, &list->question_hash, CERTIFICATE_HASH_DIGITS);
+    codec_fixed(codec, list->public_key, sizeof(list->public_key));
+    codec_fixed(codec, list->signature, sizeof(list->signature));
+    CODEC_ARRAY(codec, nodes, list->nodes_count, NODE_MEMBERS_MAX, node_fields);
+    CODEC_ARRAY(codec, backups, list->backups_count, CERTIFICATE_BACKUPS_MAX, backup_fields);
+    list->nodes = nodes;
+    list->backups = backups;
+}
+
+void listed_encode(struct buf *buf, const struct certificate_list *list)
+{
+    struct certificate_list copy = *list;
+    struct codec codec = codec_writer(buf);
+    list_fields(&codec, &copy);
+}
+
+bool node_listed_decode(struct bytes answer, struct arena *arena, struct certificate_list *ret)
+{
+    struct codec codec = codec_reader(arena_copy(arena, answer), arena);
+    *ret = (struct certificate_list){.node = 0};
+    list_fields(&codec, ret);
+    return codec_is_done(&codec);
+}

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Erases messages, and proves it:
+ *
+ *   user_deletion.c  deletes the messages that a selector matches
+ *   purge.c          removes the bytes of deleted messages from all files; purge_keys.c finds their keys
+ *   purge_times.c    remembers when
+ *   attest.c         signs that this is done; attest_codec.c has the format of the answer
+ *
+ * Thread: loop. */
+#ifndef NODE_ERASURE_H
+#define NODE_ERASURE_H
+
+#include "node/erasure/purge_times.h"
+#include "node/node.h"
+
+struct buf;
+struct group;
+struct msg;
+struct store;
+struct store_purge;
+
+/* ---- deleted messages in the files of this node ----------------------------------------------- */
+struct purge *purge_new(uint32_t slots);
+void purge_free(struct purge *purge); /* no background work may be open */
+void purge_tick(struct node *node);
+void purge_look(struct group *group); /* there may be something new to purge */
+void purge_deleted(struct group *group, const struct msg_delete_result *deleted); /* was applied */
+void purge_dropped(struct group *group); /* the disk's batch removes the rows of the replica */
+/* An install begins: the rows will be those of this log index. A replica that lost its log can get older rows than it
+ * had, with messages whose bytes were purged here. */
+void purge_replaced(struct group *group, raft_index index, bool is_full);
+/* The disk's batch removes entries from the log that were not applied. Their payloads stay in its files
+ * until a purge has reached the log index `from`. */
+void purge_discarded(struct group *group, raft_index from);
+/* Whether the Raft log may have got a deleted message once more since the last purge, also in an entry that is
+ * not applied. When it is applied, this begins a purge, and keeps further retries out of the log. */
+bool purge_awaits_retry(struct group *group);
+/* Deletes up to this log index are purged from all files of this node; 0: none. *ret_blocked_by: what the
+ * purge of later deletes waits for (static string), or NULL. */
+raft_index purge_get(const struct group *group, const char **ret_blocked_by);
+/* When the deletes up to this log index were purged, if purge_get says that they are. */
+struct purge_time purge_get_time(const struct group *group, raft_index index);
+/* Whether rows of a replica that was removed from this node may still be in its files. */
+bool purge_has_removed_rows(const struct group *group);
+/* Signs that the delete is purged here, if that is so. item has the answers of the two functions for it. */
+void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
+/* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST), and appends what
+ * node_attested_decode reads.
+ * Errors: ERR_NOT_FOUND  no slot knows the job
+ *         ERR_CONFLICT   not yet; why has the reason */
+MUST_USE enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why);
+/* Appends what node_attested_decode reads: the node's statement about a job, and its signature. */
+void attested_encode(struct buf *buf, const struct certificate_part *part);
+/* Signs the backups that answer the question of NODE_JOB_ASK_BACKUPS_WITH, and appends what node_listed_decode reads.
+ * Errors: ERR_CONFLICT  there are too many */
+MUST_USE enum err purge_attest_backups(struct node *node, struct bytes question, const struct node_backups *backups,
+                                       struct buf *out, struct why *why);
+void listed_encode(struct buf *buf, const struct certificate_list *list);
+void purge_get_metrics(const struct node *node, struct node_metrics *ret);
+
+/* A slot in a pass: the deletes in (purged, target]. */
+struct purge_part {
+    slot_id slot;
+    raft_index purged, target;
+    bool is_dropped; /* it has rows of a removed replica */
+};
+/* Adds the keys of the part to files; all keys of the slot if it has about `max` ranges or more. Thread: any */
+void purge_add_keys(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
+                    struct store_purge *files);
+
+/* ---- jobs that delete the messages of one user ------------------------------------------------ */
+struct user_deletions_work *user_deletions_new(uint32_t slots);
+void user_deletions_free(struct user_deletions_work *work, uint32_t slots); /* no background work may be open */
+void user_deletions_second(struct node *node);
+void user_deletions_get_overdue(const struct group *group,
+                                struct node_metrics *ret); /* of a slot that this node leads */
+void user_deletions_turn(struct node *node);
+/* A USER_DELETION command was applied. encoded is NULL if the loop does not have it. */
+void user_deletion_changed(struct group *group, raft_index index, const struct blob *encoded);
+
+#endif

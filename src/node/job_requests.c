@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests about jobs. Any node answers for any job: a job's id names its node, and a NODE_CALL_JOB goes to
+ * that node as a CALL_ADMIN request. It is never forwarded a second time, and does not depend on the leader of
+ * a slot.
+ *
+ * Request: u8 kind (enum node_job_ask), block text (a job's id, a family, the name of a backup, or deletes).
+ * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's backups, or its part of
+ * a certificate of erasure. */
+#include <stdio.h>
+#include <string.h>
+
+#include "node/engine/engine.h"
+#include "node/internal.h"
+
+enum { REQUEST_TEXT_MAX = 255, CATALOG_MAX_BYTES = 4 << 20 /* must fit into a line of a journal */ };
+
+/* ---- node.h: any thread ---------------------------------------------------------------------- */
+
+enum err node_get_job(struct node *node, struct bytes id, struct arena *arena, struct node_job *ret, struct why *why)
+{
+    if (jobs_get(node->job_table, id, node_time_ms(node), arena, ret))
+        return OK;
+    jobs_why_absent(node->job_table, id, why);
+    return ERR_NOT_FOUND;
+}
+
+uint32_t node_list_jobs(struct node *node, struct arena *arena, struct node_job **ret)
+{
+    return jobs_list(node->job_table, node_time_ms(node), arena, ret);
+}
+
+enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
+{
+    return jobs_cancel(node->job_table, id, node_time_ms(node), why);
+}
+
+/* ---- requests of other nodes: loop ----------------------------------------------------------- */
+
+/* Starts a compaction or a backup. */
+static enum err start_job(struct node *node, uint8_t kind, struct bytes text, char *ret_id, struct why *why)
+{
+    char family[REQUEST_TEXT_MAX + 1] = "";
+    if (kind != NODE_JOB_ASK_COMPACT)
+        return node_start_backup(node, text, kind == NODE_JOB_ASK_REPLACE_BACKUPS, ret_id, why);
+    memcpy(family, text.len == 0 ? (const uint8_t *)"" : text.data, text.len);
+    return node_start_compaction(node, text.len == 0 ? NULL : family, ret_id, why);
+}
+
+static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
+{
+    if (kind == NODE_JOB_ASK_COMPACT || kind == NODE_JOB_ASK_BACKUP || kind == NODE_JOB_ASK_REPLACE_BACKUPS) {
+        char id[NODE_JOB_ID_BYTES];
+        enum err err = start_job(node, kind, text, id, why);
+        if (err == OK)
+            buf_append_string(out, id);
+        return err;
+    }
+    if (kind == NODE_JOB_ASK_BACKUPS || kind == NODE_JOB_ASK_BACKUPS_WITH) {
+        struct node_backups backups;
+        enum err err = kind == NODE_JOB_ASK_BACKUPS ? node_list_backups(node, &node->scratch, &backups, why)
+                                                    : backups_with_deletes(node, text, &node->scratch, &backups, why);
+        if (err == OK && kind == NODE_JOB_ASK_BACKUPS)
+            backups_encode(out, &backups);
+        else if (err == OK)
+            err = purge_attest_backups(node, text, &backups, out, why);
+        return err;
+    }
+    if (kind == NODE_JOB_ASK_CATALOG) {
+        backups_append_catalog(node, out);
+        return out->len <= CATALOG_MAX_BYTES ? OK : why_set(why, ERR_CONFLICT, "the node has too many backups to list");
+    }
+    if (kind == NODE_JOB_ASK_ATTEST)
+        return purge_attest_job(node, text, out, why);
+    struct node_job job;
+    enum err err = kind == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;
+    if (err == OK)
+        err = node_get_job(node, text, &node->scratch, &job, why);
+    if (err == OK)
+        jobs_encode(out, &job);
+    return err;
+}
+
+static void answer(struct node *node, struct node_call *call)
+{
+    struct reader reader = reader_of(blob_bytes(call->command));
+    uint8_t kind = reader_u8(&reader);
+    struct bytes text = reader_block(&reader);
+    struct buf out = BUF_INIT;
+    struct why why = {.err = OK};
+    enum err err = ERR_NOT_SUPPORTED;
+    if (!reader_is_done(&reader) || (text.len > REQUEST_TEXT_MAX && kind != NODE_JOB_ASK_BACKUPS_WITH))
+        err = ERR_BAD_FORMAT;
+    else if (kind < NODE_JOB_ASKS)
+        err = carry_out(node, kind, text, &out, &why);
+    if (err == OK)
+        call->answer = blob_copy(buf_bytes(&out));
+    buf_done(&out);
+    waiter_finish(node, call, err, err == OK || why.err == OK ? NULL : why.text);
+}
+
+void jobs_request(struct group *group, struct node_call *call)
+{
+    struct node *node = group->node;
+    char text[160];
+    if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
+        answer(node, call);
+        return;
+    }
+    if (node_find_peer(node, call->job.node) == NULL) {
+        (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/nodes lists them",
+                       (uint64_t)call->job.node);
+        waiter_finish(node, call, ERR_NOT_FOUND, text);
+        return;
+    }
+    if (!forward_call(group, call, call->job.node)) {
+        (void)snprintf(text, sizeof(text), "cannot reach node %" PRIu64 " from here: retry, or send the request to it",
+                       (uint64_t)call->job.node);
+        waiter_finish(node, call, ERR_BUSY, text);
+    }
+}

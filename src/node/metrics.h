@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The metrics of a node. A row has the field of struct node_metrics, and the name and the help text at /metrics.
+ * Part of node.h. */
+#ifndef NODE_METRICS_H
+#define NODE_METRICS_H
+
+#include "node/node.h"
+
+/* clang-format off */
+/* Counters that STAT_ADD increases. */
+#define NODE_COUNTERS(X) \
+    X(deletes_total, "message_delete_total", "Delete operations applied on this node.") \
+    X(range_deletes_total, "message_delete_range_total", \
+      "Delete operations applied on this node that covered more than one message.") \
+    X(deleted_messages_total, "messages_deleted_total", "Messages deleted on this node.") \
+    X(appended_messages_total, "messages_appended_total", "Messages appended by this node as leader.") \
+    X(appended_bytes_total, "appended_bytes_total", \
+      "Size of the messages appended by this node as leader, with metadata.") \
+    X(duplicates_total, "duplicates_total", \
+      "Sends that were answered with an earlier message, because the client_msg_no was the same.") \
+    X(proposals_total, "proposals_total", "Commands proposed to the log.") \
+    X(proposals_refused_total, "proposals_refused_total", "Commands refused before they were written.") \
+    X(outcome_unknown_total, "outcome_unknown_total", "Commands that timed out before their outcome was known.") \
+    X(reads_total, "reads_total", "Reads started on this node.") \
+    X(reads_forwarded_total, "reads_forwarded_total", "Reads that another node carried out for this one.") \
+    X(reads_for_others_total, "reads_for_others_total", "Reads that this node carried out for other nodes.") \
+    X(entries_written_total, "entries_written_total", "Log entries written.") \
+    X(batches_total, "write_batches_total", "Synced write batches.") \
+    X(loop_batches_total, "write_batches_on_loop_total", \
+      "Write batches that the node's event loop synced itself, instead of the disk thread.") \
+    X(applied_entries_total, "applied_entries_total", "Log entries applied.") \
+    X(apply_pauses_total, "apply_pauses_total", \
+      "Times a slot stopped applying entries until their rows were read from the disk. Other slots continue.") \
+    X(apply_stalls_total, "apply_stalls_total", \
+      "Entries for whose rows all slots had to wait, because the rows did not stay in the cache.") \
+    X(reads_ahead_total, "apply_reads_ahead_total", \
+      "Messages and other commands whose rows were read from the disk by a read thread.") \
+    X(packets_sent_total, "packets_sent_total", "Packets sent to other nodes.") \
+    X(packets_received_total, "packets_received_total", "Packets received from other nodes.") \
+    X(packets_dropped_total, "packets_dropped_total", "Packets dropped because a send queue was full.") \
+    X(elections_total, "elections_total", "Elections started by this node.") \
+    X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
+    X(catchup_failed_total, "catchup_failed_total", "Catch-ups that this node started as leader and that failed.") \
+    X(catchup_sent_bytes_total, "catchup_sent_bytes_total", "Bytes sent in catch-ups.") \
+    X(catchup_received_bytes_total, "catchup_received_bytes_total", "Bytes received in catch-ups.") \
+    X(refused_chunks_total, "refused_chunks_total", "Catch-up chunks that were refused.") \
+    X(full_syncs_total, "replica_full_sync_total", "Full copies of a slot received by this node.") \
+    X(recoveries_total, "replica_recovery_total", "Catch-ups received by this node, in any mode.") \
+    X(replicas_left_total, "replicas_left_total", \
+      "Replicas removed from this node because their slot moved to another one.") \
+    X(check_bytes_total, "check_read_bytes_total", "Bytes read by consistency checks.") \
+    X(floor_raises_total, "delete_log_floor_raises_total", \
+      "Times this node, as leader, collected old entries of a delete log.") \
+    X(purges_total, "erasure_purges_total", \
+      "Passes that removed the bytes of deleted messages from the files of this node.") \
+    X(purges_failed_total, "erasure_purge_failures_total", "Such passes that failed. They are tried again.") \
+    X(backups_failed_total, "backup_failures_total", "Backups and verifications of backups that failed.")
+
+/* The same, but /metrics shows them with a label or in another unit (http/cluster/metrics.c). */
+#define NODE_COUNTER_PARTS(X) \
+    X(digests_equal_total) X(digests_different_total) X(digests_unknown_total) \
+    X(checks_ok_total) X(checks_diverged_total) X(checks_unchecked_total) \
+    X(catchup_ms_total)
+
+/* Counters of the connections to other nodes, from struct node_link_stats. */
+#define NODE_LINK_COUNTERS(X) \
+    X(peer_bytes_sent_total, "peer_sent_bytes_total", "Bytes sent to other nodes.") \
+    X(peer_bytes_received_total, "peer_received_bytes_total", "Bytes received from other nodes.") \
+    X(peer_garbage_total, "peer_garbage_total", "Invalid frames received from other nodes.") \
+    X(peer_refused_total, "peer_refused_total", "Connections from other nodes that were refused.") \
+    X(peer_certificate_refused_total, "peer_certificate_refused_total", \
+      "Connections from other nodes refused because of a missing, invalid or wrong certificate.")
+
+/* Counters of the caches, which stats.c collects. */
+#define NODE_CACHE_COUNTERS(X) \
+    X(block_hits_total, "rocksdb_block_cache_hits_total", \
+      "Blocks that lookups found in the block cache, estimated from a sample.") \
+    X(block_misses_total, "rocksdb_block_cache_misses_total", \
+      "Blocks that lookups read from files, estimated from a sample.") \
+    X(channel_hits_total, "channel_cache_hits_total", "Times a command found its channel in memory.") \
+    X(channel_misses_total, "channel_cache_misses_total", "Times a command had to read the rows of its channel.")
+
+/* Current values, which stats.c collects. /metrics leaves out those that are NODE_UNKNOWN. */
+#define NODE_GAUGES(X) \
+    X(channel_cache_bytes, "channel_cache_bytes", "Memory used by the cache of channels, with the hashes of client_msg_no.") \
+    X(channel_cache_limit_bytes, "channel_cache_limit_bytes", \
+      "The part of storage.memory_bytes for the cache of channels.") \
+    X(erase_deadline_s, "erasure_deadline_seconds", "The option erasure.deadline.") \
+    X(submit_queue_depth, "submit_queue_depth", "Calls waiting for the node's event loop.") \
+    X(submit_queue_bytes, "submit_queue_bytes", "Size of the calls waiting for the node's event loop.") \
+    X(open_calls, "open_calls", "Calls in progress.") \
+    X(open_bytes, "open_proposal_bytes", "Size of the proposals in progress.") \
+    X(tail_bytes, "raft_tail_bytes", "Size of the log entries kept in memory.") \
+    X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
+    X(catchups_running, "catchups_running", "Catch-ups that this node is sending.") \
+    X(catchups_waiting, "catchups_waiting", "Replicas waiting for a catch-up from this node.") \
+    X(unapplied_entries, "unapplied_entries", "Committed log entries that are not applied yet.") \
+    X(slots_full, "slots_full", \
+      "Slots led by this node that refuse appends because its disk, or those of a majority, are full.") \
+    X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
+      "Time of the oldest delete or refused send whose bytes may still be in files of this node; 0: none.") \
+    X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \
+    X(unpurged_messages, "erasure_pending_messages", "Deleted messages that may still be in files of this node.") \
+    X(unpurged_bytes, "erasure_pending_bytes", \
+      "Size of the deleted messages that may still be in files of this node, before compression. Unknown while some of them were deleted before the start of the process.") \
+    X(consumer_lag_s, "consumer_lag_seconds", \
+      "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
+    X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.") \
+    X(backup_last_s, "backup_last_success_timestamp_seconds", \
+      "Creation time of the newest intact backup of this node, in seconds since 1970.") \
+    X(backup_last_bytes, "backup_last_success_size_bytes", "Size of the newest intact backup of this node.")
+
+/* The same, copied from the fields of struct store_stats with these names. */
+#define NODE_STORE_GAUGES(X) \
+    X(memtable_bytes, "rocksdb_memtable_bytes", "Memory used by memtables.") \
+    X(block_cache_bytes, "rocksdb_block_cache_bytes", "Memory used by the block cache, with indexes and filters.") \
+    X(block_cache_limit_bytes, "rocksdb_block_cache_limit_bytes", \
+      "The part of storage.memory_bytes for the block cache and open SST files.") \
+    X(table_readers_bytes, "rocksdb_table_readers_bytes", "Memory used by open SST files.") \
+    X(live_sst_bytes, "rocksdb_live_sst_bytes", "Size of the live SST files.") \
+    X(raft_log_bytes, "raft_log_files_bytes", "Size of the files of the Raft log.") \
+    X(wal_bytes, "rocksdb_wal_bytes", "Size of the write-ahead logs.") \
+    X(pending_compaction_bytes, "rocksdb_pending_compaction_bytes", "Estimated number of bytes to be compacted.") \
+    X(background_errors, "rocksdb_background_errors", "Background errors of RocksDB.") \
+    X(snapshots, "rocksdb_snapshots", "Open snapshots.") \
+    X(live_versions, "rocksdb_live_versions", "Versions of the SST file set that are still in use.") \
+    X(immutable_memtables, "rocksdb_immutable_memtables", "Memtables waiting to be flushed.") \
+    X(level0_files, "rocksdb_level0_files", "SST files in level 0.") \
+    X(running_compactions, "rocksdb_running_compactions", "Running compactions.") \
+    X(running_flushes, "rocksdb_running_flushes", "Running flushes.") \
+    X(writes_stopped, "rocksdb_writes_stopped", "1 while RocksDB has stopped all writes.") \
+    X(delayed_writes_bytes_per_s, "rocksdb_delayed_write_bytes_per_second", \
+      "Rate to which RocksDB slows writes down; 0 if writes are not slowed down.") \
+    X(range_tombstones_in_memtables, "rocksdb_range_tombstones", "Range tombstones in the memtables.") \
+    X(disk_free_bytes, "disk_free_bytes", "Free space on the disk of the data directory.") \
+    X(disk_total_bytes, "disk_total_bytes", "Size of the disk of the data directory.") \
+    X(oldest_snapshot_s, "rocksdb_oldest_snapshot_timestamp_seconds", \
+      "Creation time of the oldest open snapshot, in seconds since 1970.")
+
+/* Durations that stat_observe adds. */
+#define NODE_HISTOGRAMS(X) \
+    X(fsync, "fsync_seconds", "Duration of synced writes.") \
+    X(apply, "apply_seconds", "Time to apply a batch of log entries.") \
+    X(commit, "commit_seconds", "Time from a proposal to its commit.") \
+    X(append, "append_seconds", "Time to append messages on the leader, until the reply.") \
+    X(loop_turn, "loop_turn_seconds", "Duration of the turns of the node's event loop.")
+/* clang-format on */
+
+enum { NODE_HISTOGRAM_BUCKETS = 24 };
+/* Bucket i counts durations up to 2^i * 16 microseconds, the last one all longer ones. */
+struct node_histogram {
+    uint64_t count, sum_us, buckets[NODE_HISTOGRAM_BUCKETS];
+};
+
+struct node_metrics {
+#define X(field, ...) uint64_t field;
+    NODE_COUNTERS(X)
+    NODE_COUNTER_PARTS(X)
+    NODE_LINK_COUNTERS(X)
+    NODE_CACHE_COUNTERS(X)
+    NODE_GAUGES(X)
+    NODE_STORE_GAUGES(X)
+#undef X
+#define X(field, ...) struct node_histogram field;
+    NODE_HISTOGRAMS(X)
+#undef X
+    /* replicas brought up to date by this node, by mode and reason */
+    uint64_t catchups[NODE_CATCHUP_MODES][NODE_CATCHUP_REASONS];
+    uint64_t peer_certificate_expiry_s; /* Unix time; 0: no TLS */
+    struct node_overdue overdue[NODE_WORKS];
+};
+
+void node_get_metrics(struct node *node, struct node_metrics *ret);
+
+#endif

@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The journal has the catalog of each node that has answered. A source has its own, which counts unless the journal has a
+ * later one. The record of a source itself always counts: that backup exists, whatever its node has believed.
+ *
+ * `purged` of a record stays valid, because the new log continues above the old one. `lacks_from` does not: a backup can
+ * have messages that the restore has lost, so the new cluster cannot tell when a user or a channel began. */
+#include "rescue/inherit.h"
+
+#include <string.h>
+
+#include "base/alloc.h"
+#include "store/catalog_record.h"
+
+struct heir {
+    uint32_t slot_count;
+    struct catalog_record *records; /* owned; oldest first */
+    uint32_t count, capacity;
+};
+
+/* Takes the record. Of two records of one backup, the first one counts, with the copies that either knows. */
+static void take(struct heir *heir, struct catalog_record *record)
+{
+    uint32_t at = 0;
+    for (; at < heir->count && heir->records[at].created_ms <= record->created_ms; at++) {
+        struct catalog_record *one = &heir->records[at];
+        if (one->created_ms == record->created_ms && one->old_node == record->old_node &&
+            strcmp(one->id, record->id) == 0) {
+            one->state = record->state == CATALOG_INHERITED ? record->state : one->state;
+            one->download_expire_ms = one->is_downloaded ? one->download_expire_ms : record->download_expire_ms;
+            one->is_downloaded |= record->is_downloaded;
+            catalog_record_done(record);
+            return;
+        }
+    }
+    heir->records = alloc_grow(heir->records, heir->count, &heir->capacity, sizeof(*heir->records));
+    memmove(&heir->records[at + 1], &heir->records[at], (heir->count++ - at) * sizeof(*heir->records));
+    heir->records[at] = *record;
+}
+
+/* only_ms: takes only the node's backup of this time; 0: all. Returns false if the catalog is invalid. */
+static bool take_catalog(struct heir *heir, node_id node, struct bytes encoded, uint64_t only_ms)
+{
+    struct catalog_record *records;
+    uint32_t count;
+    bool is_valid = catalog_records_decode(encoded, heir->slot_count, &records, &count);
+    for (struct catalog_record *record = records; count > 0 && record < records + count; record++) {
+        if (only_ms != 0 && (record->created_ms != only_ms || record->old_node != 0)) {
+            catalog_record_done(record);
+            continue;
+        }
+        record->old_node = record->old_node == 0 ? node : record->old_node;
+        record->state = record->state == CATALOG_GONE ? CATALOG_GONE : CATALOG_INHERITED;
+        memset(record->lacks_from, 0, heir->slot_count * sizeof(*record->lacks_from));
+        take(heir, record);
+    }
+    catalog_records_free(records, 0);
+    return is_valid;
+}
+
+/* Returns false if its catalog cannot be read. That must not prevent a restore. */
+static bool take_source(struct heir *heir, const struct rescue_source *source, const struct journal *journal)
+{
+    const struct journal_catalog *listed = journal_find_catalog(journal, source->identity.node_id);
+    bool is_older = source->is_backup && listed != NULL && listed->listed_ms > source->created_ms;
+    struct store_value value;
+    struct bytes encoded;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(source->store, NULL, 0, STORE_SLOT_BACKUPS, &value, &encoded);
+    bool is_read = err == OK ? take_catalog(heir, source->identity.node_id, encoded, is_older ? source->created_ms : 0)
+                             : err == ERR_NOT_FOUND;
+    store_value_done(&value);
+    return is_read;
+}
+
+/* Counts the nodes whose backups neither the journal nor a source has listed. */
+static uint32_t count_unknown(const struct rescue_options *options, const struct journal *journal, const bool *is_read)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < journal->catalogs_count; i++) {
+        bool is_known = journal->catalogs[i].listed_ms != 0;
+        for (uint32_t k = 0; k < options->sources_count; k++)
+            is_known |= is_read[k] && options->sources[k].identity.node_id == journal->catalogs[i].node;
+        count += !is_known;
+    }
+    for (uint32_t k = 0; k < options->sources_count; k++)
+        count += !is_read[k] && journal_find_catalog(journal, options->sources[k].identity.node_id) == NULL;
+    return count;
+}
+
+enum err inherit_backups(const struct rescue_options *options, const struct journal *journal, struct store *store,
+                         struct rescue_report *report, struct why *why)
+{
+    struct heir heir = {.slot_count = report->slots_count};
+    bool is_read[RESCUE_SOURCES_MAX];
+    assert(options->sources_count <= RESCUE_SOURCES_MAX);
+    for (uint32_t i = 0; i < journal->catalogs_count && !MUTANT(restore_forgets_backups); i++)
+        (void)take_catalog(&heir, journal->catalogs[i].node, journal->catalogs[i].encoded, 0); /* it was checked */
+    for (uint32_t i = 0; i < options->sources_count; i++)
+        is_read[i] = take_source(&heir, &options->sources[i], journal);
+    report->backups = heir.count;
+    report->unknown_catalogs = count_unknown(options, journal, is_read);
+    struct buf encoded = BUF_INIT;
+    struct store_batch *batch = store_batch_new(store);
+    catalog_records_encode(heir.records, heir.count, heir.slot_count, &encoded);
+    store_put_slot_value(batch, 0, STORE_SLOT_BACKUPS, buf_bytes(&encoded));
+    enum err err = heir.count == 0 ? OK : store_write(store, batch, true, why);
+    store_batch_free(batch);
+    buf_done(&encoded);
+    catalog_records_free(heir.records, heir.count);
+    return err;
+}

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Removes the files of steps that did not end, without writing to the disk. RocksDB removes its unfinished tables only
+ * after it has been opened, which needs free space. */
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "store/backup.h"
+#include "store/internal.h"
+#include "store/rocks.h"
+#include "sys/file.h"
+
+static bool is_unused_table(const rocksdb_livefiles_t *tables, const char *name)
+{
+    const char *dot = strrchr(name, '.');
+    if (dot == NULL || strcmp(dot, ".sst") != 0)
+        return false;
+    for (int i = 0; i < rocksdb_livefiles_count(tables); i++)
+        if (strcmp(rocksdb_livefiles_name(tables, i) + 1, name) == 0)
+            return false;
+    return true;
+}
+
+static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
+{
+    struct file_names names = {0};
+    const rocksdb_livefiles_t *tables = rocksdb_livefiles(rocks->db);
+    enum err err = file_list(rocks->path, &names, why);
+    for (size_t i = 0; err == OK && i < names.count; i++) {
+        char *path = store_path_in(rocks->path, names.items[i]);
+        if (is_unused_table(tables, names.items[i]))
+            err = file_remove_tree(path, why);
+        free(path);
+    }
+    file_names_done(&names);
+    rocksdb_livefiles_destroy(tables);
+    return err;
+}
+
+static enum err remove_all(const char *dir, const char *backup_dir, struct why *why)
+{
+    struct store_options options;
+    struct store *store = NULL;
+    store_options_init(&options);
+    options.dir = dir;
+    options.read_only = options.accept_short_log = true;
+    enum err err = store_open(&options, &store, why);
+    if (err != OK)
+        return err;
+    char *backups = backup_dir_of(dir, backup_dir, store_identity(store));
+    err = remove_unused_tables(rocks_of(store->engine), why);
+    if (err == OK)
+        err = backup_sweep(backups, why);
+    free(backups);
+    store_close(store);
+    return err;
+}
+
+enum err store_remove_leftovers(const char *dir, const char *backup_dir, struct why *why)
+{
+    /* RocksDB locks this file while the database is open for writing. */
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    char *path = store_path_in(dir, "db/LOCK");
+    int fd = -1;
+    enum err err = file_open(path, O_RDWR, 0, &fd, why);
+    free(path);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? OK : err;
+    err = fcntl(fd, F_SETLK, &lock) == 0 ? remove_all(dir, backup_dir, why)
+                                         : why_set(why, ERR_LOCKED, "another process uses '%s': stop it first", dir);
+    (void)close(fd);
+    return err;
+}

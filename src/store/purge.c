@@ -1,0 +1,86 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What is to be purged: the marks of a slot, and the keys of a purge. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "store/internal.h"
+
+void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark)
+{
+    struct buf buf = BUF_INIT;
+    buf_put_le64(&buf, mark.log_index);
+    buf_put_le64(&buf, mark.time_ms);
+    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, buf_bytes(&buf));
+    if (kind != STORE_SLOT_REMAINS)
+        store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
+    buf_done(&buf);
+}
+
+enum err store_get_mark(struct store *store, uint32_t slot, enum store_slot_key kind, struct row_mark *ret)
+{
+    struct store_value value;
+    struct bytes bytes;
+    *ret = (struct row_mark){0};
+    store_value_init(&value);
+    enum err err = store_get_slot_value(store, NULL, slot, kind, &value, &bytes);
+    if (err == OK) {
+        struct reader reader = reader_of(bytes);
+        ret->log_index = reader_le64(&reader);
+        ret->time_ms = reader_le64(&reader);
+        err = reader_is_done(&reader) ? OK : ERR_CORRUPT;
+    }
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+static struct bytes copy_key(enum store_family family, const struct store_key *key)
+{
+    uint8_t *data = alloc(1 + key->len);
+    data[0] = (uint8_t)family;
+    memcpy(data + 1, key->data, key->len);
+    return bytes_of(data, 1 + key->len);
+}
+
+static void add_range(struct store_purge *purge, enum store_family family, const struct store_key *start,
+                      const struct store_key *end)
+{
+    purge->ranges = alloc_grow(purge->ranges, purge->ranges_count, &purge->ranges_capacity, sizeof(*purge->ranges));
+    purge->ranges[purge->ranges_count++] =
+        (struct store_purge_range){.start = copy_key(family, start), .end = copy_key(family, end)};
+}
+
+void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs)
+{
+    struct store_key start, end;
+    key_channel_seq(&start, slot, channel, seqs.start);
+    key_channel_seq(&end, slot, channel, seqs.end);
+    key_step(&end);
+    add_range(purge, STORE_MESSAGES, &start, &end);
+}
+
+void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family)
+{
+    struct store_key start, end;
+    assert(family >= STORE_MESSAGES && family < STORE_FAMILIES);
+    key_slot(&start, slot);
+    end = start;
+    key_end_of_prefix(&end);
+    add_range(purge, family, &start, &end);
+}
+
+void store_purge_add_slot(struct store_purge *purge, uint32_t slot)
+{
+    for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++)
+        store_purge_add_family(purge, slot, family);
+}
+
+void store_purge_done(struct store_purge *purge)
+{
+    for (uint32_t i = 0; i < purge->ranges_count; i++) {
+        free((void *)purge->ranges[i].start.data);
+        free((void *)purge->ranges[i].end.data);
+    }
+    free(purge->ranges);
+    *purge = (struct store_purge){0};
+}

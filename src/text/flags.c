@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "text/flags.h"
+
+#include "base/alloc.h"
+#include "text/number.h"
+#include "text/times.h"
+#include "text/words.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { HELP_COLUMN = 29 };
+
+enum err flag_list_add(struct flag_list *list, const char *text, struct why *why)
+{
+    while (*text != '\0') {
+        size_t len = strcspn(text, ",");
+        if (len > 0 && list->count == FLAG_LIST_MAX)
+            return why_set(why, ERR_BAD_PARAMETER, "more than %d items", FLAG_LIST_MAX);
+        if (len > 0)
+            list->items[list->count++] = alloc_string_len(text, len);
+        text += len + (text[len] == ',');
+    }
+    return OK;
+}
+
+void flag_list_done(struct flag_list *list)
+{
+    for (size_t i = 0; i < list->count; i++)
+        free(list->items[i]);
+    list->count = 0;
+}
+
+static enum err set_real(const struct flag *flag, const char *text, struct why *why)
+{
+    char *end = NULL;
+    double value = strtod(text, &end);
+    if (end == text || *end != '\0' || !(value >= 0) || value > 1e15)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a number, not '%.60s'", flag->name, text);
+    *(double *)flag->target = value;
+    return OK;
+}
+
+static enum err set_number(const struct flag *flag, const char *text, struct why *why)
+{
+    uint64_t value = 0;
+    uint64_t max = flag->max != 0 ? flag->max : INT64_MAX;
+    if (!number_parse(bytes_of_string(text), INT64_MAX, &value))
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a whole number, not '%.60s'", flag->name, text);
+    if (value < flag->min || value > max)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %llu to %llu", flag->name,
+                       (unsigned long long)flag->min, (unsigned long long)max);
+    *(uint64_t *)flag->target = value;
+    return OK;
+}
+
+static enum err set_time(const struct flag *flag, const char *text, struct why *why)
+{
+    uint64_t ms = 0;
+    if (!times_parse_duration(bytes_of_string(text), UINT64_MAX, &ms))
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a time like 250ms, 10s or 5m, not '%.60s'", flag->name,
+                       text);
+    if (flag->max != 0 && (ms < flag->min || ms > flag->max))
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be from %llu ms to %llu ms", flag->name,
+                       (unsigned long long)flag->min, (unsigned long long)flag->max);
+    *(uint64_t *)flag->target = ms;
+    return OK;
+}
+
+static enum err set_switch(const struct flag *flag, const char *text, struct why *why)
+{
+    bool is_true = strcmp(text, "true") == 0;
+    if (!is_true && strcmp(text, "false") != 0)
+        return why_set(why, ERR_BAD_PARAMETER, "--%s must be true or false, not '%.60s'", flag->name, text);
+    *(bool *)flag->target = is_true;
+    return OK;
+}
+
+static enum err set_value(const struct flag *flag, const char *text, struct why *why)
+{
+    enum err err = OK;
+    switch (flag->kind) {
+    case FLAG_SWITCH:
+        err = set_switch(flag, text, why);
+        break;
+    case FLAG_TEXT:
+        *(const char **)flag->target = text;
+        break;
+    case FLAG_NUMBER:
+        err = set_number(flag, text, why);
+        break;
+    case FLAG_REAL:
+        err = set_real(flag, text, why);
+        break;
+    case FLAG_TIME:
+        err = set_time(flag, text, why);
+        break;
+    case FLAG_MAY_TIME:
+        err = text != NULL ? set_time(flag, text, why) : OK;
+        break;
+    case FLAG_LIST:
+        err = flag_list_add(flag->target, text, why);
+        break;
+    }
+    return err;
+}
+
+static bool is_name(const char *name, struct bytes written)
+{
+    size_t at = 0;
+    while (at < written.len && name[at] == (written.data[at] == '_' ? '-' : written.data[at]))
+        at++;
+    return at == written.len && name[at] == '\0';
+}
+
+const struct flag *flags_find(const struct flag *flags, size_t count, struct bytes word)
+{
+    bool is_long = word.len > 2 && word.data[0] == '-' && word.data[1] == '-';
+    bool is_short = word.len == 2 && word.data[0] == '-';
+    for (size_t i = 0; i < count; i++)
+        if ((is_long && is_name(flags[i].name, bytes_of(word.data + 2, word.len - 2))) ||
+            (is_short && word.data[1] == flags[i].letter))
+            return &flags[i];
+    return NULL;
+}
+
+/* Suggests the flag whose last words were written (--listen for --http-listen), or else one with a similar name. */
+static enum err unknown_flag(const struct flag *flags, size_t count, const char *word, struct why *why)
+{
+    const char *start = word + strspn(word, "-");
+    struct bytes wrong = bytes_of(start, strcspn(start, "=")), meant = BYTES_NONE;
+    struct buf names = BUF_INIT;
+    for (size_t i = 0; i < count && meant.len == 0; i++) {
+        const char *name = flags[i].name;
+        size_t len = strlen(name);
+        if (len > wrong.len && name[len - wrong.len - 1] == '-' && is_name(name + len - wrong.len, wrong))
+            meant = bytes_of_string(name);
+        buf_printf(&names, "%s ", name);
+    }
+    if (meant.len == 0)
+        meant = words_nearest(buf_string(&names), wrong);
+    int shown = (int)strcspn(word, "="); /* the value may be a secret */
+    if (meant.len == 0)
+        why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; see --help", shown, word);
+    else
+        why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; did you mean '--%.*s'?", shown, word, (int)meant.len,
+                (const char *)meant.data);
+    buf_done(&names);
+    return ERR_BAD_PARAMETER;
+}
+
+enum err flags_parse(const struct flag *flags, size_t count, int argc, char *const *argv, struct flag_words *words,
+                     struct why *why)
+{
+    bool only_words = false;
+    for (int i = 0; i < argc; i++) {
+        const char *word = argv[i];
+        if (!only_words && strcmp(word, "--") == 0) {
+            only_words = true;
+            continue;
+        }
+        if (only_words || word[0] != '-' || word[1] == '\0') {
+            if (words == NULL || words->count == words->max)
+                return why_set(why, ERR_BAD_PARAMETER, "unexpected argument '%.60s'; see --help", word);
+            words->items[words->count++] = word;
+            continue;
+        }
+        size_t len = strcspn(word, "=");
+        const struct flag *flag = flags_find(flags, count, bytes_of(word, len));
+        if (flag == NULL)
+            return unknown_flag(flags, count, word, why);
+        const char *value = word[len] == '=' ? word + len + 1 : NULL;
+        if (value == NULL && flag->kind == FLAG_SWITCH) {
+            value = "true";
+        } else if (value == NULL && flag->kind != FLAG_MAY_TIME) {
+            if (i + 1 >= argc)
+                return why_set(why, ERR_BAD_PARAMETER, "--%s needs a value", flag->name);
+            value = argv[++i];
+        }
+        enum err err = (flag->set != NULL ? flag->set : set_value)(flag, value, why);
+        if (err != OK)
+            return err;
+        if (flag->is_given != NULL)
+            *flag->is_given = true;
+    }
+    return OK;
+}
+
+void flags_help(const struct flag *flags, size_t count, struct buf *out)
+{
+    for (const struct flag *flag = flags; flag < flags + count; flag++) {
+        size_t start = out->len;
+        if (flag->letter != 0)
+            buf_printf(out, "  -%c, --%s", flag->letter, flag->name);
+        else
+            buf_printf(out, "  --%s", flag->name);
+        if (flag->kind != FLAG_SWITCH)
+            buf_printf(out, flag->kind == FLAG_MAY_TIME ? "[=%s]" : " %s", flag->value);
+        size_t column = out->len - start;
+        /* scripts/tools/help-to-man needs two spaces */
+        buf_printf(out, "%*s  %s\n", column < HELP_COLUMN ? (int)(HELP_COLUMN - column) : 0, "", flag->help);
+    }
+}

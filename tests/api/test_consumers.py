@@ -1,0 +1,204 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Consumers: their cursors, what they have confirmed, and who may see and change them."""
+import base64
+import contextlib
+import http.client
+import json
+
+from ..cluster.lib import Daemon, check, equal, wait_until
+from .lib import Client, crc32c, lethectl, path_of, varint
+from .test_access import Guarded
+
+
+def cursor_now(daemon, query="", token=None, start="start", cursor=None):
+    """Returns a cursor that covers all that has happened."""
+    headers = {"Accept": "application/x-ndjson"} | ({"Authorization": f"Bearer {token}"} if token else {})
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", daemon.port, timeout=40)) as connection:
+        place = f"cursor={cursor}" if cursor else f"from={start}"
+        connection.request("GET", f"/v1/changes?{place}&{query}", headers=headers)
+        for line in connection.getresponse():
+            event = json.loads(line)
+            if event["event"] == "cursor" and event["data"]["caught_up"]:
+                return event["data"]["cursor"]
+    raise EOFError("the feed has ended")
+
+
+def put(client, name, expect=200, **body):
+    return client.ask("PUT", f"/v1/consumers/{name}", body, expect=expect).json
+
+
+def states(reply):
+    return {one["name"]: one["state"] for one in reply["consumers"]}, reply["confirmed_everywhere"]
+
+
+def certified(client, path):
+    def issued():
+        reply = client.get(f"{path}/certificate")
+        return reply.status != 409 and reply.expect(200) and reply.json
+    found = wait_until(issued, 40, "a certificate", pause=0.1)
+    return {one["name"]: one["state"] for one in found["consumers"]}
+
+
+def applied(client):
+    return sum(slot["applied_index"] for slot in client.get("/v1/slots", expect=200).json["slots"])
+
+
+def test_a_consumer_confirms_a_delete(_daemon):
+    with Daemon("--cluster-slot-count", "4") as daemon:
+        client = Client(daemon)
+        client.fill((2, "room-1"), 5)
+        rooms = {"channel_type": 2, "channel_prefix": "room-"}
+        old = cursor_now(daemon)
+        equal(put(client, "search", cursor=old)["state"], "confirmed")
+        put(client, "rooms", **rooms)
+        put(client, "other", channel_prefix="other-")
+        gone = client.delete(f"{path_of((2, 'room-1'))}/messages?start_seq=1&end_seq=2&erase=1", expect=200).json
+        status = f"/v1/deletes/{gone['delete_id']}"
+
+        # No purge waits for them.
+        found = client.get(f"{status}?wait=purged&timeout=40s", expect=200).json
+        equal((found["purged_everywhere"], states(found)), (True, ({"rooms": "pending", "search": "pending"}, False)))
+        equal(client.get(f"{status}?wait=confirmed&timeout=60ms", expect=200).json["confirmed_everywhere"], False)
+        equal([(one["name"], one["state"]) for one in client.get("/v1/consumers", expect=200).json["consumers"]],
+              [("other", "confirmed"), ("rooms", "pending"), ("search", "pending")])
+
+        # Workers share a consumer: only the one with the slot confirms the delete.
+        slot = int(gone["delete_id"].split("-")[0])
+        put(client, "search", cursor=cursor_now(daemon, f"slots={(slot + 1) % 4}"))
+        equal(states(client.get(status, expect=200).json)[0]["search"], "pending")
+        put(client, "search", cursor=cursor_now(daemon, f"slots={slot}"))
+        equal(put(client, "search", cursor=old)["state"], "confirmed")  # a late request changes nothing
+        equal(states(client.get(status, expect=200).json), ({"rooms": "pending", "search": "confirmed"}, False))
+        equal(certified(client, status), {"rooms": "pending", "search": "confirmed"})
+
+        # A cursor or a request with another filter confirms nothing.
+        put(client, "rooms", 400, cursor=cursor_now(daemon), **rooms)
+        put(client, "rooms", 409, cursor=cursor_now(daemon))
+        put(client, "rooms", cursor=cursor_now(daemon, "channel_type=2&channel_prefix=room-"), **rooms)
+        equal(client.get(f"{status}?wait=confirmed", expect=200).json["confirmed_everywhere"], True)
+
+        equal(client.delete("/v1/consumers/rooms", expect=200).json, {"name": "rooms"})
+        client.delete("/v1/consumers/rooms", expect=404)
+        client.get("/v1/consumers/rooms", expect=404)
+        equal(states(client.get(status, expect=200).json), ({"search": "confirmed"}, True))
+
+        # A confirmation does not cause the next one.
+        def is_quiet():
+            put(client, "search", cursor=cursor_now(daemon))
+            before = applied(client)
+            put(client, "search", cursor=cursor_now(daemon))
+            return applied(client) == before
+        wait_until(is_quiet, 30, "a confirmation that writes nothing")
+
+
+def test_a_feed_that_began_now_confirms_nothing(_daemon):
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        client = Client(daemon)
+        client.fill((2, "room-1"), 2)
+        first = cursor_now(daemon, start="now")
+        put(client, "search", cursor=first)
+        stored = put(client, "search", cursor=first)["cursor"]  # a retry
+        gone = client.delete(f"{path_of((2, 'room-1'))}/messages?start_seq=1&end_seq=1", expect=200).json["delete_id"]
+        check("began now" in put(client, "search", 409, cursor=cursor_now(daemon, start="now"))["detail"], "the reason")
+        equal(states(client.get(f"/v1/deletes/{gone}", expect=200).json), ({"search": "pending"}, False))
+        put(client, "search", cursor=cursor_now(daemon, cursor=stored))
+        equal(states(client.get(f"/v1/deletes/{gone}", expect=200).json), ({"search": "confirmed"}, True))
+
+
+def test_a_consumer_confirms_a_job(_daemon):
+    with Daemon("--cluster-slot-count", "4") as daemon:
+        client = Client(daemon)
+        client.send((2, "room-1"), from_uid="ann")
+        put(client, "search", cursor=cursor_now(daemon))
+        put(client, "groups", channel_type=3)
+        job = client.delete("/v1/users/ann/messages?channel_type=2&erase=1", expect=202).headers["location"]
+        wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 40, "the end of the job")
+        equal(states(client.get(f"{job}?wait=confirmed&timeout=120ms", expect=200).json), ({"search": "pending"}, False))
+        equal(certified(client, job), {"search": "pending"})
+        put(client, "search", cursor=cursor_now(daemon))
+        equal(states(client.get(f"{job}?wait=confirmed", expect=200).json), ({"search": "confirmed"}, True))
+        equal(certified(client, job), {"search": "confirmed"})
+        client.get(f"{job}?wait=purged", expect=400)
+        client.get("/v1/jobs/1-1-1?wait=confirmed", expect=400)
+
+
+def changed(cursor, change):
+    """Returns the cursor with other bytes and a valid checksum (src/msg/feed_cursor.c)."""
+    data = change(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4))[:-4])
+    return base64.urlsafe_b64encode(data + crc32c(data).to_bytes(4, "little")).decode().rstrip("=")
+
+
+def test_bad_consumers(_daemon):
+    with Daemon("--cluster-slot-count", "1") as daemon:
+        client = Client(daemon)
+        start = put(client, "c0")["cursor"]  # it ends with the index 0 and no scan
+        future = changed(start, lambda data: data[:-2] + varint(1000 << 3 | 1) + b"\0")
+        check("future" in put(client, "c0", 400, cursor=future)["detail"], future)
+        put(client, "new", 400, cursor=future)
+        put(client, "c0", 409, cursor=changed(start, lambda data: data[:1] + b"12345678" + data[9:]))
+        for body in ({"cursor": "x"}, {"cursor": 7}, {"cursor": start[:-2]}, {"channel_prefix": ""},
+                     {"channel_prefix": "x" * 256}, {"channel_type": 256}, {"prefix": "a"}):
+            put(client, "new", 400, **body)
+        for name in ("-a", "a%20b", "a" * 65):
+            put(client, name, 400)
+        equal([one["name"] for one in client.get("/v1/consumers", expect=200).json["consumers"]], ["c0"])
+        equal(client.get("/v1/consumers/c0", expect=200).json["cursor"], start)
+        for number in range(1, 64):
+            put(client, f"c{number}")
+        check("64 consumers" in put(client, "new", 409)["detail"], "the limit")
+        put(client, "c63")
+        equal(len(client.get("/v1/consumers", expect=200).json["consumers"]), 64)
+
+
+def test_tokens_and_consumers(_daemon):
+    with Guarded("--cluster-slot-count", "2") as it:
+        rooms = {"channel_type": 2, "channel_prefix": "room-1"}
+        it.ask("app", "PUT", "/v1/consumers/all", {}, expect=200)
+        it.ask("app", "PUT", "/v1/consumers/shared", rooms, expect=200)
+        equal(it.ask("part", "PUT", "/v1/consumers/mine", rooms, expect=200).json["owner"], "part")
+        it.ask("part", "PUT", "/v1/consumers/wide", {"channel_type": 2, "channel_prefix": "r"}, expect=403)
+        it.ask("ops", "PUT", "/v1/consumers/mine", rooms, expect=403)
+        for who, name in (("part", "all"), ("part", "shared"), ("app", "mine")):
+            it.ask(who, "PUT", f"/v1/consumers/{name}", rooms, expect=403)
+        it.ask("part", "GET", "/v1/consumers/all", expect=404)
+        it.ask("part", "DELETE", "/v1/consumers/all", expect=404)
+        it.ask("part", "DELETE", "/v1/consumers/shared", expect=403)
+        equal([one["name"] for one in it.ask("part", "GET", "/v1/consumers", expect=200).json["consumers"]],
+              ["mine", "shared"])
+        it.ask("ops", "DELETE", "/v1/consumers/shared", expect=200)
+
+        # The token does not see `all`, but is not told that everyone has confirmed.
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi"}, expect=201)
+        gone = it.ask("part", "DELETE", "/v1/channels/2/room-1", expect=200).json["delete_id"]
+        cursor = cursor_now(it.daemon, "channel_type=2&channel_prefix=room-1", it.tokens["part"])
+        it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
+        equal(states(it.ask("part", "GET", f"/v1/deletes/{gone}", expect=200).json), ({"mine": "confirmed"}, False))
+
+        # It cannot take the places of all others.
+        for number in range(2, 10):
+            it.ask("part", "PUT", f"/v1/consumers/mine-{number}", rooms, expect=200 if number <= 8 else 409)
+        it.ask("part", "PUT", "/v1/consumers/mine-8", {**rooms, "cursor": cursor}, expect=200)
+
+
+def test_lethectl_consumers(_daemon):
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        def ctl(words, expect=0):
+            code, out, err = lethectl(daemon, f"lethectl {words}")
+            equal(code, expect, out + err)
+            return out + err
+        ctl("send 2/room-1 hello --from-uid ann")
+        ctl("send 2/other bye")
+        shown = ctl("changes --from-start --channel-prefix room-").splitlines()
+        equal(shown[:-1], ["message  2/room-1  1  ann  hello"])
+        check("confirmed" in ctl(f"consumer set search --channel-prefix room- --cursor {shown[-1].split()[1]}"), "set")
+        gone = json.loads(ctl("delete 2/room-1 1 --yes -o json"))["delete_id"]
+        check("consumer search: pending" in ctl(f"deletes {gone} --confirmed --wait=100ms", 7), "pending")
+        check("pending" in ctl("consumer list"), "list")
+        cursor = json.loads(ctl("consumer show search -o json"))["cursor"]
+        events = [json.loads(line) for line in ctl(f"changes --channel-prefix room- --cursor {cursor} -o ndjson").splitlines()]
+        equal([one["data"]["ranges"] for one in events if one["event"] != "cursor"], [[[1, 1]]])
+        ctl(f"consumer set search --channel-prefix room- --cursor {events[-1]['data']['cursor']}")
+        check("consumer search: confirmed" in ctl(f"deletes {gone} --confirmed --wait"), "confirmed")
+        check("cursor" in ctl("changes --cursor x", 1), "a bad cursor")
+        equal(ctl("consumer remove search --yes"), "removed\n")
+        ctl("consumer show search", 1)

@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Positions in pages, and the sync of many channels."""
+import base64
+import concurrent.futures
+import time
+
+from ..cluster.lib import Daemon, check, equal, wait_job, wait_until
+from .lib import Client, crc32c, path_of, seqs, varint
+from .test_access import Guarded
+
+SYNC = "/v1/channels:sync"
+
+
+def item(name, position=None, **more):
+    return {"channel_type": 2, "channel_id": name, **({"position": position} if position else {}), **more}
+
+
+def sync(client, items, query="", **more):
+    """Returns `more`, and the channels by id."""
+    reply = client.post(SYNC + query, {"channels": items, **more}, expect=200).json
+    return reply["more"], {one["channel_id"]: one for one in reply["channels"]}
+
+
+def delete(client, name, *ranges):
+    client.post(f"{path_of((2, name))}/deletes", {"ranges": list(ranges)}, expect=200)
+
+
+def deleted(page):
+    return [[one["start_seq"], one["end_seq"]] for one in page["deleted"]]
+
+
+def forged(position, index, seq):
+    """Returns a position of the same channel and cluster (src/http/request/position.c)."""
+    data = base64.urlsafe_b64decode(position + "=" * (-len(position) % 4))[:13] + varint(index) + varint(seq)
+    return base64.urlsafe_b64encode(data + crc32c(data).to_bytes(4, "little")).decode().rstrip("=")
+
+
+def test_page_after_a_position(daemon):
+    client, room = Client(daemon), (2, "position")
+    client.fill(room, 5)
+    position = client.page(room)["position"]
+    same = client.page(room, f"position={position}")
+    equal((seqs(same), deleted(same), same["first_seq"], same["last_seq"], same["more"]), ([], [], 1, 5, False))
+    client.fill(room, 4)
+    delete(client, room[1], [2, 2], [7, 7])
+    first = client.page(room, f"position={position}&limit=2&consistency=local")
+    equal((seqs(first), deleted(first), first["more"]), ([6, 8], [[2, 2], [7, 7]], True))
+    rest = client.page(room, f"position={first['position']}")
+    equal((seqs(rest), deleted(rest), rest["more"]), ([9], [], False))
+
+    path = f"{path_of(room)}/messages?position="
+    lines = {"Accept": "application/x-ndjson"}
+    client.get(path + position, lines, expect=406)
+    client.get(path + position + "&after_seq=1", expect=400)
+    equal(client.get(path + position[:-2], expect=400).json["code"], "bad_position")
+    header = client.get(f"{path_of(room)}/messages?to_seq=3", lines, expect=200).headers["lethe-position"]
+    equal(seqs(client.page(room, f"position={header}")), [4, 5, 6, 8, 9])
+
+
+def test_position_covers_earlier_pages(daemon):
+    """A message of the first page is deleted before the second page is read."""
+    client = Client(daemon)
+    for name, query, gone in ("paged-up", "from_seq=1", 1), ("paged-down", "order=desc", 4):
+        client.fill((2, name), 4)
+        first = client.page((2, name), query + "&limit=2")
+        delete(client, name, [gone, gone])
+        last = client.page((2, name), f"cursor={first['next_cursor']}")
+        after = client.page((2, name), f"position={last['position']}")
+        equal((seqs(after), deleted(after)), ([], [[gone, gone]]), name)
+
+
+def test_inbox(daemon):
+    client = Client(daemon)
+    client.fill((2, "inbox-1"), 20)
+    client.fill((2, "inbox-2"), 1)
+    more, got = sync(client, [item("inbox-1", read_seq=10), item("inbox-2"), item("inbox-none")], newest=1)
+    equal((more, list(got)), (False, ["inbox-1", "inbox-2", "inbox-none"]))
+    equal([(seqs(one), one["unread"], one["last_seq"], one.get("gap")) for one in got.values()],
+          [([20], 10, 20, [1, 19]), ([1], 1, 1, None), ([], 0, 0, None)])
+    items = [item(name, one["position"], read_seq=10) for name, one in got.items()]
+    equal(sync(client, items), (False, {}))
+
+    client.fill((2, "inbox-1"), 75)
+    delete(client, "inbox-1", [3, 3], [12, 19])
+    more, got = sync(client, items, newest=20)
+    room = got["inbox-1"]
+    equal((more, list(got), seqs(room)), (False, ["inbox-1"], list(range(76, 96))))
+    equal((room["status"], room["last_seq"], room["unread"], room["deleted"], room["gap"]),
+          (200, 95, 77, [[3, 3], [12, 19]], [21, 75]))
+
+
+def test_large_replies_continue(daemon):
+    client, names = Client(daemon, record=False), ["large-1", "large-2"]
+    for name in names * 3:
+        client.send((2, name), "x" * 400000)
+    positions, found, more = {}, {name: [] for name in names}, True
+    while more:
+        more, got = sync(client, [item(name, positions.get(name)) for name in names])
+        check(1 <= sum(len(one["messages"]) for one in got.values()) <= 3, "the size of a reply")
+        for name, one in got.items():
+            positions[name] = one["position"]
+            found[name] += seqs(one)
+    equal(found, {name: [1, 2, 3] for name in names})
+    equal(len(sync(client, [item(f"many-{n}") for n in range(1024)])[1]), 1024)
+    client.post(SYNC, {"channels": [item("a")] * 1025}, expect=413)
+
+
+def test_bad_requests(daemon):
+    client = Client(daemon)
+    for body in ("", [], {}, {"channels": {}}, {"channels": [1]}, {"channels": [{"channel_id": "a"}]}, {"channels": [item("")]},
+                 {"channels": [item("a", after_seq=1)]}, {"channels": [item("a", read_seq=-1)]},
+                 {"channels": [], "newest": 0}):
+        client.post(SYNC, body, expect=400)
+    client.post(SYNC + "?wait=1h", {"channels": []}, expect=400)
+    equal(sync(client, []), (False, {}))
+
+
+def test_a_bad_position_fails_alone(daemon):
+    client = Client(daemon)
+    own = {name: one["position"] for name, one in sync(client, [item(name) for name in "abcde"])[1].items()}
+    with Daemon() as other:
+        foreign = Client(other).page((2, "d"))["position"]
+    _, got = sync(client, [item("a", "nonsense"), item("b", own["a"]), item("c", forged(own["c"], 2**39, 0)),
+                           item("d", foreign), item("e", forged(own["e"], 1, 2**63)), item("good")], "?wait=30s")
+    equal([(one["status"], one.get("code")) for one in got.values()],
+          [(400, "bad_position")] * 3 + [(410, "unknown_history"), (400, "bad_position"), (200, None)])
+    check("another channel" in got["b"]["detail"] and "ahead" in got["c"]["detail"], got)
+    client.get(f"/v1/channels/2/d/messages?position={foreign}", expect=410)
+
+    # A client that asks again at once does not spin. A slow machine can only make this longer.
+    began = time.monotonic()
+    equal(sync(client, [item("a", "nonsense"), item("b", own["b"])], "?wait=30s")[1]["a"]["status"], 400)
+    check(time.monotonic() - began > 0.9, "an error has ended the wait at once")
+
+
+def test_collected_and_forgotten(_daemon):
+    with Daemon("--delete-log-max-records", "1", "--cluster-slot-count", "1") as daemon:
+        client, names = Client(daemon), ["old", "same", "gone"]
+        for name in names:
+            client.fill((2, name), 5)
+        items = [item(name, one["position"]) for name, one in sync(client, [item(name) for name in names])[1].items()]
+        delete(client, "old", [2, 2])
+        delete(client, "old", [4, 4])
+        job = client.post("/v1/messages:delete", {"channel_type": 2, "channel_id": "gone", "forget_channels": True},
+                          expect=202).json["id"]
+        equal(wait_job(daemon, "/v1/jobs/" + job)["state"], "done")
+
+        def is_collected():
+            client.post("/v1/admin/delete-log/collect", {}, expect=200)
+            return client.get("/v1/channels/2/old/deletes", expect=200).json["deletes"] == []
+        wait_until(is_collected, 60, "the delete log is collected", 0.1)
+        _, got = sync(client, items)
+        equal({name: one["deleted"] for name, one in got.items()}, {"old": [[2, 2], [4, 4]], "gone": [[1, 5]]})
+
+
+def test_a_delete_ends_a_wait(daemon):
+    client, room = Client(daemon), (2, "waited")
+    client.fill(room, 2)
+    _, got = sync(client, [item("waited"), item("waited-not")])
+    items = [item(name, one["position"]) for name, one in got.items()]
+    equal(sync(client, items, "?wait=50ms"), (False, {}))
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+        synced = pool.submit(sync, Client(daemon), items, "?wait=35s")
+        polled = pool.submit(Client(daemon).page, room, f"position={got['waited']['position']}&wait=35s")
+        equal(seqs(client.page(room, f"position={got['waited']['position']}&wait=200ms")), [])
+        delete(client, "waited", [1, 1])
+        equal({name: one["deleted"] for name, one in synced.result()[1].items()}, {"waited": [[1, 1]]})
+        equal(deleted(polled.result()), [[1, 1]])
+
+
+def test_tokens(_daemon):
+    with Guarded() as it:
+        body = {"channels": [item("room-1"), item("other")]}
+        it.ask(None, "POST", SYNC, body, 401)
+        it.ask("ops", "POST", SYNC, body, 403)
+        equal([one["status"] for one in it.ask("app", "POST", SYNC, body, 200).json["channels"]], [200, 200])
+        equal([one["status"] for one in it.ask("part", "POST", SYNC, body, 200).json["channels"]], [200, 403])

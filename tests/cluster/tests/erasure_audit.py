@@ -1,0 +1,187 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Five nodes, one of them drained and one down. Backups are made and downloaded before Ann writes, after that, and after
+her erasure. She retries her messages, also when she is blocked. One request erases her and forgets her direct channel.
+
+The certificate verifies, and lists the backups in which a search finds her messages, and no later ones. No other file has a
+payload, a hash of one, or the name of the channel. Her name goes with the block. The same holds after a restore
+from the oldest backups, and from those that have her messages."""
+import json
+import os
+import tarfile
+
+from lib import LETHECTL, retry, run as run_program
+from lib.context import expect, wait_until
+from lib.members import insist, wait_done
+from lib.programs import free_port
+from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rows import channel_of
+from lib.search import find, hashes_of, read_files
+
+TITLE = "one request erases a person from five nodes and from restored clusters, as the certificate says"
+CI_SECONDS = 0
+SECONDS = 30
+SLOTS = 4
+ANN, FRIEND = (os.urandom(8).hex() for _ in range(2))
+DIRECT = "/v1/channels/1/" + channel_of(1, SLOTS, f"{ANN}@{FRIEND}")[1]
+ROOM = "/v1/channels/2/" + channel_of(2, SLOTS, "room")[1]
+# Repeated, so that only a decompressed table has a whole payload.
+PAYLOADS = {path: os.urandom(8).hex() * 20 for path in (DIRECT, ROOM, "refused")}
+WANTED = {"a payload": [text[:16].encode() for text in PAYLOADS.values()],
+          "a hash of a payload": [piece for text in PAYLOADS.values() for piece in hashes_of(text.encode())],
+          "the name of the channel": [FRIEND.encode()]}
+
+
+def ask(node, method, path, body=None, statuses=(200, 201, 202)):
+    def answered():
+        reply = node.ask(method, path, body, timeout=20)
+        expect(reply.status in statuses, reply)
+        return reply
+    return retry(answered, 90, f"{method} {path} is answered with one of {statuses}")
+
+
+def send(node, path, user, payload, number, statuses=(200, 201)):
+    return ask(node, "POST", path + "/messages", {"payload": payload, "from_uid": user, "client_msg_no": number}, statuses)
+
+
+def lethectl(nodes, *words):
+    return run_program([LETHECTL, *words], 120, LETHE_SERVER=",".join(node.address for node in nodes))[1]
+
+
+def save(context, name, text):
+    with open(os.path.join(context.directory, name), "w", encoding="utf-8") as file:
+        file.write(text)
+    return os.path.join(context.directory, name)
+
+
+def send_backups_away(context, nodes, name):
+    """Returns {(node, name): folder of the downloaded copy}."""
+    copies = {}
+    for node in nodes:
+        back_up(node, name)
+        folder = os.path.join(context.directory, "away", str(node.id))
+        archive = os.path.join(context.directory, "archive.tar")
+        lethectl([node], "backup", "download", name, "--file", archive)
+        with tarfile.open(archive) as tar:
+            tar.extractall(folder, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
+        copies[node.id, name] = os.path.join(folder, name)
+    return copies
+
+
+def search(node, wanted):
+    """Searches its data, its configuration and its log."""
+    node.pause()
+    try:  # a file can vanish before the signal has arrived
+        files = wait_until(lambda: {**read_files(node.directory, "backups"), **read_files(node.data_dir, "backups")}, 60,
+                           "the node has stopped", ignore=FileNotFoundError)
+    finally:
+        node.resume()
+    return find(files, wanted)
+
+
+def try_again(node):
+    for path in (DIRECT, ROOM):
+        reply = send(node, path, ANN, PAYLOADS[path], "1", (200, 403))
+        expect(reply.status == 403 or reply.json["duplicate"], f"a retry: {reply}")
+    send(node, ROOM, ANN, PAYLOADS["refused"], "2", (403,))
+
+
+def certify(context, nodes, job, *more):
+    """Waits for the certificate, and verifies it. Returns the backups that it lists."""
+    text = retry(lambda: lethectl(nodes, "certificate", "get", job["id"]), 180, "the certificate")
+    keys = save(context, "keys", retry(lambda: lethectl(nodes, "certificate", "keys"), 60, "the keys"))
+    lethectl(nodes, "certificate", "verify", save(context, "certificate", text), "--keys", keys, *more)
+    expect(ANN not in text and FRIEND not in text, f"the certificate has a name: {text}")
+    return {(one.get("old_node", one["node"]), one["id"]) for one in json.loads(text)["backups"]}
+
+
+def check_erased(context, nodes, job, with_messages):
+    listed = certify(context, nodes, job, "--from-uid", ANN, "--salt", job["salt"])
+    for node in nodes:
+        found = search(node, WANTED)
+        expect(not found, f"node {node.id} has {found}")
+    expect(listed >= with_messages, f"the certificate lacks {sorted(with_messages - listed)}")
+    expect(all(name != "newest" for _, name in listed), f"the certificate lists later backups: {sorted(listed)}")
+    senders = [one["from_uid"] for one in ask(nodes[0], "GET", ROOM + "/messages").json["messages"]]
+    expect(senders == ["bob"], f"the room has messages of {senders}")
+
+
+def check_name_goes_with_block(context, nodes):
+    """The job for another user makes the nodes purge all slots."""
+    ask(nodes[0], "DELETE", f"/v1/users/{ANN}/block", statuses=(200, 204))
+    certify(context, nodes, ask(nodes[0], "DELETE", "/v1/users/nobody/messages?erase=1").json)
+    for node in nodes:
+        found = search(node, {"her name": [ANN.encode()], **WANTED})
+        expect(not found, f"node {node.id} has {found}")
+
+
+def journal_of(context, nodes):
+    def write():
+        lines = write_journal(nodes, path)
+        expect(all(line["backups"] is not None for line in lines if "backups" in line), "a node has not answered")
+        return lines
+    path = os.path.join(context.directory, "journal")
+    retry(write, 90, "a journal with the backups of all nodes")
+    with open(path, "rb") as file:
+        found = find({path: file.read()}, WANTED)
+    expect(not found, f"the journal has {found}")
+    return path
+
+
+def restore(context, copies, name, journal):
+    into, address = os.path.join(context.directory, "data-" + name), f"127.0.0.1:{free_port()}"
+    sources = [word for (_, its_name), folder in copies.items() if its_name == name for word in ("--from", folder)]
+    lethed("restore", *sources, "--data-dir", into, "--node-id", "1", "--address", address, "--journal", journal, code=0)
+    found = find(read_files(into), WANTED)
+    expect(not found, f"before its start, the restored node has {found}")
+    return new_node(context, "restored-" + name, 1, into, address, "test", SLOTS).start().wait_ready(60)
+
+
+def run(context):
+    cluster = context.cluster(5, slot_count=SLOTS).start(timeout=90)
+    nodes = cluster.nodes
+    first, drained = nodes[0], nodes[4]
+    send(first, ROOM, "bob", "hello", "1")
+    cluster.settle()
+    copies = send_backups_away(context, nodes, "oldest")
+    for path in (DIRECT, ROOM, DIRECT, ROOM):
+        send(first, path, ANN, PAYLOADS[path], "1")
+    cluster.settle()
+    holder = cluster.holders(1)[0]
+    cluster.wait_saved(holder, 90)
+    job = ask(holder, "POST", "/v1/admin/compactions", {}).json
+    retry(lambda: ask(holder, "GET", "/v1/jobs/" + job["id"]).json["state"] == "done", 90, "the tables are compressed")
+    found = search(holder, {"whole": [PAYLOADS[DIRECT].encode()]})
+    expect(any(path.endswith(".sst") for path in found.get("whole", [])), f"the search does not read tables: {found}")
+    copies.update(send_backups_away(context, nodes, "later"))
+    ask(holder, "DELETE", "/v1/admin/backups/later")  # its copy remains
+
+    insist(context, cluster, "POST", f"/v1/admin/nodes/{drained.id}:drain", {})
+    wait_done(nodes, 180)
+    down = next(node for node in cluster.holders(1) if node not in (first, drained))
+    down.stop()
+    job = ask(first, "POST", "/v1/messages:delete",
+              {"from_uid": ANN, "forget_channels": True, "block": True, "erase": True}).json
+    retry(lambda: ask(first, "GET", DIRECT + "/messages").json["last_seq"] == 0, 90, "the channel is forgotten")
+    try_again(first)
+    expect(find(read_files(down.data_dir, "backups"), WANTED), "the search finds nothing on the node that is down")
+    down.start().wait_ready(90)
+    with_messages = {key for key, folder in copies.items() if find(read_files(folder), WANTED)}
+    expect(len(with_messages) >= 3, f"the search finds her messages only in {with_messages}")
+    check_erased(context, nodes, job, with_messages)
+    for key, folder in send_backups_away(context, nodes, "newest").items():
+        expect(not find(read_files(folder), WANTED), f"backup {key} has her messages")
+    check_erased(context, nodes, job, with_messages)
+    journal = journal_of(context, nodes)
+    check_name_goes_with_block(context, nodes)
+    for node in nodes:
+        node.stop()
+
+    for name in ("oldest", "later"):
+        node = restore(context, copies, name, journal)
+        try_again(node)
+        check_erased(context, [node], job, with_messages)
+        check_name_goes_with_block(context, [node])
+        for path in (DIRECT, ROOM):
+            expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("deleted"), f"a retry is stored in {path}")
+        node.stop()
+    context.note(f"{len(with_messages)} of 15 backups have her messages")

@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The programs in docs/examples keep copies while they and the nodes are killed, and across a restore that loses
+messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of the index has
+the bytes of one. A restore withdraws what the index has confirmed."""
+import contextlib
+import glob
+import json
+import os
+import sqlite3
+import sys
+
+from lib import ROOT, equal, retry
+from lib.context import expect
+from lib.daemon import free_port
+from lib.programs import LETHECTL, background, run as run_program
+from lib.rescue import back_up, lethed, new_node, write_journal
+
+TITLE = "the example index and cache equal an export after kills and a restore"
+CI_SECONDS = 2
+SECONDS = 20
+ROOMS = [f"room-{number}" for number in range(6)]
+
+
+def insist(node, method, path, body=None):
+    """All requests of this test can be repeated."""
+    def is_taken():
+        reply = node.ask(method, path, body, timeout=50)
+        expect(reply.status < 300, repr(reply))
+        return reply
+    return retry(is_taken, 90, f"{method} {path}").json
+
+
+class Copies:
+    def __init__(self, context, nodes):
+        self.context, self.nodes, self.sent = context, nodes, []
+        self.index, self.cache = (os.path.join(context.directory, name) for name in ("index.db", "cache.db"))
+
+    def servers(self):
+        return ",".join(f"http://{node.address}" for node in self.nodes)
+
+    def words(self, name, *words):
+        return [sys.executable, os.path.join(ROOT, "docs", "examples", name), *words]
+
+    def send(self, room, count=8):
+        """Each text is one word, so FTS5 stores it too. Returns the seqs."""
+        texts = ["%040x" % self.context.random.getrandbits(160) for _ in range(count)]
+        self.sent += texts
+        body = {"messages": [{"payload": text, "client_msg_no": text[:8]} for text in texts]}
+
+        def stored():
+            reply = insist(self.nodes[0], "POST", f"/v1/channels/2/{room}/messages:batch", body)
+            return reply["failed"] == 0 and [result["message_seq"] for result in reply["results"]]
+        return retry(stored, 90, "a batch is stored")
+
+    def change(self):
+        """Returns the id of a delete."""
+        for room in ROOMS[1:]:
+            seqs = self.send(room)
+            gone = insist(self.nodes[0], "POST", f"/v1/channels/2/{room}/deletes",
+                          {"seqs": [self.context.random.randint(1, seqs[-1]) for _ in range(3)] + [seqs[0]]})
+        return gone["delete_id"]
+
+    def compare(self):
+        run_program(self.words("search_index.py", self.index, "update"), 120, LETHE_SERVER=self.servers())
+        retry(lambda: run_program(self.words("offline_cache.py", self.cache, "sync", *(f"2/{room}" for room in ROOMS)),
+                                  120, may_fail=True, LETHE_SERVER=self.servers())[0] == 0, 120, "a complete sync")
+        path = os.path.join(self.context.directory, "export")
+        retry(lambda: run_program([LETHECTL, "export", "--all", "--file", path], 120, may_fail=True,
+                                  LETHE_SERVER=self.servers())[0] == 0, 120, "an export")
+        with open(path, encoding="utf-8") as file:
+            stored = {(one["channel_id"], one["message_seq"], one["payload"]) for one in map(json.loads, file)}
+        with contextlib.closing(sqlite3.connect(self.index)) as db:
+            db.execute("INSERT INTO words (words, rank) VALUES ('integrity-check', 1)")
+            equal(set(db.execute("SELECT channel_id, seq, text FROM messages")) ^ stored, set(), "index and export")
+        with contextlib.closing(sqlite3.connect(self.cache)) as db:
+            cached = {(room, seq, json.loads(text)) for room, seq, text in
+                      db.execute("SELECT id, seq, payload FROM messages")}
+        newest = {row for room in ROOMS for row in sorted(row for row in stored if row[0] == room)[-8:]}
+        equal((cached - stored, newest - cached), (set(), set()), "deleted and missing messages of the cache")
+        gone = set(self.sent) - {row[2] for row in stored}
+        for name in glob.glob(self.index + "*"):
+            with open(name, "rb") as file:
+                data = file.read()
+            # FTS5 leaves out the first letters that a word shares with the one before it.
+            equal([text for text in gone if text[8:].encode() in data], [], f"deleted texts in {name}")
+
+
+def state_of(node, delete_id, query=""):
+    return [(one["name"], one["state"]) for one in insist(node, "GET", f"/v1/deletes/{delete_id}{query}")["consumers"]]
+
+
+def with_kills(context, cluster, copies):
+    for _ in range(max(1, int(context.seconds) // 2)):
+        words = copies.words("search_index.py", copies.index, "follow")
+        with background(words, LETHE_SERVER=copies.servers()) as follower:
+            gone = copies.change()
+            retry(lambda one=gone: state_of(cluster.node(1), one, "?wait=confirmed") == [("search", "confirmed")], 120,
+                  "the index confirms")
+            victim = context.random.choice(cluster.nodes[1:])
+            victim.kill()
+            copies.change()
+            follower.kill()
+        victim.start().wait_ready(60)
+    gone = copies.change()  # the index is not running
+    equal(state_of(cluster.node(1), gone), [("search", "pending")])
+    copies.compare()
+    equal(state_of(cluster.node(1), gone), [("search", "confirmed")])
+    return gone
+
+
+def run(context):
+    cluster = context.cluster(3).start()
+    copies = Copies(context, cluster.nodes)
+    copies.send(ROOMS[0])
+    copies.change()
+    copies.compare()
+    job = insist(cluster.node(1), "POST", "/v1/messages:delete",
+                 {"channel_type": 2, "channel_id": ROOMS[0], "forget_channels": True})["id"]
+    retry(lambda: insist(cluster.node(1), "GET", f"/v1/jobs/{job}")["state"] == "done", 120, "a forgotten channel")
+    confirmed = with_kills(context, cluster, copies)
+
+    cluster.settle()
+    backup = back_up(cluster.node(1), "first")
+    copies.send("unknown-to-the-backup")
+    copies.change()
+    copies.compare()
+    journal, into = (os.path.join(context.directory, name) for name in ("journal", "restored"))
+    write_journal(cluster.nodes, journal)
+    for node in cluster.nodes:
+        node.stop()
+    address = f"127.0.0.1:{free_port()}"
+    lethed("restore", "--from", backup, "--journal", journal, "--data-dir", into, "--node-id", "1", "--address", address,
+           code=0)
+    node = new_node(context, "restored-node", 1, into, address, "test", cluster.slot_count)
+    node.start().wait_ready(60)
+    equal(state_of(node, confirmed), [("search", "pending")], "after the restore")
+    copies.nodes = [node]
+    copies.send(ROOMS[1])
+    copies.compare()
+    equal(state_of(node, confirmed), [("search", "confirmed")])
+    node.stop()

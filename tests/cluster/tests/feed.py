@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Readers of the feed move from node to node, while nodes are killed and messages are sent and deleted. Each node lacks
+some slots. In the end, their copies equal the channels. A slot without a majority is reported, and others continue.
+After a restore, a copy drops what was lost."""
+import contextlib
+import http.client
+import json
+import os
+import random
+import threading
+import time
+
+from lib import rescue
+from lib.client import channel_path
+from lib.context import Failure, expect, wait_until
+from lib.feed import Copy
+from lib.history import slot_of
+
+TITLE = "copies that follow the feed equal the channels after kills and a restore"
+CI_SECONDS = 3
+SECONDS = 60
+SLOTS = 8
+
+
+def send(node, channel, text):
+    wait_until(lambda: node.get(channel_path(channel) + "/messages", 15, "POST", text, {"Content-Type": "text/plain"})[0] == 201,
+               60, f"a send to {channel}")
+
+
+def catch_up(copy, node):
+    wait_until(lambda: copy.follow(node), 60, f"the feed of node {node.id} is read to its end")
+
+
+def roam(copy, nodes, choices, stopping, problems):
+    try:
+        while not stopping.wait(0.05):
+            copy.follow(choices.choice(nodes), lambda _: choices.random() < 0.2, 2)
+    except Exception as problem:  # pylint: disable=broad-except
+        problems.append(problem)
+
+
+def with_kills(context, cluster):
+    load = context.load(cluster, {"W1": 2, "W2": 2}, rate=150, channels=8)
+    copies, stopping, problems = [Copy(), Copy("slots=0-2,7&"), Copy("slots=3-6&")], threading.Event(), []
+    threads = [threading.Thread(target=roam, daemon=True,
+                                args=(copy, cluster.nodes, random.Random(f"{context.seed}/{i}"), stopping, problems))
+               for i, copy in enumerate(copies)]
+    for thread in threads:
+        thread.start()
+    end, kills = time.monotonic() + context.seconds, 0
+    while kills == 0 or time.monotonic() < end:
+        time.sleep(context.random.uniform(0.5, 1.5))
+        victim = context.random.choice(cluster.nodes)
+        victim.kill()
+        kills += 1
+        time.sleep(context.random.uniform(0, 1))
+        victim.start().wait_ready(60)
+    load.stop()
+    stopping.set()
+    for thread in threads:
+        thread.join()
+    expect(not problems, f"a reader: {problems}")
+    cluster.settle()
+    for copy, node in zip(copies, cluster.nodes):
+        catch_up(copy, node)
+    for channel in load.shared.channels:
+        stored = wait_until(lambda channel=channel: rescue.whole_channel(cluster.node(1), channel), 60, "a read",
+                            ignore=Failure)[0]
+        expect(copies[0].of(channel) == stored, f"the copy of {channel} differs")
+        expect({**copies[1].of(channel), **copies[2].of(channel)} == stored, f"the workers' copy of {channel} differs")
+    expect(not copies[1].messages.keys() & copies[2].messages.keys(), "two workers got the same message")
+    context.note(f"{kills} kills, {len(copies[0].messages)} messages in a copy, events: {sorted(copies[0].kinds)}")
+    return copies[0]
+
+
+def first_head(node, channel):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=30)) as connection:
+        connection.request("GET", channel_path(channel) + "/messages:tail?consistency=local",
+                           headers={"Accept": "application/x-ndjson"})
+        reply = connection.getresponse()
+        return json.loads(reply.readline())["data"] if reply.status == 200 else {}
+
+
+def without_a_majority(cluster, copy):
+    """Stops two of the three nodes of slot 0. Some other slot has only one of them."""
+    def placement():
+        found = [cluster.holders(slot) for slot in range(SLOTS)]
+        return all(len(nodes) == 3 for nodes in found) and found
+    holders = wait_until(placement, 60, "each slot has three replicas")
+    down = holders[0][:2]
+    node = next(node for node in cluster.nodes if node not in down)
+    slot = next(slot for slot in range(SLOTS) if not set(down) <= set(holders[slot]))
+    channel = next((2, f"goes-on-{n}") for n in range(1000) if slot_of(f"goes-on-{n}", SLOTS) == slot)
+    for one in down:
+        one.kill()
+    send(node, channel, "goes on")
+    wait_until(lambda: copy.follow(node, lambda state: 0 in state["unavailable_slots"] and copy.of(channel)), 60,
+               "slot 0 is reported, and another slot continues")
+    expect(not copy.state["caught_up"], "a feed with an unavailable slot has caught up")
+    stuck = next((2, f"stuck-{n}") for n in range(1000) if slot_of(f"stuck-{n}", SLOTS) == 0)
+    wait_until(lambda: first_head(holders[0][2], stuck).get("has_leader") is False, 60, "a tail reports it too",
+               ignore=OSError)
+    cluster.start(down)
+    wait_until(lambda: first_head(holders[0][2], stuck).get("has_leader"), 60, "a tail has a leader", ignore=OSError)
+    catch_up(copy, node)
+
+
+def after_a_restore(context):
+    old, copy = context.extra_node("old", 1, {"cluster": {"slot_count": 2}}), Copy()
+    new = context.extra_node("new", 1, {"cluster": {"slot_count": 2}})
+    old.start().wait_ready(60)
+    send(old, (2, "known"), "kept")
+    wait_until(lambda: old.ask("PUT", "/v1/consumers/unconfirmed", {}, timeout=50).status == 200, 60, "a consumer")
+    backup = rescue.back_up(old, "b1")
+    send(old, (2, "known"), "lost")
+    send(old, (2, "unknown"), "lost")
+    catch_up(copy, old)
+    expect(len(copy.messages) >= 3, f"before the restore: {copy.messages}")
+    journal = os.path.join(os.path.dirname(old.data_dir), "journal")
+    rescue.write_journal([old], journal)
+    old.stop()
+    rescue.lethed("restore", "--from", backup, "--data-dir", new.data_dir, "--node-id", "1", "--journal", journal, code=0)
+    new.start().wait_ready(60)
+    send(new, (2, "known"), "new")
+    from_start = Copy()  # it is sent no 'lost', so its cursor says nothing about an old copy
+    catch_up(from_start, new)
+    wait_until(lambda: new.ask("PUT", "/v1/consumers/unconfirmed", {"cursor": from_start.state["cursor"]},
+                               timeout=50).status == 409, 60, "a cursor of from=start is refused")
+    consumer = Copy()  # it has stored the same messages, and was killed before its first confirmation
+    consumer.messages = dict(copy.messages)
+    consumer.state = wait_until(lambda: new.ask("GET", "/v1/consumers/unconfirmed", timeout=50, expect=200).json, 60,
+                                "the stored cursor", ignore=Failure)
+    for one in copy, consumer:
+        catch_up(one, new)
+        expect(not one.of((2, "unknown")) and one.of((2, "known")) == rescue.whole_channel(new, (2, "known"))[0],
+               f"after the restore: {one.messages}")
+    wait_until(lambda: new.ask("PUT", "/v1/consumers/unconfirmed", {"cursor": consumer.state["cursor"]},
+                               timeout=50).status == 200, 60, "the consumer confirms")
+    old.start().wait_ready(60)
+    wait_until(lambda: old.get(copy.target())[0] == 410, 60, "the old cluster refuses the cursor of the new one")
+
+
+def run(context):
+    cluster = context.cluster(4, slot_count=SLOTS, settings={"cluster": {"replica_count": 3}}).start()
+    without_a_majority(cluster, with_kills(context, cluster))
+    cluster.close()
+    after_a_restore(context)

@@ -1,0 +1,133 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An acknowledged delete is only in the log of a killed node, and something before it is damaged. Its message does not
+return: neither by a recovery, nor in local reads of the stopped slot. A recovery
+says how many messages it drops, and is the way out for a log that no other node has."""
+import json
+import os
+import zlib
+
+from lib import faults
+from lib.context import expect, wait_until
+from lib.members import ask
+from lib.programs import free_port
+from lib.rescue import lethed, new_node
+
+TITLE = "a delete after a damaged log entry or row still counts"
+CI_SECONDS = 10
+SECONDS = 10
+SECRET = "/v1/channels/2/a/messages"
+
+
+def send(node, channel, text="x"):
+    status, reply = ask(node, "POST", f"/v1/channels/2/{channel}/messages",
+                        {"payload": text})
+    expect(status == 201, f"a send returned {status} {reply}")
+
+
+def delete_and_kill(node):
+    expect(node.get(SECRET + "?start_seq=1&end_seq=1", method="DELETE")[0] == 200, "the delete failed")
+    send(node, "later")
+    node.kill()
+
+
+def flip(node, pattern, text):
+    for path in faults.files_of(node.data_dir, pattern):
+        with open(path, "rb") as file:
+            at = file.read().find(text.encode())
+        if at >= 0:
+            faults.flip(path, at)
+            return
+    expect(False, f"no file {pattern} has the message")
+
+
+def expect_deleted(node):
+    path = SECRET + "?consistency=local"
+    wait_until(lambda: node.get(path)[0] == 200, 60, "a local read")
+    _, reply = ask(node, "GET", path)
+    expect(reply["messages"] == [] and len(reply["deleted"]) == 1, f"the deleted message is back: {reply}")
+
+
+def recover(context):
+    cluster = context.cluster(3, slot_count=1).start()
+    node = cluster.node(1)
+    send(node, "a")
+    cluster.settle()
+    cluster.wait_saved(node)
+    cluster.node(3).kill()  # so node 1 has all later entries
+    wait_until(lambda: node.get(SECRET)[0] == 200, 60, "a leader")
+    send(node, "b", "MARK")
+    delete_and_kill(node)
+    cluster.node(2).kill()
+    flip(node, "log/*.log", "MARK")
+    into, address = os.path.join(context.directory, "recovered"), node.settings["cluster"]["listen"]
+    words = ["recover", "--commit", "--lost", "2,3", "--data-dir", node.data_dir, "--into", into, "--address", address,
+             "--yes-i-know", "--reason", "test"]
+    lethed(*words, code=1, text="--accept-resurrection")
+    lethed(*words, "--accept-resurrection", code=0)
+    node = new_node(context, "recovered-node", 1, into, address, "test", 1)
+    expect_deleted(node.start().wait_ready())
+    node.stop()
+
+
+def single_node(context):
+    """The node does not start, and no node is lost."""
+    cluster, node = context.single(slot_count=1)
+    node.start().wait_ready()
+    send(node, "a")
+    cluster.wait_saved(node)
+    send(node, "b", "MARK")
+    send(node, "later")
+    delete_and_kill(node)
+    flip(node, "log/*.log", "MARK")
+    node.start()
+    wait_until(lambda: not node.is_running(), 60, "the start fails")
+    expect("lethed recover" in node.log_text(1), "the error names no way out")
+    into, address = os.path.join(context.directory, "alone-recovered"), f"127.0.0.1:{free_port()}"
+    words = ["recover", "--commit", "--data-dir", node.data_dir, "--into", into, "--address", address,
+             "--yes-i-know", "--reason", "test"]
+    lethed(*words, code=1, text="2 intact messages")
+    lethed(*words, "--accept-resurrection", code=0, text="dropped 2 messages")
+    with open(os.path.join(into, "recovery.json"), encoding="utf-8") as file:
+        report = json.load(file)
+    expect(report["messages_dropped"] == report["slots"][0]["messages_dropped"] == 2, f"{report}")
+    node = new_node(context, "alone-node", 1, into, address, "test", 1)
+    expect_deleted(node.start().wait_ready())
+    node.stop()
+
+
+def only_voter(context):
+    """The node has other slots, so it starts."""
+    cluster = context.cluster(2, slot_count=2, settings={"cluster": {"replica_count": 1}}).start()
+    node = cluster.leader(zlib.crc32(b"b") % 2)
+    send(node, "b", "MARK")
+    send(node, "b")
+    node.kill()
+    flip(node, "log/*.log", "MARK")
+    node.start()
+    wait_until(lambda: node.log_text(1).count("lethed: serving") > 0, 60, "the start")
+    wait_until(lambda: b"lethed recover" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
+
+
+def stopped_slot(context):
+    cluster, node = context.single(slot_count=1)
+    node.start().wait_ready()
+    send(node, "a")
+    texts = [context.random.randbytes(500).hex() for _ in range(81)]
+    for i, text in enumerate(texts):  # the block of the last message of m has no rows of a
+        send(node, "m" if i <= 40 else "z", text)
+    cluster.wait_saved(node)
+    send(node, "m")
+    delete_and_kill(node)
+    flip(node, "db/*.sst", texts[40][500:512])
+    node.start()
+    wait_until(lambda: "the slot refuses writes" in node.log_text(1), 60, "the slot stops")
+    expect_deleted(node)
+    expect(node.get(SECRET + "/1?consistency=local")[0] == 410, "the deleted message can be read by its seq")
+    node.kill()
+
+
+def run(context):
+    recover(context)
+    single_node(context)
+    only_voter(context)
+    stopped_slot(context)

@@ -1,0 +1,29 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Node 3 receives a slow copy of the only slot. Node 2 does not lead it, but knows that it must not stop."""
+import json
+import os
+
+from lib.context import expect, wait_until
+
+TITLE = "a follower is not safe to stop while another one receives a copy"
+CI_SECONDS = SECONDS = 5
+
+
+def run(context):
+    cluster = context.cluster(3, slot_count=1, settings={"cluster": {"catchup_bytes_per_second": "64KiB"}}).start()
+    first, second, third = cluster.nodes
+    wait_until(lambda: second.get("/readyz?maintenance=1")[0] == 200, 60, "node 2 can stop")
+    third.stop()
+    cluster.admin("/v1/admin/slots/0/transfer-leader", {"to": 1})
+    for _ in range(20):
+        body = json.dumps({"payload": os.urandom(200000).hex()})
+        wait_until(lambda text=body: first.get("/v1/channels/2/c/messages", method="POST", body=text, timeout=30,
+                                               headers={"Content-Type": "application/json"})[0] == 201,
+                   60, "a send succeeds")
+    third.start().wait_ready(60, "/livez")
+    cluster.admin("/v1/admin/slots/0/full-sync", {"node": 3}, among=[first])
+    wait_until(lambda: any(replica["state"] == "full" for replica in cluster.slot(first, 0, local=False)["replicas"]),
+               60, "node 3 receives a copy")
+    status, _, body = second.get("/readyz?maintenance=1", timeout=30)
+    expect(status == 412, f"node 2: {status} {body}")
+    context.note(json.loads(body)["detail"])

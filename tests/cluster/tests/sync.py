@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A client syncs through a node that holds only one of two slots. A delete at the other node ends its wait. While that
+node is down, only its channels fail. After a restore, the copy of the client equals the new cluster."""
+import concurrent.futures
+import os
+import zlib
+
+from lib.checks import retry
+from lib.context import expect
+from lib.programs import free_port
+from lib.rescue import back_up, lethed, new_node, whole_channel, write_journal
+
+TITLE = "a copy follows deletes through any node, and through a restore"
+CI_SECONDS = 1
+SECONDS = 1
+SLOTS = 2
+NAMES = ["a", "d", "late"]
+
+
+def slot_of(name):
+    return zlib.crc32(name.encode()) % SLOTS
+
+
+class Copy:
+    def __init__(self):
+        self.positions, self.messages = {}, {name: {} for name in NAMES}
+
+    def sync(self, node, query=""):
+        """Returns the status of each channel in the reply."""
+        items = [{"channel_type": 2, "channel_id": name, **self.positions.get(name, {})} for name in NAMES]
+        reply = node.ask("POST", "/v1/channels:sync" + query, {"channels": items}, expect=200, timeout=60).json
+        expect(not reply["more"], f"a small reply has more: {reply}")
+        for one in (one for one in reply["channels"] if one["status"] == 200):
+            name = one["channel_id"]
+            kept = {seq: message for seq, message in self.messages[name].items()
+                    if not any(start <= seq <= end for start, end in one["deleted"])}
+            self.messages[name] = kept | {new["message_seq"]: (new["message_id"], new["payload"]) for new in one["messages"]}
+            self.positions[name] = {"position": one["position"]}
+        return {one["channel_id"]: one["status"] for one in reply["channels"]}
+
+    def follow(self, node, query=""):
+        """Syncs until no channel fails, and then compares."""
+        retry(lambda: set(self.sync(node, query).values()) <= {200}, 60, "a sync of all channels")
+        for name in NAMES:
+            found = retry(lambda at=name: [whole_channel(node, (2, at))[0]], 60, f"{name} is read")[0]
+            expect(self.messages[name] == found, f"the copy of {name} has {self.messages[name]}, not {found}")
+
+
+def change(node, method, path, body=None):
+    retry(lambda: node.ask(method, path, body, timeout=20).status < 300, 60, f"{method} {path}")
+
+
+def send(node, name, number):
+    change(node, "POST", f"/v1/channels/2/{name}/messages", {"payload": "x", "client_msg_no": str(number)})
+
+
+def delete(node, name, seq):
+    change(node, "DELETE", f"/v1/channels/2/{name}/messages?start_seq={seq}&end_seq={seq}")
+
+
+def run(context):
+    cluster = context.cluster(2, slot_count=SLOTS, settings={"cluster": {"replica_count": 1}}).start()
+    copy = Copy()
+    for number in range(4):
+        for name in NAMES[:2]:
+            send(cluster.nodes[0], name, number)
+    near, far = cluster.holders(slot_of("a"))[0], cluster.holders(slot_of("d"))[0]
+    expect(near is not far, "one node holds both channels")
+    copy.follow(near)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(retry, lambda: copy.sync(near, "?wait=40s").get("d") == 200, 60, "the delete arrives")
+        backups = [back_up(node, "night") for node in cluster.nodes]
+        delete(far, "d", 1)
+        waiting.result()
+    copy.follow(near)
+
+    for name in NAMES:  # the backups lack these, and know nothing of one channel
+        send(near, name, 4)
+    copy.follow(far)
+    delete(near, "a", 2)
+    journal = os.path.join(context.directory, "journal")
+    write_journal(cluster.nodes, journal)
+    far.stop()
+    wanted = {name: 503 for name in NAMES if slot_of(name) == slot_of("d")}
+    retry(lambda: {name: status for name, status in Copy().sync(near).items() if status != 200} == wanted, 60,
+          "only the channels of the stopped node fail")
+    near.stop()
+
+    into, address = os.path.join(context.directory, "restored"), f"127.0.0.1:{free_port()}"
+    lethed("restore", "--from", backups[0], "--from", backups[1], "--journal", journal, "--data-dir", into,
+           "--node-id", "1", "--address", address, code=0)
+    node = new_node(context, "restored-node", 1, into, address, "test", SLOTS).start().wait_ready()
+    copy.follow(node)
+    expect({name: list(held) for name, held in copy.messages.items()} == {"a": [1, 3, 4], "d": [2, 3, 4], "late": []},
+           f"after the restore: {copy.messages}")
+    send(node, "late", 5)
+    copy.follow(node)
+    node.stop()

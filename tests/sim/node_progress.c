@@ -1,0 +1,180 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a cluster must get done by itself: repairs (I53), jobs (I50), purges (I30), the collection of its logs (I54),
+ * a bounded disk (I55) and an empty report of overdue work (I56). Nothing here sends a request to a node, or reads a
+ * damaged row through it. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/arena.h"
+#include "memdisk_internal.h"
+#include "node_expect.h"
+#include "node_witness.h"
+
+enum {
+    DONE_MS = 300000,
+    LOOK_MS = 500,
+    /* Four files beyond twice the entries, the one that is written, and one for reuse. */
+    SPARE_LOG_BYTES = 6 * MEMLOG_MOST_BYTES
+};
+
+/* Says what is late, and returns true. */
+PRINTF_LIKE(2, 3) static bool late(struct why *why, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(why->text, sizeof(why->text), format, args);
+    va_end(args);
+    return true;
+}
+
+static bool has_open_job(struct machine *machine)
+{
+    struct arena arena;
+    struct node_job *jobs;
+    bool ret = false;
+    arena_init(&arena);
+    uint32_t count = node_list_jobs(machine->node, &arena, &jobs);
+    for (uint32_t i = 0; i < count; i++)
+        ret |= jobs[i].ended_ms == 0;
+    arena_done(&arena);
+    return ret;
+}
+
+/* A replica that cannot be removed from the log counts with all its entries, the others with log_max_bytes. */
+static uint64_t log_bound(struct machine *machine)
+{
+    const struct world *world = machine->world;
+    uint64_t entries_bytes = world->slots * world->options.node.log_max_bytes, largest = 0;
+    struct store_value value;
+    struct raftlog_entry entry;
+    store_value_init(&value);
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        struct raft_status status;
+        node_group_status(machine->node, slot, &status);
+        bool is_stuck = world_is_stuck(world, slot) || !world_is_member(machine->world, machine->id);
+        for (raft_index i = status.base.index + 1; is_stuck && i <= status.last.index; i++)
+            if (store_get_entry(machine->store, slot, i, &value, &entry) == OK)
+                entries_bytes += entry.payload.len + sizeof(entry);
+    }
+    store_value_done(&value);
+    for (uint32_t i = 0; i < machine->disk->logs_count; i++) { /* a long write has a longer file */
+        uint64_t bytes = machine->disk->logs[i]->now.len;
+        largest = bytes > largest ? bytes : largest;
+    }
+    return 2 * entries_bytes + SPARE_LOG_BYTES + largest;
+}
+
+static bool has_late_disk(struct machine *machine, struct why *why)
+{
+    uint64_t bytes = 0, bound = log_bound(machine);
+    for (uint32_t i = 0; i < machine->disk->logs_count; i++)
+        bytes += machine->disk->logs[i]->now.len;
+    if (bytes > bound)
+        return late(why, "I55: the Raft log of node %llu has %llu bytes, not %llu", LLU(machine->id), LLU(bytes),
+                    LLU(bound));
+    if (!list_is_empty(&machine->disk->pins))
+        return late(why, "I55: node %llu keeps a snapshot, and so all old rows", LLU(machine->id));
+    return false;
+}
+
+/* Without a majority or a member, the work of a slot waits, and is rightly reported. */
+static bool has_late_report(struct machine *machine, struct why *why)
+{
+    struct world *world = machine->world;
+    struct node_metrics metrics;
+    node_get_metrics(machine->node, &metrics);
+    for (int work = 0; work < NODE_WORKS; work++) {
+        const struct node_overdue *item = &metrics.overdue[work];
+        slot_id slot = (slot_id)item->slot;
+        if (work == NODE_WORK_CONSUMER)
+            continue; /* no node can do it */
+        if (item->ms > 0 && (item->slot < 0 || (!world_is_stuck(world, slot) && !world_lacks_member(world, slot))))
+            return late(why, "I56: node %llu reports overdue work of kind %d in slot %d: %s", LLU(machine->id), work,
+                        item->slot, item->blocked_by);
+    }
+    return false;
+}
+
+static bool has_old_delete_record(struct machine *machine, const struct node_slot *view)
+{
+    const struct node_options *options = &machine->world->options.node;
+    struct store_iter *iter =
+        store_iter_delete_log(machine->store, NULL, view->slot, NULL, view->delete_log_floor + 1, UINT64_MAX);
+    bool is_old = store_iter_next(iter) && store_iter_delete_record(iter)->deleted_at_ms <
+                                               node_ago_ms(machine->node, options->delete_log_retention_ms);
+    return store_iter_done(iter) == OK && (view->delete_log_count > options->delete_log_max_records ||
+                                           (is_old && !world_lacks_member(machine->world, view->slot)));
+}
+
+static bool has_late_replica(struct machine *machine, slot_id slot, struct why *why)
+{
+    struct world *world = machine->world;
+    const struct node_options *options = &world->options.node;
+    struct node_slot view;
+    if (!node_get_slot(machine->node, slot, &view) || !view.holds)
+        return false;
+    if (view.quarantined || view.diverged || view.amnesia || view.installing)
+        return late(why, "I53: node %llu does not repair slot %u", LLU(machine->id), slot);
+    /* Entries are removed in steps of a quarter of those that stay. */
+    if (options->log_keep_hours == 0 &&
+        view.applied_index + 1 - view.first_index > options->log_min_keep + options->log_min_keep / 4)
+        return late(why, "I54: node %llu keeps old entries of slot %u, from %llu on", LLU(machine->id), slot,
+                    LLU(view.first_index));
+    if (view.role == RAFT_LEADER && !machine_has_damage(machine, false) && has_old_delete_record(machine, &view))
+        return late(why, "I54: node %llu keeps old delete records of slot %u", LLU(machine->id), slot);
+    return false;
+}
+
+static bool has_late_node(struct machine *machine, struct why *why)
+{
+    struct world *world = machine->world;
+    bool is_member = world_is_member(world, machine->id);
+    if (machine_has_damage(machine, !world->sim->is_all_checked))
+        return late(why, "I53: node %llu keeps damaged rows", LLU(machine->id));
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        if (is_member && !world_is_stuck(world, slot) && has_late_replica(machine, slot, why))
+            return true;
+        if (has_late_purge(machine, slot))
+            return late(why, "I30: node %llu does not purge slot %u", LLU(machine->id), slot);
+    }
+    if (is_member && has_open_job(machine))
+        return late(why, "I50: a job of node %llu does not end", LLU(machine->id));
+    return has_late_disk(machine, why) || (is_member && has_late_report(machine, why));
+}
+
+static bool has_late_work(struct world *world, struct why *why)
+{
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (!world_is_stuck(world, slot) && has_late_user_job(world, slot))
+            return late(why, "I50: a job that deletes a user's messages does not end in slot %u", slot);
+    for (node_id id = 1; id <= world->nodes; id++) {
+        if (!machine_is_live(&world->machines[id]))
+            return late(why, "I39: node %llu does not stay up", LLU(id));
+        if (has_late_node(&world->machines[id], why))
+            return true;
+    }
+    return false;
+}
+
+/* A simulated link can lose a call without breaking, and a check would wait for its reply for hours. */
+static void break_links_of_jobs(struct world *world)
+{
+    bool has_job = false;
+    for (node_id id = 1; id <= world->nodes; id++)
+        has_job |= machine_is_live(&world->machines[id]) && has_open_job(&world->machines[id]);
+    for (node_id id = 1; has_job && id <= world->nodes; id++)
+        world_tell_gone(world, id);
+}
+
+enum step wait_done(struct world *world)
+{
+    struct why why = {0};
+    break_links_of_jobs(world);
+    for (uint64_t waited_ms = 0; has_late_work(world, &why); waited_ms += LOOK_MS) {
+        if (waited_ms >= DONE_MS)
+            return step_fail(world, "%s", why.text);
+        if (!world_run(world, LOOK_MS) || !world_restart_all(world))
+            return STEP_FAILED;
+    }
+    return STEP_OK;
+}

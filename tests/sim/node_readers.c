@@ -1,0 +1,445 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Three readers use the query as a sync, a tail and a feed do:
+ *
+ *   phone   wants only the newest messages, and an unread count
+ *   tail    wants records, and can stop after any event
+ *   feed    keeps only a log index between two complete syncs, and may stop at an index
+ *
+ * A reader is offline whenever no command names it. Its copy is compared with the witness, or with the pages of a
+ * restored store, which I42 compares with the witness. */
+#include "node_readers.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "node_clients.h"
+
+enum reader_kind { PHONE, TAIL, FEED, READERS };
+enum { CHANNELS = 5, CHANNEL_TYPE = 2, NEWEST = 3, ROUNDS_MAX = 10000 };
+
+static const char *const kinds[] = {"phone", "tail", "feed"};
+
+struct held {
+    uint64_t seq, hash;
+};
+
+struct messages {
+    struct held *items; /* owned */
+    uint32_t count, capacity;
+};
+
+struct copy {
+    struct msg_reader reader;
+    struct messages held;
+    struct ranges unwanted; /* gaps */
+};
+
+/* The query of one reader for one slot. */
+struct asked {
+    bool is_open;
+    uint64_t events; /* the reader applies only so many */
+    struct msg_reader readers[CHANNELS];
+    struct copy *copies[CHANNELS];
+};
+
+struct readers {
+    struct world *world;
+    struct copy copies[READERS][CHANNELS];
+    struct asked asked[READERS][WORLD_SLOTS_MAX];
+    struct msg *restored; /* borrowed; NULL: they read the simulated cluster */
+    uint64_t history;     /* of the restored store */
+};
+
+/* An entry that was never committed can have the message id of another one, so the payload counts too. */
+static struct held held_of(uint64_t seq, uint64_t message_id, struct bytes payload)
+{
+    return (struct held){seq, hash64_of(payload, message_id)};
+}
+
+static struct held held_of_message(const struct msg_message *message)
+{
+    return held_of(message->seq, message->message_id, message->body.payload);
+}
+
+static void messages_add(struct messages *messages, struct held held)
+{
+    messages->items = alloc_grow(messages->items, messages->count, &messages->capacity, sizeof(held));
+    messages->items[messages->count++] = held;
+}
+
+static void messages_drop(struct messages *messages, const struct range *ranges, uint32_t count)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < messages->count; i++) {
+        bool is_in = false;
+        for (uint32_t k = 0; k < count; k++)
+            is_in |= ranges[k].start <= messages->items[i].seq && messages->items[i].seq <= ranges[k].end;
+        if (!is_in)
+            messages->items[kept++] = messages->items[i];
+    }
+    messages->count = kept;
+}
+
+static bool messages_has(const struct messages *messages, struct held held)
+{
+    for (uint32_t i = 0; i < messages->count; i++)
+        if (messages->items[i].seq == held.seq && messages->items[i].hash == held.hash)
+            return true;
+    return false;
+}
+
+static uint64_t messages_above(const struct messages *messages, uint64_t seq)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < messages->count; i++)
+        count += messages->items[i].seq > seq;
+    return count;
+}
+
+struct readers *readers_new(struct world *world)
+{
+    struct readers *readers = alloc_zero(sizeof(*readers));
+    readers->world = world;
+    for (int kind = 0; kind < READERS; kind++)
+        for (int i = 0; i < CHANNELS; i++)
+            readers->copies[kind][i].reader.channel = (struct channel){CHANNEL_TYPE, bytes_of(&"abcde"[i], 1)};
+    return readers;
+}
+
+struct readers *readers_copy(const struct readers *readers)
+{
+    struct readers *ret = readers_new(readers->world);
+    for (int kind = 0; kind < READERS; kind++) {
+        for (int i = 0; i < CHANNELS; i++) {
+            const struct copy *from = &readers->copies[kind][i];
+            struct copy *to = &ret->copies[kind][i];
+            to->reader = from->reader;
+            for (uint32_t k = 0; k < from->held.count; k++)
+                messages_add(&to->held, from->held.items[k]);
+            for (size_t k = 0; k < from->unwanted.count; k++)
+                ranges_add(&to->unwanted, from->unwanted.items[k].start, from->unwanted.items[k].end);
+        }
+    }
+    return ret;
+}
+
+void readers_free(struct readers *readers)
+{
+    for (int kind = 0; kind < READERS; kind++) {
+        for (int i = 0; i < CHANNELS; i++) {
+            free(readers->copies[kind][i].held.items);
+            ranges_done(&readers->copies[kind][i].unwanted);
+        }
+    }
+    free(readers);
+}
+
+/* ---- what is true ------------------------------------------------------------------------------------ */
+
+/* What the witness knows of a message that a reader has or should have; NULL: the cluster never had it. */
+static const struct witness_message *witnessed(const struct readers *readers, struct channel name, struct held held)
+{
+    struct world *world = readers->world;
+    const struct witness_channel *channel =
+        witness_channel(world->sim->witness, channel_slot(name, world->slots), name);
+    if (channel == NULL || held.seq > channel->last_seq)
+        return NULL;
+    const struct witness_message *message = &channel->messages[held.seq - 1];
+    return held_of(held.seq, message->id, message->payload).hash == held.hash ? message : NULL;
+}
+
+static void add_restored(const struct readers *readers, struct channel name, struct messages *ret)
+{
+    const struct msg_page_query query = {.channel = name, .limit = MSG_PAGE_MAX_MESSAGES};
+    struct arena arena;
+    struct msg_page page;
+    arena_init(&arena);
+    enum err err = msg_get_page(readers->restored, &query, &arena, &page, NULL);
+    assert(err == OK && !page.more);
+    for (uint32_t i = 0; i < page.messages_count; i++)
+        messages_add(ret, held_of_message(&page.messages[i]));
+    arena_done(&arena);
+}
+
+/* The messages that were stored up to one index, and not deleted up to another. The caller frees ret.items. */
+static struct messages visible(const struct readers *readers, struct channel name, uint64_t stored, uint64_t deleted)
+{
+    struct world *world = readers->world;
+    const struct witness_channel *channel =
+        witness_channel(world->sim->witness, channel_slot(name, world->slots), name);
+    struct messages ret = {0};
+    if (readers->restored != NULL)
+        add_restored(readers, name, &ret);
+    for (uint64_t seq = 1; readers->restored == NULL && channel != NULL && seq <= channel->last_seq; seq++) {
+        const struct witness_message *message = &channel->messages[seq - 1];
+        if (message->append_index <= stored && (message->delete_index == 0 || message->delete_index > deleted))
+            messages_add(&ret, held_of(seq, message->id, message->payload));
+    }
+    return ret;
+}
+
+/* ---- one answer -------------------------------------------------------------------------------------- */
+
+struct answered {
+    struct readers *readers;
+    enum reader_kind kind;
+    const struct msg_changes_query *query;
+    uint64_t applied_index, through_index;
+    bool may_withhold; /* a damaged node hides messages whose deletes it cannot apply */
+    struct copy *copy;
+    const struct msg_change *change;
+};
+
+static void fail(const struct answered *it, const char *what, uint64_t number)
+{
+    world_fail(it->readers->world, "%s %llu (the %s, channel '%c', index %llu%s)", what, LLU(number), kinds[it->kind],
+               it->copy->reader.channel.id.data[0], LLU(it->applied_index),
+               it->readers->restored != NULL ? ", after a restore" : "");
+}
+
+static void check_counts(const struct answered *it)
+{
+    const struct msg_change *change = it->change;
+    struct messages all = visible(it->readers, it->copy->reader.channel, it->applied_index, it->applied_index);
+    if (change->unread != messages_above(&all, it->copy->reader.read_seq))
+        fail(it, "I63: a wrong unread count:", change->unread);
+    if (change->gap.start != 0 && messages_above(&all, change->gap.end) != it->query->limit)
+        fail(it, "I63: a gap does not leave the newest messages: it ends at seq", change->gap.end);
+    for (uint32_t i = 0; i < change->messages_count; i++) {
+        struct held sent = held_of_message(&change->messages[i]);
+        const struct witness_message *known = witnessed(it->readers, it->copy->reader.channel, sent);
+        if (!messages_has(&all, sent))
+            fail(it, "I61: a reader gets a message that is not visible: seq", sent.seq);
+        if (it->readers->restored == NULL && known != NULL && known->delete_index != 0 &&
+            known->delete_index <= it->copy->reader.position.index)
+            fail(it, "I61: a reader gets a message after its delete: seq", sent.seq);
+    }
+    free(all.items);
+}
+
+/* A restore that lacks a delete may bring its message back, but no reader needs it. */
+static void check_copy(const struct answered *it)
+{
+    const struct copy *copy = it->copy;
+    struct channel name = copy->reader.channel;
+    struct messages allowed = visible(it->readers, name, UINT64_MAX, it->through_index);
+    struct messages needed = visible(it->readers, name, it->through_index, it->applied_index);
+    for (uint32_t i = 0; i < copy->held.count; i++)
+        if (!messages_has(&allowed, copy->held.items[i]))
+            fail(it, "I61: after a complete sync, a reader has the deleted or lost seq", copy->held.items[i].seq);
+    for (uint32_t i = 0; i < needed.count; i++) {
+        const struct witness_message *known = witnessed(it->readers, name, needed.items[i]);
+        bool was_deleted = known != NULL && known->delete_index != 0;
+        if (!messages_has(&copy->held, needed.items[i]) && !ranges_has(&copy->unwanted, needed.items[i].seq) &&
+            !was_deleted)
+            fail(it, "I62: after a complete sync, a reader lacks seq", needed.items[i].seq);
+    }
+    free(allowed.items);
+    free(needed.items);
+}
+
+/* Applies at most so many events. Returns whether that was all. */
+static bool apply(const struct answered *it, uint64_t events)
+{
+    const struct msg_change *change = it->change;
+    struct copy *copy = it->copy;
+    messages_drop(&copy->held, change->deleted, change->deleted_count);
+    copy->reader.position = change->start;
+    copy->reader.is_by_index = false;
+    for (uint32_t i = 0; i < change->records_count; i++) {
+        if (events-- == 0)
+            return false;
+        messages_drop(&copy->held, change->records[i].ranges, change->records[i].ranges_count);
+        copy->reader.position.index = change->records[i].log_index;
+    }
+    for (uint32_t i = 0; i < change->messages_count; i++) {
+        struct held held = held_of_message(&change->messages[i]);
+        if (events-- == 0)
+            return false;
+        messages_drop(&copy->held, &(struct range){held.seq, held.seq}, 1);
+        messages_add(&copy->held, held);
+        copy->reader.position = msg_change_after(change, held.seq);
+    }
+    if (change->gap.start != 0)
+        ranges_add(&copy->unwanted, change->gap.start, change->gap.end);
+    copy->reader.position = change->next;
+    return true;
+}
+
+static void count_events(const struct answered *it)
+{
+    struct tally *events = &it->readers->world->sim->events;
+    tally_add(events, "READER_BEHIND", it->change->is_behind);
+    tally_add(events, "READER_GAP", it->change->gap.start != 0);
+    tally_add(events, "READER_SCAN", it->change->next.scan_seq != 0);
+    tally_add(events, "READER_EMPTIED", it->change->deleted_count > 0 && it->change->last_seq == 0);
+}
+
+static void take(const struct answered *it, uint64_t events)
+{
+    const struct msg_change *change = it->change;
+    struct msg_reader *reader = &it->copy->reader;
+    count_events(it);
+    if (change->err != OK)
+        fail(it, "I62: a position is refused: history", reader->position.history);
+    if (change->err != OK || change->is_behind)
+        return;
+    if (change->more && !reader->is_by_index && memcmp(&reader->position, &change->next, sizeof(change->next)) == 0)
+        fail(it, "I62: a sync does not move on from seq", change->next.seq);
+    if (change->is_changed)
+        check_counts(it);
+    if (it->may_withhold && change->next.seq > change->start.seq)
+        ranges_add(&it->copy->unwanted, change->start.seq + 1, change->next.seq);
+    /* A sync leaves out channels that have not changed, so their positions grow old. */
+    if ((change->is_changed || it->kind != PHONE) && !apply(it, events))
+        return;
+    if (change->more)
+        return;
+    check_copy(it);
+    if (it->kind == FEED && change->next.index == it->through_index) {
+        reader->position = (struct msg_position){change->next.history, .index = it->through_index};
+        reader->is_by_index = true;
+    }
+}
+
+/* Returns whether the sync is complete. */
+static bool take_all(struct readers *readers, enum reader_kind kind, const struct msg_changes_query *query,
+                     const struct msg_changes *changes, bool may_withhold)
+{
+    const struct asked *asked = &readers->asked[kind][query->slot];
+    struct answered it = {readers,      kind, query, changes->applied_index, changes->applied_index,
+                          may_withhold, NULL, NULL};
+    bool is_complete = changes->count == query->readers_count;
+    if (query->through_index != 0)
+        it.through_index = MIN(query->through_index, changes->applied_index);
+    for (uint32_t i = 0; i < changes->count; i++) {
+        it.copy = asked->copies[i];
+        it.change = &changes->items[i];
+        take(&it, asked->events);
+        is_complete &= !it.change->more;
+    }
+    return is_complete;
+}
+
+/* ---- asking ------------------------------------------------------------------------------------------ */
+
+static struct msg_changes_query make_query(struct readers *readers, enum reader_kind kind, slot_id slot,
+                                           uint64_t read_seq)
+{
+    struct asked *asked = &readers->asked[kind][slot];
+    struct msg_changes_query ret = {.slot = slot,
+                                    .history = readers->history,
+                                    .readers = asked->readers,
+                                    .limit = kind == PHONE ? NEWEST : 20,
+                                    .newest = kind == PHONE,
+                                    .wants_records = kind != PHONE};
+    asked->events = UINT64_MAX;
+    for (int i = 0; i < CHANNELS; i++) {
+        struct copy *copy = &readers->copies[kind][i];
+        if (channel_slot(copy->reader.channel, readers->world->slots) != slot)
+            continue;
+        copy->reader.read_seq = read_seq;
+        asked->copies[ret.readers_count] = copy;
+        asked->readers[ret.readers_count++] = copy->reader;
+    }
+    return ret;
+}
+
+enum step readers_ask(struct readers *readers, struct op *op, const struct words *words)
+{
+    int kind = 0;
+    while (words->words_count > 3 && kind < READERS && strcmp(kinds[kind], words->word[3]) != 0)
+        kind++;
+    if (words->words_count < 4 || kind == READERS)
+        return STEP_UNKNOWN;
+    struct asked *asked = &readers->asked[kind][op->slot];
+    if (asked->is_open)
+        return STEP_NOTHING;
+    struct msg_changes_query query =
+        make_query(readers, (enum reader_kind)kind, op->slot, words_number(words, "read", 0));
+    if (query.readers_count == 0)
+        return STEP_NOTHING;
+    uint64_t applied = readers->world->sim->witness->slots[op->slot].applied, back = words_number(words, "back", 0);
+    query.max_bytes = words_number(words, "bytes", 0);
+    query.through_index = kind == FEED && back > 0 && back < applied ? applied - back : 0;
+    asked->events = kind == TAIL ? words_number(words, "events", UINT64_MAX) : UINT64_MAX;
+    asked->is_open = true;
+    op->reader = kind;
+    op->query = (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query};
+    return STEP_OK;
+}
+
+void readers_answered(struct readers *readers, const struct op *op, const struct msg_changes *changes)
+{
+    struct world *world = readers->world;
+    readers->asked[op->reader][op->slot].is_open = false;
+    if (changes == NULL)
+        return;
+    for (uint32_t i = 0; i < changes->count; i++)
+        if (changes->items[i].is_behind && op->call.read.consistency == NODE_LINEARIZABLE)
+            world_fail(world, "I34: a linearizable read is behind the position of the %s", kinds[op->reader]);
+    tally_add(&world->sim->events, "READER_REMOTE", op->served_by != op->node);
+    (void)take_all(readers, (enum reader_kind)op->reader, &op->query.changes, changes,
+                   world->machines[op->served_by].history->was_damaged);
+}
+
+/* Asks the restored store, or any node that has applied everything. */
+static bool ask(struct readers *readers, const struct msg_changes_query *changes, struct arena *arena,
+                struct msg_answer *ret)
+{
+    struct world *world = readers->world;
+    const struct msg_query query = {.kind = MSG_QUERY_CHANGES, .changes = *changes};
+    if (readers->restored != NULL)
+        return msg_ask(readers->restored, &query, arena, ret, NULL) == OK;
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (machine_is_live(&world->machines[id]) &&
+            node_ask(world->machines[id].node, &query, arena, ret, NULL) == OK &&
+            ret->applied_index >= world->sim->witness->slots[changes->slot].applied)
+            return true;
+    return false;
+}
+
+/* Each second answer is as small as it can be. */
+static void sync_slot(struct readers *readers, enum reader_kind kind, slot_id slot)
+{
+    struct world *world = readers->world;
+    struct arena arena;
+    bool is_complete = false;
+    arena_init(&arena);
+    for (uint32_t round = 0; !is_complete && world->error[0] == '\0'; round++, arena_clear(&arena)) {
+        struct msg_changes_query query = make_query(readers, kind, slot, round);
+        struct msg_answer answer;
+        query.max_bytes = round % 2 == 0 ? 1 : 0;
+        if (query.readers_count == 0)
+            break;
+        if (round == ROUNDS_MAX || !ask(readers, &query, &arena, &answer))
+            world_fail(world, "I62: the %s cannot complete a sync of slot %u", kinds[kind], slot);
+        else
+            is_complete = take_all(readers, kind, &query, &answer.changes, false);
+    }
+    arena_done(&arena);
+}
+
+static bool has_synced(const struct readers *readers, enum reader_kind kind)
+{
+    bool ret = false;
+    for (int i = 0; i < CHANNELS; i++)
+        ret |= readers->copies[kind][i].reader.position.history != 0;
+    return ret;
+}
+
+void readers_finish(struct readers *readers)
+{
+    for (int kind = 0; kind < READERS; kind++)
+        for (slot_id slot = 0; slot < readers->world->slots && has_synced(readers, (enum reader_kind)kind); slot++)
+            sync_slot(readers, (enum reader_kind)kind, slot);
+}
+
+bool readers_move(struct readers *readers, struct msg *restored, uint64_t history)
+{
+    readers->restored = restored;
+    readers->history = history;
+    readers_finish(readers);
+    return has_synced(readers, PHONE) || has_synced(readers, TAIL) || has_synced(readers, FEED);
+}

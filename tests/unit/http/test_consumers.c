@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A consumer whose creation was interrupted, so that only one slot has it. */
+#include <string.h>
+
+#include "client.h"
+#include "fake_node.h"
+#include "http/http.h"
+#include "msg/feed_cursor.h"
+#include "suites.h"
+#include "text/base64.h"
+
+static struct client client;
+
+static struct feed_cursor stored_cursor(const struct msg_consumer *part, struct arena *arena)
+{
+    struct node *node = fake_node_new();
+    struct http_options options;
+    struct http *http;
+    struct why why;
+    fake_node_set_consumer(node, 3, part);
+    http_options_init(&options);
+    options.listen = "127.0.0.1:0";
+    client_set_options(&options);
+    ck_assert_int_eq(http_start(&options, node, &http, &why), OK);
+    client_open(&client, http_address(http));
+    ck_assert_int_eq(client_ask(&client, "GET", "/v1/consumers/search", NULL, NULL), 200);
+    client_close(&client);
+    http_stop(http, 1000);
+    fake_node_free(node);
+
+    const char *text = strstr(client.body, "\"cursor\":\"");
+    ck_assert_ptr_nonnull(text);
+    text += strlen("\"cursor\":\"");
+    struct bytes encoded;
+    struct feed_cursor cursor;
+    ck_assert(base64url_decode(bytes_of(text, strcspn(text, "\"")), arena, &encoded));
+    ck_assert_int_eq(feed_cursor_decode(encoded, FAKE_SLOTS, arena, &cursor, &why), OK);
+    return cursor;
+}
+
+START_TEST(a_restore_counts_in_slots_that_lack_the_consumer)
+{
+    struct arena arena;
+    arena_init(&arena);
+    for (int is_restored = 0; is_restored <= 1; is_restored++) {
+        const struct msg_consumer part = {
+            .state = {.stated = {.name = bytes_of_string("search"), .history = 5}, .is_restored = is_restored}};
+        struct feed_cursor cursor = stored_cursor(&part, &arena);
+        ck_assert_uint_eq(cursor.ancestor, is_restored ? 5 : 0);
+        for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
+            ck_assert_int_eq(cursor.slots[slot].is_restored, is_restored);
+    }
+    arena_done(&arena);
+}
+END_TEST
+
+Suite *suite_consumers(void)
+{
+    return UNIT_SUITE("consumers", 60, a_restore_counts_in_slots_that_lack_the_consumer);
+}

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* FORGET with more rows than one command changes, and with sends between its commands. The simulator has the rest. */
+#include "transfer.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "unit.h"
+
+Suite *suite_forget(void);
+
+static const char name[] = "ann@bob";
+
+static struct msg_forgets plan(struct rig *rig)
+{
+    struct msg_forgets ret;
+    struct msg_forgets_query query = {.slot = rig_slot(channel_of(name)), .below_index = UINT64_MAX};
+    rig_flush(rig);
+    ck_assert_ok(msg_plan_forgets(rig->msg, &query, &rig->arena, &ret, why));
+    return ret;
+}
+
+/* Returns whether the channel is gone. */
+static bool apply(struct rig *rig, const struct command_forget *forget)
+{
+    struct command command = {.kind = COMMAND_FORGET, .forget = *forget};
+    uint32_t slot = rig_slot(forget->channel);
+    struct blob *encoded = command_encode(&command);
+    ck_assert_ok(msg_check_needed(rig->msg, slot, blob_bytes(encoded), why));
+    blob_unref(encoded);
+    struct msg_result *result = rig_apply(rig, slot, &command);
+    bool ret = result->deleted.logged;
+    msg_result_free(result);
+    (void)rig_check(rig, slot);
+    return ret;
+}
+
+static struct msg_append_result send_as(struct rig *rig, uint32_t user)
+{
+    char from_uid[16];
+    (void)snprintf(from_uid, sizeof(from_uid), "user-%u", user);
+    return rig_append(rig, name, message_from("text", from_uid, "no"));
+}
+
+static void fill_and_delete(struct rig *rig, uint32_t users)
+{
+    rig_open_memory(rig);
+    for (uint32_t i = 1; i <= users; i++)
+        ck_assert_uint_eq(send_as(rig, i).seq, i);
+    ck_assert_uint_eq(plan(rig).count, 0);
+    ck_assert_uint_eq(rig_delete(rig, name, 1, users).deleted_count, users);
+}
+
+static bool has_name(struct rig *rig)
+{
+    bool ret = false;
+    for (enum store_family family = STORE_MESSAGES; family < STORE_FAMILIES; family++) {
+        struct store_raw_range range = {.family = family, .slot = rig_slot(channel_of(name))};
+        struct store_raw *raw = store_raw_open(rig->store, NULL, &range);
+        while (store_raw_next(raw)) {
+            struct bytes key = store_raw_key(raw), value = store_raw_value(raw);
+            ret |= memmem(key.data, key.len, name, strlen(name)) != NULL ||
+                   memmem(value.data, value.len, name, strlen(name)) != NULL;
+        }
+        ck_assert_int_eq(store_raw_done(raw), OK);
+    }
+    return ret;
+}
+
+START_TEST(a_large_channel_is_forgotten_in_steps)
+{
+    enum { USERS = 2100 };
+    struct rig rig = {0};
+    uint32_t commands = 1;
+    fill_and_delete(&rig, USERS);
+    for (; !apply(&rig, plan(&rig).commands); commands++)
+        ck_assert(has_name(&rig) && send_as(&rig, 1).deleted && commands < 10);
+    ck_assert_uint_eq(commands, 4); /* one for 2,000 records and retries, three for the users */
+    ck_assert(!has_name(&rig));
+    rig_reopen(&rig);
+    struct msg_append_result retry = send_as(&rig, USERS);
+    ck_assert(retry.err == OK && retry.duplicate && retry.deleted && retry.seq == USERS);
+    ck_assert_uint_eq(plan(&rig).count, 0);
+    ck_assert_uint_eq(send_as(&rig, USERS + 1).seq, USERS + 1);
+    ck_assert_uint_eq(rig_append(&rig, "other", message_from("text", "user-1", "no")).seq, 1);
+    (void)rig_check(&rig, rig_slot(channel_of(name)));
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_send_after_the_plan_keeps_the_channel)
+{
+    struct rig rig = {0};
+    fill_and_delete(&rig, 2);
+    struct msg_forgets old = plan(&rig);
+    ck_assert_uint_eq(send_as(&rig, 3).seq, 3);
+    ck_assert(!apply(&rig, old.commands));
+    ck_assert_uint_eq(rig_delete(&rig, name, 3, 3).deleted_count, 1);
+    ck_assert(!apply(&rig, old.commands)); /* it does not list the third user */
+    ck_assert(apply(&rig, plan(&rig).commands));
+    ck_assert(!has_name(&rig));
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(no_delta_reaches_back_before_a_forget)
+{
+    struct rig rig = {0};
+    uint32_t slot = rig_slot(channel_of(name));
+    fill_and_delete(&rig, 2);
+    ck_assert(apply(&rig, plan(&rig).commands));
+    struct msg_source *source;
+    ck_assert_ok(msg_source_open(rig.msg, slot, &source, why));
+    ck_assert_int_eq(msg_source_start(source, MSG_INSTALL_DELTA, rig.index[slot] - 1, NULL), ERR_CONFLICT);
+    ck_assert_ok(msg_source_start(source, MSG_INSTALL_DELTA, rig.index[slot], why));
+    msg_source_close(source);
+    rig_close(&rig);
+}
+END_TEST
+
+Suite *suite_forget(void)
+{
+    return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
+                      no_delta_reaches_back_before_a_forget);
+}
