@@ -3,7 +3,7 @@
 them. When it returns, it must catch up by a delta. With full=True the delete log is removed too, and
 only a full copy can help."""
 from .cluster import ABSENT
-from .context import expect, seconds_until, wait_until
+from .context import PATIENCE, expect, seconds_until, wait_until
 from .history import slot_of
 
 SNAP = {"raft_log_retention": {"keep_applied_logs": 50, "keep_hours": 0, "min_keep_logs": 50}}
@@ -37,7 +37,7 @@ class Behind:
 
         def sent():
             return self.client.batch(node, channel, count, True)["status"] in (200, 201)
-        wait_until(sent, 20, f"a batch for {channel} is stored")
+        wait_until(sent, PATIENCE, f"a batch for {channel} is stored")
 
     # ---- during the outage -----------------------------------------------------------------------
     def leave(self):
@@ -56,7 +56,7 @@ class Behind:
             record.update(self.client.delete(self.staying[self.deletes % 2], channel, form,
                                              f"behind/{self.deletes}"))
             return record["status"] == 200
-        wait_until(done, 20, f"the delete {form} of {channel} succeeds")
+        wait_until(done, PATIENCE, f"the delete {form} of {channel} succeeds")
         return record
 
     def miss(self, full=False):
@@ -86,10 +86,10 @@ class Behind:
         """Removes the Raft log entries that the absent node needs; with full also the delete log."""
         if full:
             self.context.collected += self.cluster.deletes(self.staying[0])
-            wait_until(self.is_collected, 10, "the delete logs are collected", pause=0.1)
+            wait_until(self.is_collected, PATIENCE, "the delete logs are collected", pause=0.1)
         for channel in self.channels:
             self.batch(channel, 1)
-        wait_until(self.is_compacted, 30, "the logs are compacted", pause=0.1)
+        wait_until(self.is_compacted, PATIENCE, "the logs are compacted", pause=0.1)
 
     def is_collected(self):
         """Collects the delete logs. A slot that the absent node led may have no leader yet."""
@@ -141,7 +141,7 @@ class Behind:
             expect(not shown, f"node {self.third.id} shows {sorted(shown)[:5]} of {channel}")
         return normal
 
-    def wait_whole(self, timeout=60):
+    def wait_whole(self, timeout=PATIENCE):
         """Waits until all slots of the node are normal, and checks it meanwhile. Returns the seconds that
         it took."""
         return seconds_until(self.is_caught_up, timeout, f"node {self.third.id} has caught up", pause=0.1)

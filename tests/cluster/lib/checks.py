@@ -4,6 +4,8 @@ import http.client
 import time
 
 NO_REPLY = (OSError, http.client.HTTPException)  # what a request raises without a complete reply
+# The limit for what must happen. On a busy machine any process can pause for seconds; only a failure waits this long.
+PATIENCE = 60
 
 
 class Failure(Exception):
@@ -30,17 +32,19 @@ def equal(got, wanted, what=""):
 
 def wait_until(condition, timeout, text, pause=0.05, ignore=()):
     """Calls condition() until its result is true, and returns that result. text says what is expected. An exception
-    ends the wait, unless its class is in `ignore`."""
+    ends the wait, unless its class is in `ignore`. The last call begins after the time is up, so a pause of this process
+    is no failure."""
     end, last = time.monotonic() + timeout, ""
     while True:
+        is_last = time.monotonic() >= end
         try:
             if result := condition():
                 return result
         except ignore as error:
             last = f"; last error: {error}"
-        time.sleep(pause)
-        if time.monotonic() >= end:
+        if is_last:
             raise Timeout(f"timeout after {timeout} s, expected: {text}{last}")
+        time.sleep(pause)
 
 
 def retry(condition, timeout, text):

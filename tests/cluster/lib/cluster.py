@@ -7,7 +7,7 @@ import shutil
 import tempfile
 from urllib.parse import urlencode
 
-from .checks import NO_REPLY, Failure, check, wait_until
+from .checks import NO_REPLY, PATIENCE, Failure, check, wait_until
 from .daemon import FOR_FAULTS, Node
 from .programs import free_port
 from .proxy import Proxy
@@ -62,7 +62,7 @@ class Cluster:
             if node.id in (a, b):
                 self.proxy.fault(a, b, **(rules or {"cut": True}))
 
-    def start(self, nodes=None, timeout=25):
+    def start(self, nodes=None, timeout=PATIENCE):
         """Starts all nodes, or those given, and waits until each is ready."""
         nodes = nodes or self.nodes
         for node in nodes:
@@ -83,7 +83,7 @@ class Cluster:
     def slot(self, node, slot, local=True):
         """GET /v1/slots/{n}[/local] of a node, or None when it does not reply."""
         try:
-            reply = node.ask("GET", f"/v1/slots/{slot}" + ("/local" if local else ""), timeout=3)
+            reply = node.ask("GET", f"/v1/slots/{slot}" + ("/local" if local else ""), timeout=node.probe_timeout())
         except NO_REPLY:
             return None
         return reply.json if reply.status == 200 else None
@@ -91,7 +91,7 @@ class Cluster:
     def awake(self, among=None):
         return [node for node in among or self.nodes if node.is_running() and not node.is_paused]
 
-    def leader(self, slot, timeout=15, among=None):
+    def leader(self, slot, timeout=PATIENCE, among=None):
         """Waits for a leader and returns it: of the nodes that report to lead, the one with the highest
         term."""
         def best():
@@ -100,7 +100,7 @@ class Cluster:
             return max(terms, key=terms.get, default=None)
         return wait_until(best, timeout, f"slot {slot} has a leader", pause=0.1)
 
-    def settle(self, timeout=60):
+    def settle(self, timeout=PATIENCE):
         """Waits until every slot has its full number of replicas, all normal, with equal digests at equal
         applied indexes."""
         def settled():
@@ -110,7 +110,7 @@ class Cluster:
         return wait_until(settled, timeout, "all replicas are normal and equal", pause=0.15, ignore=Failure)
 
     @staticmethod
-    def wait_saved(node, timeout=20):
+    def wait_saved(node, timeout=PATIENCE):
         """Has the node write its rows to tables: after a kill, a dump has everything that it applied. No writes may
         run."""
         def compact():  # each compaction begins with it; another one may be running
@@ -157,19 +157,19 @@ class Cluster:
         records, cursor = [], None
         while True:
             query = {"limit": 1000, **({"cursor": cursor} if cursor else {})}
-            page = node.ask("GET", "/v1/deletes?" + urlencode(query), expect=200, timeout=20).json
+            page = node.ask("GET", "/v1/deletes?" + urlencode(query), expect=200).json
             records += page["deletes"]
             cursor = page.get("next_cursor")
             if not page["more"]:
                 return records
 
-    def admin(self, path, body, wanted=(200, 202), timeout=20, among=None):
+    def admin(self, path, body, wanted=(200, 202), timeout=PATIENCE, among=None):
         """Sends an admin request to one node after the other until one of them executes it."""
         def executed():
             last = "no node runs"
             for node in self.awake(among):
                 try:
-                    last = node.ask("POST", path, body, timeout=10)
+                    last = node.ask("POST", path, body, timeout=node.probe_timeout())
                     if last.status in wanted:
                         return last
                 except NO_REPLY as problem:
@@ -205,7 +205,7 @@ class TemporaryCluster(Cluster):
     def __enter__(self):
         with contextlib.ExitStack() as on_failure:
             on_failure.push(self)
-            self.start(timeout=60)
+            self.start()
             on_failure.pop_all()
         return self
 

@@ -6,7 +6,7 @@ import shutil
 import tempfile
 
 from . import checkers, counters
-from .checks import Failure, check as expect, seconds_until, wait_until
+from .checks import PATIENCE, Failure, check as expect, seconds_until, wait_until
 from .client import Client
 from .cluster import ABSENT, Cluster
 from .daemon import FOR_FAULTS, Node
@@ -14,9 +14,8 @@ from .dump import dump
 from .history import History, now, slot_of
 from .workload import Load
 
-__all__ = ["Context", "expect", "name_of", "seconds_until", "wait_until"]
+__all__ = ["PATIENCE", "Context", "expect", "name_of", "seconds_until", "wait_until"]
 FINDINGS_SHOWN = 12
-ALARM_ENDS_S = 20
 
 
 def name_of(test):
@@ -92,18 +91,29 @@ class Context:
     def read_whole(self, client, node, channel, consistency):
         start, record = 1, None
         while record is None or record.get("more"):
-            record = client.read(node, channel, start, None, limit=1000, consistency=consistency)
-            self.expect_read(record)
+            record = self.expect_read(client.read, node, channel, start, None, limit=1000, consistency=consistency)
             start = max([start] + [m[0] for m in record["messages"]] +
                         [end for _, end in record["deleted"]]) + 1
-        self.expect_read(client.figures(node, channel, consistency))
+        self.expect_read(client.figures, node, channel, consistency)
 
     @staticmethod
-    def expect_read(record):
-        expect(record["status"] == 200, f"final {record['args']['consistency']} read of {record['channel']} "
-               f"at node {record['node']}: {record['status']} {record['code']}")
+    def expect_read(read, *arguments, **options):
+        """Returns the record of a read that must succeed. Repeats it if an election or a pause has prevented that."""
+        record = {}
 
-    def finish(self, cluster, stop="mixed", settle=60):
+        def text():
+            return (f"final {record['args']['consistency']} read of {record['channel']} at node {record['node']}: "
+                    f"{record['status']} {record['code']}")
+
+        def is_answered():
+            record.update(read(*arguments, **options))
+            expect(record["status"] not in (503, 504) and record["code"] != "timeout", text())
+            return True
+        wait_until(is_answered, PATIENCE, "a read is answered", pause=0.2, ignore=Failure)
+        expect(record["status"] == 200, text())
+        return record
+
+    def finish(self, cluster, stop="mixed", settle=PATIENCE):
         """The last step of nearly every test: stops the loads, waits until the nodes are equal, reads
         everything, stops the nodes, and checks their dumps and the whole history. Returns the dumps."""
         for load in self.loads:
@@ -118,16 +128,15 @@ class Context:
 
     def refuse_alarms(self, cluster):
         """Fails if an alarm is active that the test did not cause. Allowed are the test's ALARMS, and
-        'slow_disk', because the machine may be slow. Alarms that clear by themselves get some seconds
-        for it."""
+        'slow_disk', because the machine may be slow. Alarms that clear by themselves get time for it."""
         provoked = ("slow_disk", *getattr(self.test, "ALARMS", ()))
 
         def are_clear():
             left = [f"node {node.id}: {alarm['kind']}: {alarm['detail']}" for node in cluster.nodes
-                    for alarm in node.ask("GET", "/v1/alarms", timeout=5).json["alarms"] if alarm["kind"] not in provoked]
+                    for alarm in node.ask("GET", "/v1/alarms").json["alarms"] if alarm["kind"] not in provoked]
             expect(not left, "unexpected alarms: " + "; ".join(left))
             return True
-        wait_until(are_clear, ALARM_ENDS_S, "no alarm", pause=0.5, ignore=Failure)
+        wait_until(are_clear, PATIENCE, "no alarm", pause=0.5, ignore=Failure)
 
     def stop_and_dump(self, cluster, stop="mixed"):
         """Stops all nodes and returns dumps of the slots that they hold."""

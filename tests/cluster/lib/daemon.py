@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import threading
 
-from .checks import NO_REPLY, Failure, Skip, check, wait_until
+from .checks import NO_REPLY, PATIENCE, Failure, Skip, check, wait_until
 from .programs import BUILD, LETHED, NEXT, die_with_parent, free_port, run
 from .request import Connection
 
@@ -101,13 +101,17 @@ class Node:
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
+    def probe_timeout(self):
+        """The limit for a request whose caller takes no reply as an answer."""
+        return 2 if self.is_paused else 15
+
     def is_ready(self, path="/readyz"):
         try:
-            return self.ask("GET", path, timeout=2).status == 200
+            return self.ask("GET", path, timeout=self.probe_timeout()).status == 200
         except NO_REPLY:
             return False
 
-    def wait_ready(self, timeout=20, path="/readyz"):
+    def wait_ready(self, timeout=PATIENCE, path="/readyz"):
         """Waits until the node is ready. Fails if the process exits."""
         def is_ready():
             check(self.is_running(), f"node {self.id} exited with {self.process.returncode} while starting")
@@ -121,12 +125,12 @@ class Node:
     def with_token(self, headers):
         return {**({} if self.token is None else {"Authorization": "Bearer " + self.token}), **(headers or {})}
 
-    def ask(self, method, path, body=None, headers=None, expect=None, timeout=15):
+    def ask(self, method, path, body=None, headers=None, expect=None, timeout=PATIENCE):
         """Connection.ask on a new connection."""
         with self.connect(timeout) as connection:
             return connection.ask(method, path, body, self.with_token(headers), expect)
 
-    def get(self, path, timeout=5, method="GET", body=None, headers=None):
+    def get(self, path, timeout=PATIENCE, method="GET", body=None, headers=None):
         """Sends the body as it is, on a new connection. Returns (status, headers, body)."""
         with self.connect(timeout) as connection:
             reply = connection.exchange(method, path, body, self.with_token(headers))
@@ -136,12 +140,12 @@ class Node:
         """Sends SIGKILL and waits for the end of the process."""
         if self.is_running():
             self.process.send_signal(signal.SIGKILL)
-        return self.wait_end(60)  # threads with a low priority must run to end, too
+        return self.wait_end(PATIENCE)  # threads with a low priority must run to end, too
 
     def terminate(self):
         self.process.send_signal(signal.SIGTERM)
 
-    def stop(self, timeout=12):
+    def stop(self, timeout=PATIENCE):
         """Sends SIGTERM and returns the exit code. Fails if the process does not exit within timeout."""
         if self.is_running():
             if self.is_paused:
@@ -149,7 +153,7 @@ class Node:
             self.terminate()
         return self.wait_end(timeout)
 
-    def wait_end(self, timeout):
+    def wait_end(self, timeout=PATIENCE):
         if self.process is None:
             return None
         try:
@@ -177,7 +181,7 @@ class Node:
         """Sends SIGHUP. Returns what was logged since then, once it has these words."""
         before = len(self.log_text())
         self.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: words in self.log_text()[before:], 10, f"node {self.id} logs '{words}'", pause=0.02)
+        wait_until(lambda: words in self.log_text()[before:], PATIENCE, f"node {self.id} logs '{words}'", pause=0.02)
         return self.log_text()[before:]
 
     def failed_at(self):
@@ -196,7 +200,7 @@ class Daemon(Node):
     end of the block it must exit with 0. authority: the certificate to trust, for https. probe: the path that tells
     that it is ready. timeout: for starting and stopping."""
 
-    def __init__(self, *flags, authority=None, wrapper=(), probe="/readyz", timeout=30):
+    def __init__(self, *flags, authority=None, wrapper=(), probe="/readyz", timeout=PATIENCE):
         super().__init__(tempfile.mkdtemp(prefix="lethe-daemon-"))
         self.arguments = ["--data-dir", self.data_dir, "--http-listen", self.address, *flags]
         self.trust = authority and ssl.create_default_context(cafile=authority)

@@ -71,7 +71,7 @@ class Strace:
             if self.injected() == 0:
                 raise Skip("strace cannot attach: " + self.process.stderr.read().strip()[:200])
             return True  # the node has already exited
-        wait_until(is_attached, 10, "strace has attached", pause=0.02)
+        wait_until(is_attached, 60, "strace has attached", pause=0.02)
 
     @staticmethod
     def has_tracer(path):

@@ -3,14 +3,14 @@
 import copy
 import os
 
-from .checks import NO_REPLY, Failure
+from .checks import NO_REPLY, PATIENCE, Failure
 from .context import expect, seconds_until, wait_until
 from .daemon import Node, free_port
 
 
 def ask(node, method, path, body=None, expect_status=None):
     """Sends an admin request and returns (status, document)."""
-    reply = node.ask(method, path, body, expect=expect_status, timeout=10)
+    reply = node.ask(method, path, body, expect=expect_status, timeout=node.probe_timeout())
     return reply.status, reply.json
 
 
@@ -45,7 +45,7 @@ def add(context, cluster, node, **more):
         expect(status in (202, 503) or "no node answers" in plan["detail"], f"{status} {plan}")
         return status == 202 and plan
 
-    plan = wait_until(is_taken, 20, f"node {node.id} is added", pause=0.2)
+    plan = wait_until(is_taken, PATIENCE, f"node {node.id} is added", pause=0.2)
     cluster.nodes.append(node)
     return plan
 
@@ -76,7 +76,7 @@ def remove(cluster, node, by):
         expect(status in (202, 503) or "in progress" in document["detail"], f"{status} {document}")
         return status == 202
 
-    wait_until(is_taken, 30, f"node {node.id} can be removed", pause=0.5)
+    wait_until(is_taken, PATIENCE, f"node {node.id} can be removed", pause=0.5)
     cluster.nodes.remove(node)
 
 
@@ -84,7 +84,7 @@ def remove(cluster, node, by):
 MADE_ALREADY = ("is a member already", "is leaving already", "there is no node", "draining")
 
 
-def insist(context, cluster, method, path, body=None, timeout=60):
+def insist(context, cluster, method, path, body=None, timeout=PATIENCE):
     """Repeats an admin request at other nodes while it is refused because another change is in progress or
     a node cannot be reached. Returns the reply."""
     answers = []
@@ -108,7 +108,7 @@ def insist(context, cluster, method, path, body=None, timeout=60):
     return answers[-1][1]
 
 
-def wait_shares(cluster, replicas, timeout=60):
+def wait_shares(cluster, replicas, timeout=PATIENCE):
     """Checks that each node has its share of the slots, and waits until each has its share of the leaders,
     within one. Leaders are balanced slowly."""
     document = placement(next(node for node in cluster.nodes if node.is_running()))

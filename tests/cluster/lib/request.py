@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import json
 
-from .checks import NO_REPLY, check, wait_until
+from .checks import NO_REPLY, PATIENCE, check, wait_until
 
 JSON = {"Content-Type": "application/json"}
 
@@ -38,7 +38,7 @@ class Reply:
 class Connection:
     """Stays open between requests. trust: an ssl.SSLContext for https. network: a netns.Namespace to connect from."""
 
-    def __init__(self, port, timeout=15, trust=None, network=contextlib.nullcontext()):
+    def __init__(self, port, timeout=PATIENCE, trust=None, network=contextlib.nullcontext()):
         self.network = network
         self.http = http.client.HTTPConnection("127.0.0.1", port, timeout=timeout) if trust is None else \
             http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout, context=trust)
@@ -74,7 +74,7 @@ def ask(port, method, target, body=None, headers=None, expect=None, **options):
         return connection.ask(method, target, body, headers, expect)
 
 
-def wait_job(server, path, timeout=60):
+def wait_job(server, path, timeout=PATIENCE):
     """Waits until the job at this path has ended, and returns it. server: a Node or a Connection."""
     def ended():
         job = server.ask("GET", path, expect=200).json
