@@ -57,4 +57,5 @@ SOAK_SANITIZED := soak-address,undefined soak-thread
 soak-sanitized: $(SOAK_SANITIZED) ## run the cluster tests of CI with ASan and UBSan, then with TSan
 soak-thread: soak-address,undefined # one after another
 $(SOAK_SANITIZED): soak-%:
-	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(MAKE) --no-print-directory SANITIZE=$* cluster
+	$(Q)TSAN_OPTIONS="$(TSAN_OPTIONS_OURS)" $(MAKE) --no-print-directory SANITIZE=$* cluster \
+	    $(if $(CLUSTER_SEED),,SEED=$$(date +%s))

@@ -3,7 +3,7 @@
 """Runs the cluster tests: starts lethed processes, causes faults, and checks the history of all requests.
 
   run.py --list                       list the names and titles of all tests
-  run.py --ci                         run the tests that CI runs, each for a short time
+  run.py --ci                         run the tests that CI runs, each for a short time, with seed 1
   run.py                              run all tests, each for its SECONDS or --seconds
   run.py --only kill_any --seed 7     run one test; separate several names with commas
 
@@ -62,7 +62,7 @@ def parse_options():
     parser.add_argument("--list", action="store_true", help="list the tests")
     parser.add_argument("--ci", action="store_true", help="run the tests that CI runs, for a short time")
     parser.add_argument("--only", default="", help="run only these tests (names separated by commas)")
-    parser.add_argument("--seed", default=None, help="seed of all random choices (default: random, printed)")
+    parser.add_argument("--seed", default=None, help="seed of all random choices (default: 1 with --ci, else random)")
     parser.add_argument("--seconds", type=float, default=None, help="duration of the load in each test")
     parser.add_argument("--jobs", type=int, default=1, help="tests that run at the same time")
     parser.add_argument("--rounds", type=int, default=None, help="number of kills in kill_one, or of power cuts in power_cut_one and power_cut_all")
@@ -141,7 +141,7 @@ def main():
     if not os.access(LETHED, os.X_OK):
         sys.exit(f"run.py: {LETHED} does not exist: run 'make', or set BUILD or LETHED")
     sys.setswitchinterval(0.001)
-    options.seed = options.seed or str(random.randrange(1, 1000000))
+    options.seed = options.seed or str(1 if options.ci else random.randrange(1, 1000000))
     print(f"cluster tests of {LETHED}, seed {options.seed}", flush=True)
     runner, chosen = Runner(), choose(found, options)
     if options.total:
