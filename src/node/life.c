@@ -138,7 +138,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     calls_new(node, node_call_table);
     node->catchup = catchup_new(node->groups_count, digest_note_install);
     node->checks = checks_new(node->groups_count);
-    node->upkeep = upkeep_new(node->groups_count);
+    node->upkeep = upkeep_new(node->groups_count, node->now_ms);
     node->purge = purge_new(node->groups_count);
     node->user_deletions = user_deletions_new(node->groups_count);
     node->job_table = jobs_new(options->id, store_identity(store)->boot);

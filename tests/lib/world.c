@@ -48,7 +48,7 @@ bool machine_is_live(const struct machine *machine)
 
 uint64_t machine_now_ms(const struct machine *machine)
 {
-    return machine->mono_us / 1000;
+    return machine->world->options.uptime_ms + machine->mono_us / 1000;
 }
 
 /* ---- creation --------------------------------------------------------------------------------- */

@@ -60,7 +60,7 @@ struct machine {
     bool is_woken, is_moved;
     bool is_dying; /* the process is ending: its packets are lost */
 
-    uint64_t mono_us;
+    uint64_t mono_us;      /* without options.uptime_ms */
     unsigned rate_percent; /* of its monotonic clock */
     int64_t wall_shift_ms; /* error of its wall clock */
 
@@ -96,6 +96,7 @@ struct world_options {
     uint32_t nodes;    /* ids 1..nodes, at most WORLD_NODES_MAX */
     uint32_t founders; /* 1..founders begin the cluster, the others are added to it; 0: all begin it */
     uint64_t seed;
+    uint64_t uptime_ms;                /* the machines have been up for this long when the world begins */
     struct node_options node;          /* id, cluster_id and members are set by the world */
     const struct raft_options *limits; /* as in node_boot; borrowed */
     const struct certificate_key *key; /* of all nodes; borrowed; NULL: they sign nothing */

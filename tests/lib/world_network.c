@@ -182,7 +182,8 @@ void world_drop_if(struct world *world, bool (*drops)(const struct parcel *parce
 /* ---- struct node_world ------------------------------------------------------------------------ */
 static uint64_t face_mono_us(void *arg)
 {
-    return ((struct machine *)arg)->mono_us;
+    const struct machine *machine = arg;
+    return machine->world->options.uptime_ms * 1000 + machine->mono_us;
 }
 
 static uint64_t face_boot_ms(void *arg)

@@ -99,7 +99,7 @@ static uint64_t machine_next_us(struct machine *machine)
     struct world *world = machine->world;
     uint64_t next_us = UINT64_MAX, deadline_ms = node_next_deadline_ms(machine->node);
     if (deadline_ms < UINT64_MAX / 1000) {
-        uint64_t own_us = deadline_ms * 1000;
+        uint64_t own_us = (deadline_ms - MIN(deadline_ms, world->options.uptime_ms)) * 1000;
         uint64_t left_us = own_us > machine->mono_us ? own_us - machine->mono_us : 0;
         sooner(&next_us, world->now_us + left_us * 100 / machine->rate_percent + 1);
     }

@@ -141,6 +141,7 @@ static void read_options(const struct words *words, struct world_options *option
     options->founders = (uint32_t)count;
     options->has_handshakes = nodes > count || words_number(words, "members", 0) != 0;
     options->suspects_log = words_number(words, "suspect", 0) != 0;
+    options->uptime_ms = words_number(words, "uptime", 0);
     options->is_on_rocks = wants_rocks(words);
     options->node.slot_count = (uint32_t)words_number(words, "slots", 1);
     if (options->node.slot_count == 0 || options->node.slot_count > WORLD_SLOTS_MAX)

@@ -99,6 +99,8 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     unsigned seed = (unsigned)rng_below(rng, 1000000);
     d->has_slow_reads = seed % 3 == 0;
     buf_printf(line, " on=node slots=%u seed=%u", d->slots, seed);
+    if (seed % 2 == 0) /* an hour, or more than 32 bits of milliseconds */
+        buf_append_string(line, seed % 4 == 0 ? " uptime=3600000" : " uptime=5000000000");
     if (d->has_log_limits)
         buf_printf(line, " log_keep=%u", (unsigned)rng_below(rng, 9));
     if (d->has_stuck_slot || one_in(rng, 5))

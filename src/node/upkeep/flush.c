@@ -23,9 +23,11 @@ struct flush {
     struct why why;
 };
 
-struct flush *flush_new(void)
+struct flush *flush_new(uint64_t now_ms)
 {
-    return alloc_zero(sizeof(struct flush));
+    struct flush *flush = alloc_zero(sizeof(*flush));
+    flush->since_ms = now_ms;
+    return flush;
 }
 
 void flush_free(struct flush *flush)

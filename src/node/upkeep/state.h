@@ -50,7 +50,7 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
     return &group->node->upkeep->slots[group->slot];
 }
 
-struct flush *flush_new(void);
+struct flush *flush_new(uint64_t now_ms);
 void flush_free(struct flush *flush); /* no background work may be open */
 
 struct retention *retention_new(uint32_t slots);

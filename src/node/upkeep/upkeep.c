@@ -6,14 +6,14 @@
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-struct upkeep *upkeep_new(uint32_t slots)
+struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms)
 {
     struct upkeep *upkeep = alloc_zero(sizeof(*upkeep));
     upkeep->slots = alloc_array(slots, sizeof(struct slot_upkeep));
     upkeep->slots_count = slots;
     for (uint32_t i = 0; i < slots; i++)
         list_init(&upkeep->slots[i].compacts);
-    upkeep->flush = flush_new();
+    upkeep->flush = flush_new(now_ms);
     upkeep->retention = retention_new(slots);
     return upkeep;
 }

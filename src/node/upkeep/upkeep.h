@@ -16,7 +16,7 @@ struct group;
 struct store_batch;
 struct upkeep;
 
-struct upkeep *upkeep_new(uint32_t slots);
+struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms);
 void upkeep_free(struct upkeep *upkeep); /* no background work may be open */
 void upkeep_second(struct node *node);
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);

@@ -147,6 +147,24 @@ START_TEST(a_write_is_answered_before_later_writes_are_synced)
 }
 END_TEST
 
+START_TEST(the_uptime_of_the_machine_starts_no_flush)
+{
+    struct world_options options;
+    struct node_slot view;
+    world_options_init(&options, 1, 1);
+    options.uptime_ms = 3600000;
+    struct world *world = test_world_of(&options, NULL);
+    (void)test_send(world, 1, "x");
+    world_crash(world, 1, 0);
+    test_start(world, 1);
+    world_run(world, 3000);
+    ck_assert_uint_eq(test_count(world, 1), 1);
+    ck_assert(node_get_slot(world_node(world, 1), 0, &view));
+    ck_assert_uint_lt(view.durable_applied_index, view.applied_index);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(applied_rows_become_durable_without_new_writes)
 {
     struct world *world = test_world(1, NULL);
@@ -300,7 +318,7 @@ Suite *suite_single(void)
     return UNIT_SUITE("single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
                       listeners_learn_what_was_applied, a_single_node_continues_after_a_stop,
                       answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
-                      applied_rows_become_durable_without_new_writes, the_log_is_compacted,
-                      the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
+                      the_uptime_of_the_machine_starts_no_flush, applied_rows_become_durable_without_new_writes,
+                      the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
                       a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
 }
