@@ -15,6 +15,12 @@ uint64_t hash64_of(struct bytes bytes, uint64_t key)
     return XXH3_64bits_withSeed(bytes.data, bytes.len, key);
 }
 
+uint64_t hash64_of_pair(uint64_t number, struct bytes bytes)
+{
+    uint64_t key = hash64_of(bytes_of_string("pair"), number);
+    return hash64_of(bytes.len == 0 ? bytes_of_string("") : bytes, key);
+}
+
 void hash128_hex(struct hash128 hash, char ret_text[HASH128_HEX_SIZE])
 {
     snprintf(ret_text, HASH128_HEX_SIZE, "%016llx%016llx", (unsigned long long)hash.high, (unsigned long long)hash.low);

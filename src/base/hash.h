@@ -14,6 +14,9 @@ struct hash128 {
 /* key: a constant; stored hashes depend on it. */
 struct hash128 hash128_of(struct bytes bytes, uint64_t key);
 uint64_t hash64_of(struct bytes bytes, uint64_t key);
+/* For telling pairs apart. A number cannot serve as the key there: with keys that differ little, short strings that
+ * differ little have the same hash64_of. */
+uint64_t hash64_of_pair(uint64_t number, struct bytes bytes);
 static inline struct hash128 hash128_add(struct hash128 a, struct hash128 b)
 {
     unsigned __int128 sum = (((unsigned __int128)a.high << 64) | a.low) + (((unsigned __int128)b.high << 64) | b.low);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, le64 cluster, v ancestor, v filter, u8 began_now, v slot count, the slots, the scan, le32 CRC32C.
+/* Format: u8 version, le64 cluster, le64 filter, v ancestor, u8 began_now, v slot count, the slots, the scan, le32 CRC32C.
  *
  * The slots are varints. An even one skips half as many slots, which are not included. An odd one is an included slot:
  * bit 1 is is_restored, and the higher bits are the difference from the index of the last included slot, with the sign
@@ -14,9 +14,9 @@ enum { VERSION = 0xf1, CRC_BYTES = 4 };
 #define INDEX_MAX (((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1)
 #define NUMBER_MAX (((uint64_t)1 << 63) - 1)
 
-uint16_t feed_filter_hash(struct feed_filter filter)
+uint64_t feed_filter_hash(struct feed_filter filter)
 {
-    return (uint16_t)hash64_of(filter.prefix.len == 0 ? bytes_of_string("") : filter.prefix, (uint64_t)filter.type + 1);
+    return hash64_of_pair((uint64_t)filter.type + 1, filter.prefix);
 }
 
 bool feed_filter_matches(struct feed_filter filter, struct channel channel)
@@ -73,7 +73,6 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 static void head_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->ancestor, UINT64_MAX);
-    codec_u16(codec, &cursor->filter, UINT16_MAX);
     codec_bool(codec, &cursor->began_now);
     codec_u32(codec, &cursor->slot_count, SLOTS_MAX);
 }
@@ -97,6 +96,7 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
     size_t start = buf->len;
     buf_put_u8(buf, VERSION);
     buf_put_le64(buf, cursor->cluster);
+    buf_put_le64(buf, cursor->filter);
     head_fields(&codec, &copy);
     write_slots(buf, cursor);
     feed_scan_fields(&codec, &copy.scan);
@@ -121,6 +121,7 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     struct codec codec = codec_reader(bytes_of(body.data + 1, body.len - 1), arena);
     struct feed_cursor cursor = {.cluster = reader_le64(&codec.in)};
+    cursor.filter = reader_le64(&codec.in);
     head_fields(&codec, &cursor);
     if (!codec.in.failed && cursor.slot_count != slot_count)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is of a cluster with %u slots; this one has %u",

@@ -42,15 +42,15 @@ struct feed_scan {
 struct feed_cursor {
     uint64_t cluster;  /* the 16 hex digits of the cluster's identity, which changes with a restore */
     uint64_t ancestor; /* the cluster of the indexes that are from before a restore; 0: none */
-    uint16_t filter;   /* feed_filter_hash */
+    uint64_t filter;   /* feed_filter_hash */
     bool began_now;    /* its reader was not sent the deletes before some moment */
     uint32_t slot_count;
     struct feed_slot *slots; /* slot_count of them */
     struct feed_scan scan;
 };
 
-/* 16 bits: enough to notice a wrong filter, too few to tell the prefix. */
-uint16_t feed_filter_hash(struct feed_filter filter);
+/* A cursor confirms deletes only for a consumer whose filter has the same hash. No node stores it. */
+uint64_t feed_filter_hash(struct feed_filter filter);
 bool feed_filter_matches(struct feed_filter filter, struct channel channel);
 
 /* Returns a cursor without included slots. Its array is in arena. */

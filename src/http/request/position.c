@@ -12,7 +12,7 @@ enum { POSITION_VERSION = 1, CRC_BYTES = 4 };
 /* The history is the key, so that no table of hashes serves all clusters. */
 static uint32_t hash_of(struct channel channel, uint64_t history)
 {
-    return (uint32_t)hash64_of(channel.id, history + channel.type);
+    return (uint32_t)hash64_of_pair(history + channel.type, channel.id);
 }
 
 static bool is_midway(const struct msg_position *position)

@@ -373,7 +373,33 @@ START_TEST(cursors_have_any_slots_and_notice_damage)
 }
 END_TEST
 
+START_TEST(cursors_tell_filters_apart)
+{
+    enum { TYPES = 17, LETTERS = 64, COUNT = TYPES * LETTERS * LETTERS };
+    static uint64_t hashes[COUNT];
+    struct arena arena;
+    struct buf buf = BUF_INIT;
+    arena_init(&arena);
+    for (uint32_t i = 0; i < COUNT; i++) {
+        const uint8_t prefix[] = {(uint8_t)('0' + i % LETTERS), (uint8_t)('0' + i / LETTERS % LETTERS)};
+        const struct feed_filter filter = {(int)(i / LETTERS / LETTERS) - 1, bytes_of(prefix, sizeof(prefix))};
+        struct feed_cursor cursor = feed_cursor_new(7, filter, 1, &arena), got;
+        buf_clear(&buf);
+        feed_cursor_encode(&buf, &cursor);
+        hashes[i] = feed_cursor_decode(buf_bytes(&buf), 1, &arena, &got, NULL) == OK ? got.filter : 0;
+    }
+    qsort(hashes, COUNT, sizeof(*hashes), compare_u64s);
+    uint32_t equal = 0;
+    for (uint32_t i = 1; i < COUNT; i++)
+        equal += hashes[i] == hashes[i - 1];
+    ck_assert_uint_eq(equal, 0);
+    buf_done(&buf);
+    arena_done(&arena);
+}
+END_TEST
+
 Suite *suite_feed(void)
 {
-    return UNIT_SUITE("feed", 120, a_copy_is_what_its_cursor_says, cursors_have_any_slots_and_notice_damage);
+    return UNIT_SUITE("feed", 120, a_copy_is_what_its_cursor_says, cursors_have_any_slots_and_notice_damage,
+                      cursors_tell_filters_apart);
 }
