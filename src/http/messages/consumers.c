@@ -33,6 +33,7 @@ struct consumers {
                      struct why *why);
     struct consumer stated;          /* PUT: from the body, without an index */
     struct feed_cursor cursor;       /* PUT: from the body */
+    bool *lacks;                     /* PUT: in the arena, for each slot: it does not have the consumer */
     struct command_consumer *wanted; /* in the arena, for each slot; without a name: no command */
 };
 
@@ -300,6 +301,7 @@ static enum err plan_put(struct request *req, const struct msg_consumers *all, c
         return why_set(why, ERR_CONFLICT,
                        "'cursor' is of a feed that began after a restore, which has not sent what was lost: read the "
                        "feed from the stored cursor of the consumer");
+    state->lacks[state->scan.at] = stored == NULL;
     state->wanted[state->scan.at].stated = state->stated;
     state->wanted[state->scan.at].stated.index = index;
     return OK;
@@ -312,9 +314,19 @@ static void put_done(struct request *req)
     consumer_get_run(req);
 }
 
+/* A backup can have the consumer in only some slots. Only these know that its copy is from before the restore, and they
+ * forget it with their next confirmation. So the other slots learn it first, and the request then begins again. */
 static void put_planned(struct request *req)
 {
-    slot_commands_send_each(req, make_command, check_result, put_done);
+    struct consumers *state = req->state;
+    bool completes = false;
+    for (uint32_t i = 0; i < state->scan.end; i++)
+        completes |= state->lacks[i] && state->oldest.history != 0;
+    struct command_consumer restored = {.stated = state->stated, .is_restored = true};
+    restored.stated.history = state->oldest.history;
+    for (uint32_t i = 0; completes && i < state->scan.end; i++)
+        state->wanted[i] = state->lacks[i] ? restored : (struct command_consumer){.removes = false};
+    slot_commands_send_each(req, make_command, check_result, completes ? consumer_put_run : put_done);
 }
 
 static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers *state, struct why *why)
@@ -364,6 +376,7 @@ void consumer_put_run(struct request *req)
     struct why why = {.err = OK};
     struct consumers *state = prepare_change(req, put_planned);
     state->plan = plan_put;
+    state->lacks = arena_zero(&req->arena, state->scan.end * sizeof(*state->lacks));
     start(req, read_body(req, state, &why), &why);
 }
 

@@ -96,7 +96,8 @@ static enum err change(struct consumers *consumers, const struct entry *entry)
     if (!exists) {
         uint64_t time_ms = entry->command->time_ms;
         memmove(item + 1, item, (consumers->count++ - at) * sizeof(*item));
-        *item = (struct consumer_state){.stated = *stated, .created_ms = time_ms, .updated_ms = time_ms};
+        *item = (struct consumer_state){
+            .stated = *stated, .is_restored = command->is_restored, .created_ms = time_ms, .updated_ms = time_ms};
     }
     if (item->stated.owner.len == 0)
         item->stated.owner = stated->owner;
