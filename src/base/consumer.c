@@ -3,6 +3,8 @@
 
 #include "base/utf8.h"
 
+static_assert(1 + CONSUMERS_MAX * (CONSUMER_NAME_MAX_BYTES + 1) <= SELECTION_CONSUMERS_MAX_BYTES, "a note has all names");
+
 static bool is_name_byte(uint8_t c, bool is_first)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
@@ -71,15 +73,45 @@ bool consumer_reads_channel(const struct consumer *consumer, struct channel chan
     return consumer_reads_selection(consumer, &selection);
 }
 
+static bool is_noted(struct bytes note, struct bytes name)
+{
+    for (size_t start = 0, end = 0; end < note.len; end++) {
+        if (note.data[end] != ' ')
+            continue;
+        if (bytes_is_equal(bytes_of(note.data + start, end - start), name))
+            return true;
+        start = end + 1;
+    }
+    return false;
+}
+
 bool consumer_reads_selection(const struct consumer *consumer, const struct selection *selection)
 {
     struct bytes prefix = consumer->channel_prefix;
     if (consumer->channel_types != 0 && selection->channel_types != 0 &&
         consumer->channel_types != selection->channel_types)
         return false;
+    if (selection->consumers.len > 0 && prefix.len > 0)
+        return is_noted(selection->consumers, consumer->name);
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
     return bytes_has_prefix(selection->channel_prefix, prefix) || bytes_has_prefix(prefix, selection->channel_prefix);
+}
+
+void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
+                            struct arena *arena)
+{
+    struct buf note = BUF_INIT;
+    buf_put_u8(&note, ' ');
+    for (uint32_t i = 0; i < count; i++) {
+        const struct consumer *consumer = &items[i].stated;
+        if (consumer->channel_prefix.len > 0 && consumer_reads_selection(consumer, selection)) {
+            buf_append_bytes(&note, consumer->name);
+            buf_put_u8(&note, ' ');
+        }
+    }
+    selection->consumers = arena_copy(arena, buf_bytes(&note));
+    buf_done(&note);
 }
 
 uint64_t consumer_confirmed(const struct consumer_state *state)

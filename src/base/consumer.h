@@ -40,8 +40,12 @@ struct selection consumer_filter(const struct consumer *consumer);
 MUST_USE enum err consumer_check_same(const struct consumer *stored, const struct consumer *stated);
 /* Whether the consumer may have messages of the channel. One without an id, which was forgotten, may be any of its type. */
 bool consumer_reads_channel(const struct consumer *consumer, struct channel channel);
-/* Likewise for any channel of a selection. Conditions that are withheld count as met. */
+/* Likewise for any channel of a selection. Conditions that are withheld count as met, unless they were noted. */
 bool consumer_reads_selection(const struct consumer *consumer, const struct selection *selection);
+/* Before the name of its channel or its prefix is withheld, notes in a selection which consumers with a prefix read it.
+ * The note is in arena. It has a space, and then each name with a space after it. */
+void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
+                            struct arena *arena);
 /* The log index up to which it has confirmed the deletes of the slot. */
 uint64_t consumer_confirmed(const struct consumer_state *state);
 

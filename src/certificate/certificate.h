@@ -77,6 +77,7 @@ struct certificate_slot {
 struct certificate_consumer {
     struct bytes name;
     uint32_t confirmations; /* number of sources in which it has confirmed the deletes */
+    bool is_concerned;      /* only for certificate_end_slot_consumers */
 };
 
 /* The consumers that may have had the messages, summed up over slots or over members. Begins as zeros. */
@@ -97,6 +98,8 @@ void certificate_add_consumer(struct certificate_consumers *list, struct bytes n
 /* Adds a slot as a source: its consumers that read channels of the selection, and must confirm the log up to index. */
 void certificate_add_slot_consumers(struct certificate_consumers *list, const struct msg_consumers *of_slot,
                                     const struct selection *selection, uint64_t index, struct arena *arena);
+/* Call this after the last slot of a job. Removes the consumers that it concerns in none of them. */
+void certificate_end_slot_consumers(struct certificate_consumers *list);
 
 /* What a member states about its own data directory, and one delete or one job. */
 struct certificate_statement {

@@ -30,10 +30,24 @@ void certificate_add_slot_consumers(struct certificate_consumers *list, const st
 {
     for (uint32_t i = 0; i < of_slot->count; i++) {
         const struct consumer_state *state = &of_slot->items[i].state;
-        if (consumer_reads_selection(&state->stated, selection))
-            certificate_add_consumer(list, state->stated.name, consumer_confirmed(state) >= index, arena);
+        bool is_concerned = consumer_reads_selection(&state->stated, selection);
+        /* One that was created while the job ran is noted only in the slots that ended later. */
+        if (!is_concerned && selection->consumers.len == 0)
+            continue;
+        struct certificate_consumer *item = item_of(list, state->stated.name, arena);
+        item->confirmations += !is_concerned || consumer_confirmed(state) >= index;
+        item->is_concerned |= is_concerned;
     }
     list->sources++;
+}
+
+void certificate_end_slot_consumers(struct certificate_consumers *list)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < list->count; i++)
+        if (list->items[i].is_concerned)
+            list->items[kept++] = list->items[i];
+    list->count = kept;
 }
 
 struct certificate_consumers certificate_sum_consumers(const struct certificate *certificate, struct arena *arena)

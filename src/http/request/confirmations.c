@@ -29,18 +29,19 @@ void confirmations_add(struct request *req, struct confirmations *sum, const str
     for (uint32_t i = 0; i < consumers->count; i++) {
         const struct consumer_state *state = &consumers->items[i].state;
         struct selection filter = consumer_filter(&state->stated);
-        if (!consumer_reads_selection(&state->stated, selection))
-            continue;
-        bool is_pending = consumer_confirmed(state) < index;
+        bool is_concerned = consumer_reads_selection(&state->stated, selection);
+        bool is_pending = is_concerned && consumer_confirmed(state) < index;
         bool is_visible = access_check_selection(req, &filter, NULL) == OK;
         struct confirmation *item = is_visible ? item_of(sum, state->stated.name) : NULL;
         sum->has_pending |= is_pending;
-        if (item != NULL)
+        if (item != NULL) {
             item->slots += !is_pending;
+            item->is_concerned |= is_concerned;
+        }
     }
     sum->slots++;
     for (uint32_t i = 0; i < sum->count; i++) /* also if a slot does not have it */
-        sum->has_pending |= sum->items[i].slots < sum->slots;
+        sum->has_pending |= sum->items[i].is_concerned && sum->items[i].slots < sum->slots;
 }
 
 void confirmations_doubt(struct confirmations *sum)
@@ -54,6 +55,8 @@ json_t *confirmations_json(const struct confirmations *sum)
     json_t *list = json_array();
     for (uint32_t i = 0; i < sum->count; i++) {
         const struct confirmation *item = &sum->items[i];
+        if (!item->is_concerned)
+            continue;
         json_array_append_new(list,
                               JTREE_OBJECT({"name", jtree_text(item->name)},
                                            {"state", jtree_text(item->slots < sum->slots ? "pending" : "confirmed")}));

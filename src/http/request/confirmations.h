@@ -11,7 +11,8 @@ struct json_t;
 struct confirmations {
     struct confirmation {
         char name[CONSUMER_NAME_MAX_BYTES + 1];
-        uint32_t slots;     /* in which it has confirmed */
+        uint32_t slots;     /* in which it has confirmed, or has nothing to confirm */
+        bool is_concerned;  /* in any slot; otherwise it is not shown */
     } items[CONSUMERS_MAX]; /* those that the caller may see */
     uint32_t count, slots;
     bool has_pending; /* also among those that it may not see */

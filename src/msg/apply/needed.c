@@ -40,6 +40,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
     struct consumers consumers;
     struct head *head;
+    enum err err = OK;
     switch ((enum command_kind)command->kind) {
     case COMMAND_APPEND:
         return append_check(reader, &slot, &command->append, why);
@@ -48,7 +49,9 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_SET_RETENTION:
         return head_get(reader, &slot, command->set_retention.channel, &head, why);
     case COMMAND_USER_DELETION:
-        return check_job(reader, id, &command->user_deletion, why);
+        if (command->user_deletion.step == USER_DELETION_END || command->user_deletion.step == USER_DELETION_CANCEL)
+            err = consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
+        return err == OK ? check_job(reader, id, &command->user_deletion, why) : err;
     case COMMAND_FORGET:
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "msg/apply/consumers.h"
 #include "wire/limits.h"
 
 enum {
@@ -439,6 +440,21 @@ static void withhold_names(struct row_user_deletion *row)
         row->selection.from_uid = from_uid;
 }
 
+/* Without the names of its channels, a job would concern the consumers of all others, too. One that is created later
+ * cannot read its messages any more. */
+static enum err note_consumers(struct msg *msg, uint32_t slot, struct selection *selection, struct why *why)
+{
+    struct consumers consumers;
+    struct selection left = *selection;
+    selection_withhold(&left);
+    if ((left.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
+        return OK;
+    enum err err = consumers_read(msg->store, NULL, slot, &msg->arena, &consumers, why);
+    if (err == OK)
+        consumers_note_readers(consumers.items, consumers.count, selection, &msg->arena);
+    return err;
+}
+
 static void end_block(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_user_deletion *row)
 {
     struct row_user_deletion old = *row;
@@ -461,10 +477,13 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
         return OK;                            /* a repeated command */
     }
     struct row_user_deletion old = *row;
+    enum err err = note_consumers(msg, slot->id, &row->selection, why);
+    if (err != OK)
+        return err;
     if (is_done) {
         struct hash128 gone;
         struct buf removed = BUF_INIT;
-        enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, &removed, why);
+        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, &removed, why);
         row->removed_rows = arena_copy(&msg->arena, buf_bytes(&removed));
         buf_done(&removed);
         if (err != OK) {

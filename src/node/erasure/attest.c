@@ -176,6 +176,7 @@ static enum err look_at_slots(struct job_view *view, struct bytes job, struct wh
         if (err != OK)
             return why_set(why, err, "cannot read slot %u", i);
     }
+    certificate_end_slot_consumers(&view->statement.consumers);
     bool is_known = reason != NULL || view->statement.slots_count > 0;
     if (view->unknown > 0 && !is_known)
         return why_set(why, ERR_NOT_FOUND, "there is no such job");
