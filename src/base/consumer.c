@@ -3,7 +3,8 @@
 
 #include "base/utf8.h"
 
-static_assert(1 + CONSUMERS_MAX * (CONSUMER_NAME_MAX_BYTES + 1) <= SELECTION_CONSUMERS_MAX_BYTES, "a note has all names");
+static_assert(1 + CONSUMERS_MAX * (CONSUMER_NAME_MAX_BYTES + 1) <= SELECTION_CONSUMERS_MAX_BYTES,
+              "a note has all names");
 
 static bool is_name_byte(uint8_t c, bool is_first)
 {

@@ -122,6 +122,25 @@ def test_a_consumer_confirms_a_job(_daemon):
         client.get("/v1/jobs/1-1-1?wait=confirmed", expect=400)
 
 
+def test_a_job_without_names_concerns_no_other_tenant(_daemon):
+    with Guarded("--cluster-slot-count", "2") as it:
+        it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi"}, expect=201)
+        it.ask("app", "PUT", "/v1/consumers/theirs", {"channel_type": 2, "channel_prefix": "hall-"}, expect=200)
+        rooms = {"channel_type": 2, "channel_prefix": "room-"}
+        it.ask("part", "PUT", "/v1/consumers/mine", rooms, expect=200)
+        for number, selector in enumerate(({"channel_id": "room-1"}, {"channel_prefix": "room-", "forget_channels": True})):
+            job = it.ask("part", "POST", "/v1/messages:delete", {"channel_type": 2, "erase": True, **selector},
+                         expect=202).headers["location"]
+            wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
+            it.ask("app", "PUT", f"/v1/consumers/later-{number}", {"channel_prefix": "yard-"}, expect=200)
+            equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "pending"}, False))
+            cursor = cursor_now(it.daemon, "channel_type=2&channel_prefix=room-", it.tokens["part"])
+            it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
+            equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "confirmed"}, True))
+            found = wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
+            equal(found, [{"name": "mine", "state": "confirmed"}])
+
+
 def changed(cursor, change):
     """Returns the cursor with other bytes and a valid checksum (src/msg/feed_cursor.c)."""
     data = change(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4))[:-4])

@@ -55,8 +55,7 @@ struct node {
     uint64_t started; /* calls */
     enum err fails[NODE_CALL_KINDS], slot_fails[FAKE_SLOTS], refuses;
     node_id fail_leader;
-    const struct msg_consumer *consumer; /* NULL: none */
-    uint32_t consumer_slot;
+    struct msg_consumer consumers[FAKE_SLOTS]; /* without a name: none */
     uint32_t delay_ms;
     raft_index follower_applied;
     uint32_t slots_full, slots_replaying;
@@ -277,6 +276,18 @@ static void user_deletion(struct node *node, const struct command_user_deletion 
     node->user_jobs = job;
 }
 
+/* There is only one, and it has no filter. */
+static void set_consumer(struct node *node, const struct command_consumer *command, uint32_t slot)
+{
+    struct consumer_state *state = &node->consumers[slot].state;
+    if (state->stated.name.len > 0 && command->stated.index == 0)
+        return;
+    state->stated = (struct consumer){.name = arena_copy(&node->arena, command->stated.name),
+                                      .index = command->stated.index,
+                                      .history = command->stated.history};
+    state->is_restored = command->is_restored;
+}
+
 static void apply(struct node *node, struct node_call *call)
 {
     struct arena arena;
@@ -301,6 +312,8 @@ static void apply(struct node *node, struct node_call *call)
         delete_(node, &command.delete_, call->slot, result);
     } else if (command.kind == COMMAND_USER_DELETION) {
         user_deletion(node, &command.user_deletion, call->slot);
+    } else if (command.kind == COMMAND_CONSUMER) {
+        set_consumer(node, &command.consumer, call->slot);
     }
     call->result = result;
     arena_done(&arena);
@@ -1055,8 +1068,7 @@ void fake_node_set_full(struct node *node, uint32_t slots)
 void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_consumer *part)
 {
     mutex_lock(&node->lock);
-    node->consumer = part;
-    node->consumer_slot = slot;
+    node->consumers[slot] = *part;
     mutex_unlock(&node->lock);
 }
 
@@ -1370,8 +1382,9 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_FEED:
         return why_set(why, ERR_NOT_SUPPORTED, "the fake node has no feed");
     case MSG_QUERY_CONSUMERS:
-        if (node->consumer != NULL && query->slot == node->consumer_slot)
-            ret->consumers = (struct msg_consumers){.items = node->consumer, .count = 1};
+        ret->consumers = (struct msg_consumers){.items = &node->consumers[query->slot],
+                                                .count = node->consumers[query->slot].state.stated.name.len > 0,
+                                                .applied_index = node->log_index};
         return OK;
     case MSG_QUERY_KINDS:
         break;

@@ -11,7 +11,8 @@
 
 static struct client client;
 
-static struct feed_cursor stored_cursor(const struct msg_consumer *part, struct arena *arena)
+/* Asks for it, or with a body, confirms it. */
+static struct feed_cursor stored_cursor(const struct msg_consumer *part, const char *body, struct arena *arena)
 {
     struct node *node = fake_node_new();
     struct http_options options;
@@ -23,7 +24,11 @@ static struct feed_cursor stored_cursor(const struct msg_consumer *part, struct 
     client_set_options(&options);
     ck_assert_int_eq(http_start(&options, node, &http, &why), OK);
     client_open(&client, http_address(http));
-    ck_assert_int_eq(client_ask(&client, "GET", "/v1/consumers/search", NULL, NULL), 200);
+    const char *headers = body == NULL ? NULL : "Content-Type: application/json\r\n";
+    if (body != NULL) /* its entry gives the slots a log index */
+        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/2/a/messages", headers, "{\"payload\":\"hi\"}"),
+                         201);
+    ck_assert_int_eq(client_ask(&client, body == NULL ? "GET" : "PUT", "/v1/consumers/search", headers, body), 200);
     client_close(&client);
     http_stop(http, 1000);
     fake_node_free(node);
@@ -45,7 +50,7 @@ START_TEST(a_restore_counts_in_slots_that_lack_the_consumer)
     for (int is_restored = 0; is_restored <= 1; is_restored++) {
         const struct msg_consumer part = {
             .state = {.stated = {.name = bytes_of_string("search"), .history = 5}, .is_restored = is_restored}};
-        struct feed_cursor cursor = stored_cursor(&part, &arena);
+        struct feed_cursor cursor = stored_cursor(&part, NULL, &arena);
         ck_assert_uint_eq(cursor.ancestor, is_restored ? 5 : 0);
         for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
             ck_assert_int_eq(cursor.slots[slot].is_restored, is_restored);
@@ -54,7 +59,33 @@ START_TEST(a_restore_counts_in_slots_that_lack_the_consumer)
 }
 END_TEST
 
+START_TEST(a_worker_confirms_a_restore_only_for_its_slots)
+{
+    struct arena arena;
+    struct buf encoded = BUF_INIT, body = BUF_INIT;
+    arena_init(&arena);
+    struct feed_cursor cursor = feed_cursor_new(7, (struct feed_filter){.type = -1}, FAKE_SLOTS, &arena);
+    cursor.ancestor = 5;
+    cursor.slots[3] = (struct feed_slot){.index = 1, .is_included = true};
+    feed_cursor_encode(&encoded, &cursor);
+    buf_append_string(&body, "{\"cursor\":\"");
+    base64url_append(&body, buf_bytes(&encoded));
+    buf_append_string(&body, "\"}");
+    const struct msg_consumer part = {
+        .state = {.stated = {.name = bytes_of_string("search"), .history = 5}, .is_restored = true}};
+    cursor = stored_cursor(&part, buf_string(&body), &arena);
+    for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++) {
+        ck_assert_uint_eq(feed_cursor_get(&cursor, slot).ancestor, slot == 3 ? 0 : 5);
+        ck_assert_uint_eq(cursor.slots[slot].index, slot == 3);
+    }
+    buf_done(&encoded);
+    buf_done(&body);
+    arena_done(&arena);
+}
+END_TEST
+
 Suite *suite_consumers(void)
 {
-    return UNIT_SUITE("consumers", 60, a_restore_counts_in_slots_that_lack_the_consumer);
+    return UNIT_SUITE("consumers", 60, a_restore_counts_in_slots_that_lack_the_consumer,
+                      a_worker_confirms_a_restore_only_for_its_slots);
 }
