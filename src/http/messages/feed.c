@@ -4,7 +4,8 @@
  *
  * Nothing is queued for a client. When it can take more data, a round reads some of the slots that have news, with one
  * linearizable READ each. So a message whose delete was acknowledged before the round is not sent, also by a node that
- * is behind. Slots that this node cannot read are polled at another node. A slot that fails is reported as unavailable
+ * is behind. Under load a READ takes as long as a send, so a round goes on for a moment while its slots have more.
+ * Slots that this node cannot read are polled at another node. A slot that fails is reported as unavailable
  * and tried again, while the others continue. The first rounds, before the reply begins, only check the cursor. */
 #include <string.h>
 
@@ -25,6 +26,7 @@ enum {
     STEP_BYTES = 64 * 1024,
     PART_BYTES = 128 * 1024, /* then the other slots of a round wait for the next one */
     GATHER_MS = 20,          /* a feed that keeps up reads a slot at most this often */
+    ROUND_MS = 250,          /* then a round takes no more steps */
     CURSOR_EVERY_MS = 100,
     CHECK_EVERY_MS = 5000, /* an idle slot is read this often, to notice that it has lost its leader */
     PATIENCE_MS = 1000     /* how long a round waits for a slot; this much longer after each failure */
@@ -52,6 +54,8 @@ struct feed {
     uint32_t next_slot; /* where the next round begins */
     uint32_t width;     /* the most slots of the next round */
     uint32_t asked;     /* the slots of the round that is under way */
+    uint32_t turn;      /* of that round, which goes through its slots again and again */
+    uint64_t round_end_ms;
     struct node_call calls[ROUND_SLOTS];
     struct msg_query queries[ROUND_SLOTS];
 
@@ -142,6 +146,14 @@ static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
     lane->rested_ms = clock_mono_ms() + pause_ms;
 }
 
+static void set_place(struct feed *feed, struct feed_query *query)
+{
+    query->place = feed_cursor_get(&feed->cursor, query->slot);
+    query->place.sent_id = feed->lanes[query->slot].sent_id;
+    if (query->place.scan.phase != FEED_NO_SCAN)
+        query->place.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
+}
+
 static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
 {
     struct msg_query *query = &feed->queries[feed->asked];
@@ -149,13 +161,10 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
     *query = (struct msg_query){.kind = MSG_QUERY_FEED,
                                 .feed = {.slot = slot,
                                          .filter = feed->filter,
-                                         .place = feed_cursor_get(&feed->cursor, slot),
                                          .max_items = max_items,
                                          .max_bytes = STEP_BYTES,
                                          .may_scan = may_scan}};
-    query->feed.place.sent_id = feed->lanes[slot].sent_id;
-    if (query->feed.place.scan.phase != FEED_NO_SCAN)
-        query->feed.place.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
+    set_place(feed, &query->feed);
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
     call->no_forward = false;
     call->read.queries = query;
@@ -220,18 +229,52 @@ static enum err take_call(struct request *req, struct feed *feed, const struct n
     return is_cursor_wrong(err) ? err : OK;
 }
 
-static enum err end_round(struct request *req, struct feed *feed, struct why *why)
+/* Whether a call that was taken allows another step in this node's store. */
+static bool can_repeat(const struct feed *feed, const struct node_call *call)
 {
-    enum err err = OK;
-    uint32_t taken = 0;
-    for (; err == OK && taken < feed->asked && req->out.len < PART_BYTES; taken++)
-        err = take_call(req, feed, &feed->calls[taken], why);
-    if (taken < feed->asked)
-        feed->next_slot = feed->calls[taken].slot;
-    feed->width = taken < feed->asked ? taken + 1 : MIN(2 * feed->width, ROUND_SLOTS);
+    const struct lane *lane = &feed->lanes[call->slot];
+    return lane->is_behind && lane->failures == 0 && !lane->is_remote && !lane->needs_scan;
+}
+
+/* The answer of another node has messages, so it is not kept for a later part. */
+static bool has_answer_left(const struct feed *feed)
+{
+    for (uint32_t i = feed->turn; i < feed->asked; i++)
+        if (feed->calls[i].answer != NULL)
+            return true;
+    return false;
+}
+
+static void end_round(struct feed *feed)
+{
+    if (feed->turn < feed->asked)
+        feed->next_slot = feed->calls[feed->turn].slot;
+    feed->width = feed->turn < feed->asked ? feed->turn + 1 : MIN(2 * feed->width, ROUND_SLOTS);
     for (uint32_t i = 0; i < feed->asked; i++)
         node_call_free_result(&feed->calls[i]);
-    feed->asked = 0;
+    feed->asked = feed->turn = 0;
+}
+
+/* Writes one part, with at most one step in each slot. */
+static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
+{
+    enum err err = OK;
+    if (feed->turn == 0)
+        feed->round_end_ms = clock_mono_ms() + ROUND_MS;
+    bool has_time = feed->turn == 0 || clock_mono_ms() < feed->round_end_ms;
+    for (uint32_t i = 0; has_time && err == OK && i < feed->asked && req->out.len < PART_BYTES; i++, feed->turn++) {
+        uint32_t at = feed->turn % feed->asked;
+        if (feed->turn >= feed->asked && !can_repeat(feed, &feed->calls[at]))
+            continue;
+        set_place(feed, &feed->queries[at].feed);
+        err = take_call(req, feed, &feed->calls[at], why);
+        node_call_free_result(&feed->calls[at]);
+    }
+    bool has_more = feed->turn < feed->asked;
+    for (uint32_t i = 0; i < feed->asked; i++)
+        has_more |= can_repeat(feed, &feed->calls[i]);
+    if (err != OK || !has_time || !has_more || has_answer_left(feed))
+        end_round(feed);
     return err;
 }
 
@@ -303,7 +346,7 @@ static enum stream_next feed_more(struct request *req)
     struct why why = {.err = OK};
     if (http_is_stopping(req->http) || check_access(req, feed, &why) != OK)
         return STREAM_ENDS;
-    enum err err = feed->asked > 0 ? end_round(req, feed, &why) : OK;
+    enum err err = feed->asked > 0 ? continue_round(req, feed, &why) : OK;
     if (err != OK)
         return events_fail(req, err, &why);
     uint64_t now_ms = clock_mono_ms();
@@ -316,6 +359,8 @@ static enum stream_next feed_more(struct request *req)
     }
     if (req->out.len > 0)
         return STREAM_WROTE;
+    if (feed->asked > 0)
+        return STREAM_AGAIN;
     begin_round(req, feed, now_ms);
     if (feed->asked > 0)
         request_wait_calls(req, feed->calls, feed->asked, NULL);
