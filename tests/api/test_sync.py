@@ -2,6 +2,7 @@
 """Positions in pages, and the sync of many channels."""
 import base64
 import concurrent.futures
+import re
 import time
 
 from ..cluster.lib import Daemon, check, equal, wait_job, wait_until
@@ -166,6 +167,29 @@ def test_a_delete_ends_a_wait(daemon):
         delete(client, "waited", [1, 1])
         equal({name: one["deleted"] for name, one in synced.result()[1].items()}, {"waited": [[1, 1]]})
         equal(deleted(polled.result()), [[1, 1]])
+
+
+def test_ten_thousand_waits_fit_into_the_default_memory(_daemon):
+    """Each has its own 200 channels, which is the worst case. One address can have three quarters of the memory."""
+    with Daemon() as daemon, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        client = Client(daemon)
+        _, got = sync(client, [item(f"room-{number:07}") for number in range(200)])
+        items = [item(name, one["position"], read_seq=1) for name, one in got.items()]
+
+        def until_news():
+            while not (found := sync(Client(daemon), items, "?wait=30s")[1]):
+                pass
+            return found
+
+        def is_cheap():
+            found = dict(re.findall(r"^lethe_http_(readers|inflight_bytes) (\d+)", client.get("/metrics").body.decode(), re.M))
+            return found["readers"] == "1" and 200 * 128 < int(found["inflight_bytes"]) < (384 << 20) / 10000
+        synced = pool.submit(until_news)
+        try:
+            wait_until(is_cheap, 60, "a wait that needs little memory", pause=0.05)
+        finally:
+            client.send((2, "room-0000123"))
+        equal({name: (one["last_seq"], one["unread"]) for name, one in synced.result().items()}, {"room-0000123": (1, 0)})
 
 
 def test_tokens(_daemon):

@@ -6,7 +6,10 @@
  *
  * With `wait`, a reply without channels is held back. The first read has already shown everything that was acknowledged
  * before the request, so later looks use this node's store alone. Slots that another node reads are polled. A reply
- * with only errors is held back for a moment, so that a client which asks again at once does not spin. */
+ * with only errors is held back for a moment, so that a client which asks again at once does not spin.
+ *
+ * Thousands of requests can wait. So the entries and groups are in request_scratch, and are freed during a wait. Only the
+ * packed channels and the interests stay, from which they are made again. */
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
@@ -27,6 +30,7 @@ enum {
 /* One channel of the request. */
 struct entry {
     struct channel channel;
+    const struct msg_reader *reader; /* in its group; NULL: it has none */
     const struct why *why;           /* NULL: no error */
     const struct msg_change *change; /* of the present look; NULL: none */
 };
@@ -43,7 +47,8 @@ struct group {
 
 struct sync {
     uint64_t newest, wait_end_ms; /* 0: none */
-    struct entry *entries;
+    struct bytes packed;          /* the channels with their positions; empty: they were not packed yet */
+    struct entry *entries;        /* NULL: these, the groups and the calls were freed */
     uint32_t entries_count;
     struct group *groups;
     struct node_call *calls; /* one for each group */
@@ -84,7 +89,7 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
     err = channel_check((struct channel){(uint8_t)type, id->string}, why);
     if (err != OK)
         return err;
-    entry->channel = reader->channel = (struct channel){(uint8_t)type, arena_copy(&req->arena, id->string)};
+    entry->channel = reader->channel = (struct channel){(uint8_t)type, arena_copy(request_scratch(req), id->string)};
     err = access_check_channel(req, reader->channel, why);
     if (err == OK && position != NULL)
         err = position_parse(position->kind == JVALUE_STRING ? position->string : BYTES_NONE, reader->channel,
@@ -108,11 +113,11 @@ static enum err read_wait(struct request *req, struct sync *sync, struct why *wh
 static void add_group(struct request *req, struct sync *sync, uint32_t slot, uint32_t count)
 {
     struct group *group = &sync->groups[sync->groups_count++];
-    group->entries = arena_alloc(&req->arena, count * sizeof(*group->entries));
+    group->entries = arena_alloc(request_scratch(req), count * sizeof(*group->entries));
     group->query.kind = MSG_QUERY_CHANGES;
     group->query.changes =
         (struct msg_changes_query){.slot = slot,
-                                   .readers = arena_alloc(&req->arena, count * sizeof(struct msg_reader)),
+                                   .readers = arena_alloc(request_scratch(req), count * sizeof(struct msg_reader)),
                                    .limit = sync->newest != 0 ? (uint32_t)sync->newest : MSG_PAGE_MAX_MESSAGES,
                                    .newest = sync->newest != 0};
 }
@@ -125,8 +130,8 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     for (uint32_t i = 0; i < sync->entries_count; i++)
         if (sync->entries[i].why == NULL)
             groups_count += counts[channel_slot(sync->entries[i].channel, slot_count)]++ == 0;
-    sync->groups = arena_zero(&req->arena, groups_count * sizeof(*sync->groups));
-    sync->calls = arena_alloc(&req->arena, groups_count * sizeof(*sync->calls));
+    sync->groups = arena_zero(request_scratch(req), groups_count * sizeof(*sync->groups));
+    sync->calls = arena_alloc(request_scratch(req), groups_count * sizeof(*sync->calls));
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         struct entry *entry = &sync->entries[i];
         uint32_t slot = channel_slot(entry->channel, slot_count);
@@ -141,14 +146,14 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
         uint32_t at = group->query.changes.readers_count++;
         ((struct msg_reader *)group->query.changes.readers)[at] = readers[i];
         group->entries[at] = entry;
+        entry->reader = &group->query.changes.readers[at];
     }
 }
 
-/* A request can wait for long, so it does not keep the parsed body: that is in scratch. */
-static enum err read_body(struct request *req, struct sync *sync, struct arena *scratch, struct why *why)
+static enum err read_body(struct request *req, struct sync *sync, struct arena *parsed, struct why *why)
 {
     const struct jvalue *body;
-    enum err err = jvalue_parse(req->body, 3, scratch, &body, why);
+    enum err err = jvalue_parse(req->body, 3, parsed, &body, why);
     if (err != OK)
         return err;
     const struct jvalue *list = body->kind == JVALUE_OBJECT ? jvalue_find(body, "channels") : NULL;
@@ -159,8 +164,8 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
         return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'channels'");
     if (list->count > MSG_READERS_MAX)
         return why_set(why, ERR_TOO_LARGE, "'channels' must have at most %d items", MSG_READERS_MAX);
-    struct msg_reader *readers = arena_zero(scratch, list->count * sizeof(*readers));
-    sync->entries = arena_zero(&req->arena, list->count * sizeof(*sync->entries));
+    struct msg_reader *readers = arena_zero(parsed, list->count * sizeof(*readers));
+    sync->entries = arena_zero(request_scratch(req), list->count * sizeof(*sync->entries));
     for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
         uint32_t at = sync->entries_count++;
         if (read_entry(req, item, &sync->entries[at], &readers[at], why) != OK)
@@ -170,6 +175,52 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
     if (err == OK)
         make_groups(req, sync, readers);
     return err;
+}
+
+/* ---- during a wait --------------------------------------------------------------------------- */
+static void reader_fields(struct codec *codec, struct msg_reader *reader)
+{
+    struct msg_position *at = &reader->position;
+    codec_channel(codec, &reader->channel, false);
+    CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->doubted_seq, &at->scan_seq, &at->scan_index,
+                  &reader->read_seq);
+}
+
+/* Does nothing if there is more to keep: an error, which soon ends the wait, or a slot that is polled. */
+static void pack(struct request *req, struct sync *sync)
+{
+    for (uint32_t i = 0; i < sync->entries_count; i++)
+        if (sync->entries[i].why != NULL)
+            return;
+    for (uint32_t i = 0; i < sync->groups_count; i++)
+        if (sync->groups[i].is_remote)
+            return;
+    if (sync->packed.len == 0) {
+        struct buf buf = BUF_INIT;
+        struct codec codec = codec_writer(&buf);
+        for (uint32_t i = 0; i < sync->entries_count; i++)
+            reader_fields(&codec, (struct msg_reader *)sync->entries[i].reader);
+        sync->packed = arena_copy(&req->arena, buf_bytes(&buf));
+        buf_done(&buf);
+    }
+    arena_done(request_scratch(req));
+    sync->entries = NULL;
+    sync->groups_count = 0;
+}
+
+static void unpack(struct request *req, struct sync *sync)
+{
+    struct codec codec = codec_reader(sync->packed, NULL);
+    struct msg_reader *readers = arena_zero(request_scratch(req), sync->entries_count * sizeof(*readers));
+    sync->entries = arena_zero(request_scratch(req), sync->entries_count * sizeof(*sync->entries));
+    for (uint32_t i = 0; i < sync->entries_count; i++) {
+        reader_fields(&codec, &readers[i]);
+        sync->entries[i].channel = readers[i].channel;
+    }
+    assert(codec_is_done(&codec));
+    make_groups(req, sync, readers);
+    for (uint32_t i = 0, at = 0; i < sync->groups_count; at += sync->groups[i++].query.changes.readers_count)
+        sync->groups[i].applied_index = sync->interests[at].index;
 }
 
 /* ---- the reply ------------------------------------------------------------------------------- */
@@ -327,6 +378,8 @@ static bool start_calls(struct request *req, struct sync *sync, bool is_first)
 static void sync_wake(struct request *req)
 {
     struct sync *sync = req->state;
+    if (sync->entries == NULL)
+        unpack(req, sync);
     if (http_is_stopping(req->http) || clock_mono_ms() < sync->poll_ms || !start_calls(req, sync, false))
         sync_read(req);
 }
@@ -350,6 +403,7 @@ static void wait_for_changes(struct request *req, struct sync *sync)
             sync->interests[count++] =
                 (struct request_interest){query->slot, channel_hash(query->readers[k].channel), group->applied_index};
     }
+    pack(req, sync);
     request_wait_changes(req, sync->interests, count, wake_ms, sync_wake);
 }
 
@@ -372,12 +426,13 @@ void sync_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct sync *sync = req->state = arena_zero(&req->arena, sizeof(*sync));
-    struct arena scratch;
-    arena_init(&scratch);
+    struct arena parsed;
+    arena_init(&parsed);
     enum err err = read_wait(req, sync, &why);
     if (err == OK)
-        err = read_body(req, sync, &scratch, &why);
-    arena_done(&scratch);
+        err = read_body(req, sync, &parsed, &why);
+    arena_done(&parsed);
+    request_free_body(req);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

@@ -114,6 +114,17 @@ void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
     request_wait_changes(req, interest, 1, wake_ms, next);
 }
 
+struct arena *request_scratch(struct request *req)
+{
+    return &exchange_of(req)->part;
+}
+
+void request_free_body(struct request *req)
+{
+    req->body = BYTES_NONE;
+    buf_done(&exchange_of(req)->body_buf);
+}
+
 enum err request_become_reader(struct request *req, struct why *why)
 {
     if (!exchange_count_reader(exchange_of(req)))

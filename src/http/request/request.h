@@ -182,6 +182,10 @@ void request_wait_changes(struct request *req, const struct request_interest *in
                           uint64_t wake_ms, request_handler *next);
 /* The same for req->channel alone. */
 void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms, request_handler *next);
+/* Memory of a request that is no stream. It counts like req->arena, but can be freed early with arena_done. */
+struct arena *request_scratch(struct request *req);
+/* Frees the body, for a request that waits for long. */
+void request_free_body(struct request *req);
 /* Counts the request as a long poll or stream until it ends. Errors: ERR_BUSY  there are too many
  */
 MUST_USE enum err request_become_reader(struct request *req, struct why *why);

@@ -8,8 +8,10 @@
 
 #include "base/alloc.h"
 #include "http/request/access.h"
+#include "http/server/inflight.h"
 
 enum {
+    TOPIC_BYTES = 96,       /* with its entry in the map. They count for the reader that has added it */
     NEWS_EVERY_MS = 2,      /* the readers of a busy channel get several messages at once */
     DEADLINES_EVERY_MS = 20 /* the loop does not wake up for each of them */
 };
@@ -24,8 +26,7 @@ struct topic {
 struct waiter {
     struct list link;
     struct topic *topic;
-    struct exchange *ex;
-    uint64_t index;
+    struct exchange *ex; /* its interests are in the order of its waiters */
 };
 
 struct lookup {
@@ -80,7 +81,7 @@ static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
         return;
     LIST_EACH (item, &topic->waiters) {
         struct waiter *waiter = CONTAINER_OF(item, struct waiter, link);
-        if (waiter->index < index)
+        if (waiter->ex->interests[waiter - waiter->ex->waiters].index < index)
             make_due(watch, waiter->ex);
     }
 }
@@ -113,9 +114,9 @@ static void add_waiter(struct watch *watch, struct waiter *waiter, const struct 
         list_init(&topic->waiters);
         list_append(&watch->slots[interest->slot], &topic->link);
         map_put_u64(watch->topics, key, topic);
+        waiter->ex->watch_bytes += TOPIC_BYTES;
     }
     waiter->topic = topic;
-    waiter->index = interest->index;
     list_append(&topic->waiters, &waiter->link);
 }
 
@@ -171,6 +172,7 @@ void watch_add(struct watch *watch, struct exchange *ex)
     list_append(&watch->readers, &ex->wake_link);
     heap_push(&watch->deadlines, &ex->deadline, ex->wake_ms);
     ex->waiters = ex->interests_count == 0 ? NULL : alloc_array(ex->interests_count, sizeof(*ex->waiters));
+    ex->watch_bytes = ex->interests_count * sizeof(*ex->waiters);
     mutex_lock(&watch->lock);
     list_init(&ex->due_link);
     for (uint32_t i = 0; i < ex->interests_count; i++) {
@@ -178,6 +180,7 @@ void watch_add(struct watch *watch, struct exchange *ex)
         add_waiter(watch, &ex->waiters[i], &ex->interests[i]);
     }
     mutex_unlock(&watch->lock);
+    inflight_set(ex, exchange_memory(ex));
     bool is_due = access_is_outdated(&ex->req);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++)
         is_due = has_missed(http_node(watch->http), &ex->interests[i]);
@@ -194,6 +197,7 @@ static void end_wait(struct watch *watch, struct exchange *ex, void (*on_due)(st
     mutex_unlock(&watch->lock);
     free(ex->waiters);
     ex->waiters = NULL;
+    ex->watch_bytes = 0;
     list_remove(&ex->wake_link);
     heap_remove(&watch->deadlines, &ex->deadline);
     on_due(ex);

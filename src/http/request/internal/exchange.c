@@ -87,7 +87,8 @@ void exchange_read_ahead(struct exchange *ex)
 uint64_t exchange_memory(const struct exchange *ex)
 {
     uint64_t answer = ex->part_answer == NULL ? 0 : ex->part_answer->len;
-    return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->part.used + ex->kept_bytes + answer;
+    return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->part.used + ex->kept_bytes + answer +
+           ex->watch_bytes;
 }
 
 void exchange_end_part(struct exchange *ex)
@@ -108,6 +109,7 @@ void exchange_forget(struct exchange *ex)
 {
     buf_clear(&ex->body_buf);
     shrink(&ex->body_buf);
+    arena_done(&ex->part);
     free_kept(ex);
     if (ex->req.arena.used <= HTTP_KEPT_BYTES)
         return;

@@ -51,7 +51,8 @@ struct exchange {
     const struct request_interest *interests; /* borrowed */
     uint32_t interests_count;
     struct request_interest own_interest; /* of request_wait_applied */
-    struct waiter *waiters;               /* these three belong to server/watch.c */
+    struct waiter *waiters;               /* these four belong to server/watch.c */
+    uint64_t watch_bytes;
     struct heap_node deadline;
     struct list due_link;
     uint64_t away_ms; /* when a worker was given the request, then when the handler began there */
@@ -71,7 +72,7 @@ struct exchange {
     request_starter *start_together;
 
     struct request req; /* everything from req.arena on stays for the next request */
-    struct arena part;  /* what `more` of a stream read; released when it returns */
+    struct arena part;  /* what `more` of a stream read; released when it returns. Or request_scratch */
     struct buf body_buf;
 
     /* set by the server when the connection opens */
