@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "msg/apply/state.h"
 #include "unit.h"
 
 Suite *suite_dedup(void);
@@ -169,7 +170,7 @@ static void send_numbers(struct rig *rig, uint32_t from, uint32_t to, bool is_re
     rig_flush(rig);
 }
 
-/* With the small cache, a set of ids is dropped when it must grow. Fails with LETHE_MUTANT=dedup_ids_in_part. */
+/* With the small cache, a set of ids cannot grow. Fails with LETHE_MUTANT=dedup_ids_in_part. */
 START_TEST(retries_are_found_with_and_without_ids_in_memory)
 {
     for (uint32_t channels = 0; channels <= 3; channels += 3) {
@@ -191,6 +192,37 @@ START_TEST(retries_are_found_with_and_without_ids_in_memory)
         struct msg_cache_stats stats = msg_cache_stats(rig.msg);
         ck_assert_uint_le(stats.bytes, stats.limit_bytes);
         rig_check(&rig, slot);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
+/* How many of 1,000 ids that were never sent would be searched in the store. */
+static uint32_t count_searched(struct rig *rig, uint32_t slot, uint32_t generation)
+{
+    uint32_t count = 0;
+    for (uint64_t i = 0; i < 1000; i++)
+        count += !dedup_ids_lack(rig->msg, rig->msg->slots[slot], generation, (struct hash128){i, i});
+    return count;
+}
+
+/* The sets have room for one table of 384 ids. Fails with LETHE_MUTANT=dedup_ids_cut_off. */
+START_TEST(generations_share_too_little_memory)
+{
+    for (uint32_t first = 300; first <= 600; first += 300) { /* the first set is a table, or a filter */
+        struct rig rig = {.cache_channels = 26};
+        uint32_t slot = rig_slot(channel_of("room"));
+        rig_open_memory(&rig);
+        send_numbers(&rig, 0, first, false);
+        for (uint32_t i = 0; i < 2; i++) {
+            rig.time_ms += 1000;
+            rig_generation(&rig, slot, 100000);
+            send_numbers(&rig, first + 300 * i, first + 300 * (i + 1), false);
+        }
+        send_numbers(&rig, 0, first + 600, true);
+        for (uint32_t generation = 0; generation < 3; generation++)
+            ck_assert_uint_lt(count_searched(&rig, slot, generation), 200); /* about 45 at most */
+        ck_assert_uint_le(rig.msg->ids_bytes, msg_cache_stats(rig.msg).limit_bytes / 4);
         rig_close(&rig);
     }
 }
@@ -301,6 +333,6 @@ Suite *suite_dedup(void)
 {
     return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, twins_in_one_batch,
                       a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole, found_by_client_msg_no,
-                      retries_are_found_with_and_without_ids_in_memory,
+                      retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
                       a_batch_has_the_same_results_without_its_retries, a_blocked_user_is_logged_once_at_most);
 }
