@@ -115,7 +115,7 @@
     X(memtable_bytes, "rocksdb_memtable_bytes", "Memory used by memtables.") \
     X(block_cache_bytes, "rocksdb_block_cache_bytes", "Memory used by the block cache, with indexes and filters.") \
     X(block_cache_limit_bytes, "rocksdb_block_cache_limit_bytes", \
-      "The part of storage.memory_bytes for the block cache and open SST files.") \
+      "The part of storage.memory_bytes for the block cache, open SST files and the index of the Raft log.") \
     X(table_readers_bytes, "rocksdb_table_readers_bytes", "Memory used by open SST files.") \
     X(live_sst_bytes, "rocksdb_live_sst_bytes", "Size of the live SST files.") \
     X(raft_log_bytes, "raft_log_files_bytes", "Size of the files of the Raft log.") \

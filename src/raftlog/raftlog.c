@@ -57,16 +57,20 @@ static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t i
     slot->unordered_to = MAX(index, slot->unordered_to);
 }
 
+/* Leaves room for an eighth more entries. The logs of a busy node have millions of them. */
+static void fit_places(struct slot_log *slot)
+{
+    if (slot->first > 0)
+        memmove(slot->places, slot->places + slot->first, slot->count * sizeof(*slot->places));
+    slot->first = 0;
+    slot->capacity = slot->count + slot->count / 8 + PLACES_MIN;
+    slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
+}
+
 static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t place)
 {
-    bool is_full = slot->first + slot->count == slot->capacity;
-    if (is_full && slot->first > slot->count) {
-        memcpy(slot->places, slot->places + slot->first, slot->count * sizeof(*slot->places));
-        slot->first = 0;
-    } else if (is_full) {
-        slot->capacity = slot->capacity == 0 ? PLACES_MIN : slot->capacity * 2;
-        slot->places = alloc_resize(slot->places, slot->capacity, sizeof(*slot->places));
-    }
+    if (slot->first + slot->count == slot->capacity)
+        fit_places(slot);
     uint64_t *at = &slot->places[slot->first + slot->count++];
     *at = 0;
     set_place(log, at, place);
@@ -108,6 +112,8 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
         drop_all(log, slot, index, term);
     for (; slot->base < index; slot->base++, slot->first++, slot->count--)
         set_place(log, &slot->places[slot->first], 0);
+    if (slot->capacity / 2 > slot->count + PLACES_MIN)
+        fit_places(slot);
     slot->base_term = term;
 }
 
@@ -693,6 +699,16 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
 }
 
 /* ---- size ----------------------------------------------------------------------------------- */
+uint64_t raftlog_index_bytes(struct raftlog *log)
+{
+    uint64_t bytes = 0;
+    mutex_lock(&log->lock);
+    for (uint32_t i = 0; i < log->slot_count; i++)
+        bytes += log->slots[i].capacity * sizeof(*log->slots[i].places);
+    mutex_unlock(&log->lock);
+    return bytes;
+}
+
 uint64_t raftlog_bytes(struct raftlog *log)
 {
     uint64_t ret = 0;

@@ -95,7 +95,8 @@ MUST_USE enum err raftlog_read(struct raftlog *log, uint32_t slot, uint64_t inde
                                struct raftlog_entry *ret);
 
 /* ---- size ----------------------------------------------------------------------------------- */
-uint64_t raftlog_bytes(struct raftlog *log); /* of all files */
+uint64_t raftlog_bytes(struct raftlog *log);       /* of all files */
+uint64_t raftlog_index_bytes(struct raftlog *log); /* in memory */
 /* Files are numbered in the order in which they become a part of the log. A file that is used again gets a new number,
  * but it still has old bytes. So its first number counts for *ret_oldest, also while it waits for that use. */
 void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest);

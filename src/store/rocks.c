@@ -453,11 +453,13 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 }
 
 /* ---- maintenance -------------------------------------------------------------------------------- */
-/* Each open table needs some memory outside the cache, so the cache gets less. It keeps at least half of its size. */
+/* Open tables and the index of the Raft log need memory outside the cache, so the cache gets less. It keeps at least
+ * half of its size. */
 static void size_cache(struct rocks *rocks)
 {
-    uint64_t tables_bytes = rocks_property(rocks, "rocksdb.estimate-table-readers-mem");
-    rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(tables_bytes, rocks->cache_bytes / 2));
+    uint64_t outside =
+        rocks_property(rocks, "rocksdb.estimate-table-readers-mem") + atomic_load(&rocks->engine.index_bytes);
+    rocksdb_cache_set_capacity(rocks->options.cache, rocks->cache_bytes - MIN(outside, rocks->cache_bytes / 2));
 }
 
 enum err rocks_flush(struct engine *engine, bool wait, struct why *why)

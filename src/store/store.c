@@ -591,6 +591,8 @@ enum err store_flush(struct store *store, struct why *why)
 {
     atomic_store(&store->flushed_bytes, atomic_load(&store->written_bytes));
     atomic_store(&store->tombstones, 0);
+    if (store->log != NULL)
+        atomic_store(&store->engine->index_bytes, raftlog_index_bytes(store->log));
     return store->engine->ops->flush(store->engine, true, why);
 }
 

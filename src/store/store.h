@@ -47,7 +47,7 @@ struct store_options {
     uint32_t slot_count;
     uint64_t new_incarnation;                   /* random number of a new data directory */
     uint8_t start_nonce[STORE_NONCE_BYTES];     /* of this start; all zero: random */
-    uint64_t block_cache_bytes, memtable_bytes; /* total; the first includes indexes, filters and open tables */
+    uint64_t block_cache_bytes, memtable_bytes; /* total; the first includes all indexes, filters, open tables */
     uint32_t max_background_jobs;
     /* Other nodes have the data, too: open even if the log has lost entries, and set STORE_SLOT_SUSPECT if needed. */
     bool accept_short_log;

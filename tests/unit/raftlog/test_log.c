@@ -720,6 +720,31 @@ START_TEST(a_reused_file_is_as_old_as_its_bytes)
 }
 END_TEST
 
+START_TEST(the_index_follows_the_number_of_entries)
+{
+    enum { KEPT = 3000, STEP = 500, LAST = 4 * KEPT };
+    struct fixture f;
+    uint64_t term;
+    size_t len;
+    begin(&f);
+    for (uint64_t index = 1; index <= LAST; index++) {
+        put(&f, 0, index, 1, 1);
+        if (index % STEP != 0)
+            continue;
+        if (index > KEPT)
+            raftlog_put_base(&f.batch, 0, index - KEPT, 1);
+        write_all(&f, false);
+        ck_assert_uint_le(raftlog_index_bytes(f.log), 10 * (KEPT + STEP));
+    }
+    raftlog_put_base(&f.batch, 0, LAST - 10, 1);
+    write_all(&f, false);
+    ck_assert_uint_le(raftlog_index_bytes(f.log), 500);
+    for (uint64_t index = LAST - 9; index <= LAST; index++)
+        ck_assert_int_eq(get(&f, 0, index, &term, &len), OK);
+    end(&f);
+}
+END_TEST
+
 Suite *suite_log(void)
 {
     Suite *suite = UNIT_SUITE(
@@ -729,7 +754,8 @@ Suite *suite_log(void)
         a_missing_file_is_noticed, moved_entries_keep_no_old_file, a_file_whose_first_write_is_torn_is_not_used,
         replaced_entries_leave_no_hole, a_payload_is_never_taken_for_records, each_use_of_a_file_has_another_secret,
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
-        zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes);
+        zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
+        the_index_follows_the_number_of_entries);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));

@@ -510,6 +510,12 @@ START_TEST(indexes_and_filters_are_inside_the_cache)
     ck_assert_uint_le(stats.block_cache_bytes + stats.table_readers_bytes, CACHE_BYTES + CACHE_BYTES / 8);
     ck_assert_uint_gt(stats.block_hits, before.block_hits);
     ck_assert_uint_gt(stats.block_misses, before.block_misses);
+    for (uint64_t i = 1; i <= CACHE_BYTES / 8; i++) /* their index is as large as the cache */
+        store_put_entry(f.batch, 1, &(struct raftlog_entry){i, 1, 0, BYTES_NONE});
+    fixture_write(&f, false);
+    assert_ok(store_flush(f.store, &f.why));
+    store_stats(f.store, &stats);
+    ck_assert_uint_le(stats.block_cache_bytes, CACHE_BYTES / 2 + CACHE_BYTES / 8);
     fixture_done(&f);
 }
 END_TEST
