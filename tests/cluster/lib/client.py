@@ -8,6 +8,7 @@ from urllib.parse import quote, urlencode
 
 from . import history as hist
 from . import model
+from .checks import PATIENCE, Failure, check, wait_until
 
 
 def payload_of(number):
@@ -19,6 +20,23 @@ def payload_of(number):
 
 def channel_path(channel):
     return f"/v1/channels/{channel[0]}/{quote(channel[1], safe='')}"
+
+
+def answered(call, *arguments, **options):
+    """Repeats a call of a Client while an election or a pause prevents it. It must then succeed. Returns its record."""
+    records = []
+
+    def text():
+        last = records[-1]
+        return f"{last['op']} {last['args']} of {last['channel']} at node {last['node']}: {last['status']} {last['code']}"
+
+    def is_answered():
+        records.append(call(*arguments, **options))
+        check(records[-1]["status"] not in (503, 504) and records[-1]["code"] != "timeout", text())
+        return True
+    wait_until(is_answered, PATIENCE, "a call is answered", pause=0.2, ignore=Failure)
+    check(records[-1]["status"] in (200, 201), text())
+    return records[-1]
 
 
 class Client:
@@ -151,6 +169,14 @@ class Client:
                           first_seq=reply["first_seq"], last_seq=reply["last_seq"],
                           replicas=reply.get("replicas"))
         return self.call(node, "delete", channel, args, method, path, body, fill)
+
+    def must_append(self, node, channel):
+        """Stores exactly one message, whatever happens to the first attempts."""
+        return answered(self.append, node, channel, self.new_number())
+
+    def must_delete(self, node, channel, form):
+        """Each attempt has a reason of its own, by which the checkers find it."""
+        return answered(lambda: self.delete(node, channel, form, self.new_number()))
 
     def read(self, node, channel, from_seq=None, to_seq=None, limit=50, descending=False,
              consistency="linearizable", min_index=None):

@@ -7,7 +7,7 @@ import tempfile
 
 from . import checkers, counters
 from .checks import PATIENCE, Failure, check as expect, seconds_until, wait_until
-from .client import Client
+from .client import Client, answered
 from .cluster import ABSENT, Cluster
 from .daemon import FOR_FAULTS, Node
 from .dump import dump
@@ -88,30 +88,14 @@ class Context:
                             "linearizable")
         client.close()
 
-    def read_whole(self, client, node, channel, consistency):
+    @staticmethod
+    def read_whole(client, node, channel, consistency):
         start, record = 1, None
         while record is None or record.get("more"):
-            record = self.expect_read(client.read, node, channel, start, None, limit=1000, consistency=consistency)
+            record = answered(client.read, node, channel, start, None, limit=1000, consistency=consistency)
             start = max([start] + [m[0] for m in record["messages"]] +
                         [end for _, end in record["deleted"]]) + 1
-        self.expect_read(client.figures, node, channel, consistency)
-
-    @staticmethod
-    def expect_read(read, *arguments, **options):
-        """Returns the record of a read that must succeed. Repeats it if an election or a pause has prevented that."""
-        record = {}
-
-        def text():
-            return (f"final {record['args']['consistency']} read of {record['channel']} at node {record['node']}: "
-                    f"{record['status']} {record['code']}")
-
-        def is_answered():
-            record.update(read(*arguments, **options))
-            expect(record["status"] not in (503, 504) and record["code"] != "timeout", text())
-            return True
-        wait_until(is_answered, PATIENCE, "a read is answered", pause=0.2, ignore=Failure)
-        expect(record["status"] == 200, text())
-        return record
+        answered(client.figures, node, channel, consistency)
 
     def finish(self, cluster, stop="mixed", settle=PATIENCE):
         """The last step of nearly every test: stops the loads, waits until the nodes are equal, reads

@@ -2,11 +2,23 @@
 """Backups, journals, and new clusters from old data directories."""
 import json
 
+from .checks import PATIENCE, retry, wait_until
 from .client import channel_path
 from .context import expect
 from .members import ask
 from .programs import LETHECTL, LETHED, free_port, run
 from .request import wait_job
+
+
+def served(node, method, path, body=None, status=None):
+    """Repeats a request while an election or a pause prevents it, and returns the document of the reply. It must do no
+    harm if it is applied twice."""
+    def answer():
+        reply = node.ask(method, path, body)
+        return reply.status not in (503, 504) and reply
+    reply = wait_until(answer, PATIENCE, f"node {node.id} serves {method} {path}", pause=0.1).expect(status)
+    expect(status or reply.status < 300, reply)
+    return reply.json
 
 
 def lethed(*words, code=None, text=None):
@@ -31,7 +43,8 @@ def back_up(node, name):
 
 def write_journal(nodes, path):
     """Writes a journal, and returns its lines."""
-    run([LETHECTL, "journal", "--file", path, "--server", ",".join(node.address for node in nodes)])
+    words = [LETHECTL, "journal", "--file", path, "--server", ",".join(node.address for node in nodes)]
+    retry(lambda: run(words), PATIENCE, "a journal is written")  # each slot needs a leader
     with open(path, encoding="utf-8") as file:
         return [json.loads(line) for line in file]
 
@@ -40,10 +53,8 @@ def whole_channel(node, channel, consistency="linearizable"):
     """Returns {seq: (message id, payload)} of all readable messages, and the last seq."""
     found, start = {}, 1
     while True:
-        status, _, body = node.get(f"{channel_path(channel)}/messages?from_seq={start}&limit=1000"
-                                   f"&consistency={consistency}", timeout=20)
-        page = json.loads(body)
-        expect(status == 200, f"{channel}: {status} {page}")
+        page = served(node, "GET", f"{channel_path(channel)}/messages?from_seq={start}&limit=1000"
+                                   f"&consistency={consistency}")
         for one in page["messages"]:
             found[one["message_seq"]] = (one["message_id"], one["payload"])
         if not page["more"]:

@@ -63,6 +63,8 @@ class Streamer(threading.Thread):
                 self.left.append((self.random.choice(self.channels), self.client.new_number()))
             if not self.exchange(node, connection.sock, answers):
                 return
+            if self.left:  # a slot has no leader
+                time.sleep(0.05)
 
     def exchange(self, node, sock, answers):
         """Sends all messages that are left, and reads their answers. Returns whether the stream continues."""

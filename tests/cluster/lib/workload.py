@@ -15,8 +15,8 @@ import threading
 import time
 
 from . import history as hist
+from .checks import PATIENCE, Failure
 from .client import Client
-from .daemon import Failure
 
 RETRY_AFTER = 0.05
 TIMESTAMPS = 200
@@ -213,7 +213,7 @@ class Load:
         """Stops the drivers. Raises an exception that occurred in one of them."""
         self.stopping.set()
         for driver in self.drivers:
-            driver.join(30)
+            driver.join(PATIENCE)
             if driver.is_alive():
                 raise Failure(f"driver {driver.name} is blocked in a call")
         for driver in self.drivers:

@@ -6,7 +6,7 @@ import json
 import os
 import time
 
-from lib.context import expect, seconds_until, wait_until
+from lib.context import PATIENCE, expect, seconds_until, wait_until
 from lib.daemon import free_port
 from lib.members import wait_done
 
@@ -40,21 +40,21 @@ class Group:
 
 def send(node, channel, text):
     body = json.dumps({"payload": text})
-    return node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages", method="POST", body=body, timeout=10,
+    return node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages", method="POST", body=body,
                     headers={"Content-Type": "application/json"})[0]
 
 
 def accepts(node, text):
     """Whether it stores a message, perhaps after leaders have moved."""
-    return seconds_until(lambda: send(node, CHANNELS[0], text) == 201, 15, f"node {node.id} accepts a message")
+    return seconds_until(lambda: send(node, CHANNELS[0], text) == 201, PATIENCE, f"node {node.id} accepts a message")
 
 
 def payloads(node, channel):
     """Repeats the read for a while: leaders move after a cluster has begun or grown."""
     def answer():
-        reply = node.ask("GET", f"/v1/channels/{channel[0]}/{channel[1]}/messages?limit=1000", timeout=10)
+        reply = node.ask("GET", f"/v1/channels/{channel[0]}/{channel[1]}/messages?limit=1000")
         return reply.status != 503 and reply
-    page = wait_until(answer, 15, f"node {node.id} serves a read of {channel}", pause=0.1).expect(200).json
+    page = wait_until(answer, PATIENCE, f"node {node.id} serves a read of {channel}", pause=0.1).expect(200).json
     return [message["payload"] for message in page["messages"]]
 
 
@@ -76,16 +76,16 @@ def one_node_grows(context):
     one.stop()
     empty = group.start([2, 3])
     for node in empty:
-        wait_until(lambda one=node: "waits for node 1" in reason(one), 20, f"node {node.id} names the missing node")
+        wait_until(lambda one=node: "waits for node 1" in reason(one), PATIENCE, f"node {node.id} names the missing node")
         expect(node.get("/readyz")[0] == 503, f"node {node.id} is ready")
     group.start([1])
     for node in group.nodes.values():
-        node.wait_ready(30)
+        node.wait_ready()
         for channel in CHANNELS:
             expect(payloads(node, channel) == ["old"], f"node {node.id} lacks messages of {channel}")
     wait_done(list(group.nodes.values()))
     one.kill()
-    wait_until(lambda: send(empty[0], CHANNELS[0], "new") == 201, 40, "two nodes do not continue without the first")
+    wait_until(lambda: send(empty[0], CHANNELS[0], "new") == 201, PATIENCE, "two nodes continue without the first")
     expect("new" in payloads(empty[1], CHANNELS[0]), "a message is missing")
     group.stop((2, 3))
 
@@ -97,7 +97,7 @@ def lone_nodes_stay_apart(context):
         expect(send(node, CHANNELS[0], f"of {node.id}") == 201, "a send to a single node fails")
     group.stop()
     for node in group.start([1, 2, 3]):
-        wait_until(lambda one=node: "has data of the cluster" in reason(one), 20, f"node {node.id} names the other")
+        wait_until(lambda one=node: "has data of the cluster" in reason(one), PATIENCE, f"node {node.id} names the other")
     for node in group.nodes.values():
         expect(node.get("/readyz")[0] == 503, f"node {node.id} is ready")
         expect(send(node, CHANNELS[0], "refused") == 503, f"node {node.id} accepts a message")
@@ -110,7 +110,7 @@ def an_old_directory_harms_nobody(context):
     group = Group(context, "old")
     three = group.nodes[3]
     for node in group.start([1, 2, 3]):
-        node.wait_ready(30)
+        node.wait_ready()
     group.stop()
     kept = {i: node.data_dir + ".kept" for i, node in group.nodes.items()}
     for i, node in group.nodes.items():
@@ -120,15 +120,16 @@ def an_old_directory_harms_nobody(context):
     three.kill()
     group.start([3])
     for node in group.nodes.values():
-        node.wait_ready(30)
+        node.wait_ready()
     accepts(three, "x")
     group.stop()
     os.rename(three.data_dir, three.data_dir + ".new")
     os.rename(kept[3], three.data_dir)
     group.start([3])
+    three.wait_ready(path="/livez")
     time.sleep(1)
     for node in group.start([1, 2]):
-        node.wait_ready(30)
+        node.wait_ready()
         accepts(node, "y")
     expect(three.get("/readyz")[0] == 503, "a node of an earlier cluster is ready")
     group.stop()

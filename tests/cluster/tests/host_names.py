@@ -3,7 +3,7 @@
 connects to the addresses that it knew. The nodes have a network of their own, and each has its own /etc/hosts."""
 import os
 
-from lib import Skip, netns, wait_until
+from lib import PATIENCE, Skip, netns, wait_until
 
 TITLE = "members with host names: IPv6 only, and without a name service"
 CI_SECONDS = 5
@@ -38,10 +38,10 @@ def run(context):
         write(node, "nsswitch", "hosts: files")
         write(node, "hosts", "::1 pod-1.peers pod-2.peers pod-3.peers")
         start(node)
-    first, second, third = (node.wait_ready(40) for node in cluster.nodes)
+    first, second, third = (node.wait_ready() for node in cluster.nodes)
     write(first, "hosts", "")
     second.stop()
     third.stop()
     start(third)
-    wait_until(lambda: first.ask("POST", "/v1/channels/2/room/messages", {"payload": ""}).status == 201, 40,
+    wait_until(lambda: first.ask("POST", "/v1/channels/2/room/messages", {"payload": ""}).status == 201, PATIENCE,
                "node 1 stores a message together with node 3")

@@ -2,8 +2,7 @@
 """A node returns, and needs a copy that is larger than its disk. The copy stops before the hard mark, and the node runs
 and can start. When the disk is larger, the copy ends without a further request."""
 from lib import faults
-from lib.context import expect, wait_until
-from lib.members import ask
+from lib.context import PATIENCE, expect, wait_until
 
 TITLE = "a copy that does not fit on the disk waits"
 CI_SECONDS = 15
@@ -12,6 +11,12 @@ MIB = 1 << 20
 STORAGE = {"memory_bytes": "8MiB", "soft_free_bytes": "16MiB", "hard_free_bytes": "8MiB", "ballast_bytes": 0}
 MESSAGES = "/v1/channels/2/big/messages"
 COUNT = 60
+
+
+def is_compacted(cluster):
+    """The request also succeeds if a node was too slow for it."""
+    cluster.admin("/v1/admin/compact-log", {})
+    return all((cluster.slot(node, 0) or {}).get("first_index", 0) > COUNT for node in cluster.awake())
 
 
 def run(context):
@@ -23,10 +28,10 @@ def run(context):
     small.stop()
     for number in range(COUNT):
         headers = {"Content-Type": "application/octet-stream"}
-        wait_until(lambda: first.get(f"{MESSAGES}?client_msg_no={number}&from_uid=u", 30, "POST",
+        wait_until(lambda: first.get(f"{MESSAGES}?client_msg_no={number}&from_uid=u", PATIENCE, "POST",
                                      context.random.randbytes(MIB // 2), headers)[0] in (200, 201, 409),
-                   30, "a message is stored")
-    wait_until(lambda: ask(first, "POST", "/v1/admin/compact-log", {})[0] == 200, 30, "the logs are compacted")
+                   PATIENCE, "a message is stored")
+    wait_until(lambda: is_compacted(cluster), PATIENCE, "the logs are compacted", pause=0.2)
     disk.fill(24 * MIB)
     for _ in range(2):
         small.start()

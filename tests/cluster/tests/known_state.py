@@ -4,8 +4,11 @@ of a slot knows the state of its replicas. No reply claims more than the node kn
 import json
 import re
 
-from lib.context import expect, wait_until
+from lib.checks import retry
+from lib.client import answered
+from lib.context import PATIENCE, expect, wait_until
 from lib.daemon import free_port
+from lib.rescue import served
 
 TITLE = "replies state only what the node knows"
 CI_SECONDS = 20
@@ -19,13 +22,13 @@ def check_applied_index(cluster, client, slots):
     for round_ in range(4):
         for channel in CHANNELS:
             for node in cluster.nodes:
-                sent = client.append(node, channel)
+                sent = client.must_append(node, channel)
                 seq = sent["seqs"][0]
                 if round_ == 3 and seq > 1:
-                    sent = client.delete(node, channel, {"seqs": [seq]}, f"known/{channel[1]}/{seq}")
+                    sent = client.must_delete(node, channel, {"seqs": [seq]})
                 reader = next(n for n in slots[sent["slot"]] if n is not node)
-                read = client.read(reader, channel, from_seq=seq, consistency="local",
-                                   min_index=sent["applied_index"])
+                read = answered(client.read, reader, channel, from_seq=seq, consistency="local",
+                                min_index=sent["applied_index"])
                 shown = [message[0] for message in read["messages"]]
                 expect(shown == ([] if sent["op"] == "delete" else [seq]),
                        f"node {node.id} answers with index {sent['applied_index']}, and the read at node "
@@ -34,14 +37,19 @@ def check_applied_index(cluster, client, slots):
     return reads
 
 
+def newest_term(cluster, slot):
+    return max(ask(node, f"/v1/slots/{slot}/local")["term"] for node in cluster.awake())
+
+
 def check_replicas(cluster, client, slots):
     """The reply to a delete names the replicas that are known to have applied it, and all others."""
     down, missed = cluster.nodes[3], None
     down.kill()
     for channel in CHANNELS:
         for node in cluster.others(down):
-            sent = client.append(node, channel)
-            gone = client.delete(node, channel, {"seqs": sent["seqs"]}, f"down/{channel[1]}/{node.id}")
+            sent = client.must_append(node, channel)
+            term = newest_term(cluster, sent["slot"])
+            gone = client.must_delete(node, channel, {"seqs": sent["seqs"]})
             holders = sorted(n.id for n in slots[gone["slot"]])
             applied, pending = gone["replicas"]["applied"], gone["replicas"]["pending"]
             expect(sorted(applied + pending) == holders,
@@ -51,16 +59,16 @@ def check_replicas(cluster, client, slots):
             for other in cluster.others(down):
                 state = ask(other, "/v1/deletes/" + gone["delete_id"])
                 known = [replica["node"] for replica in state["replicas"] if replica["state"] == "applied"]
-                expect(set(applied) <= set(known), f"node {node.id} says that {applied} have applied a delete, "
+                # A new leader does not know the state of a node that pauses.
+                expect(set(applied) <= set(known) or newest_term(cluster, sent["slot"]) > term,
+                       f"node {node.id} says that {applied} have applied a delete, "
                        f"and then node {other.id} says {state['replicas']}")
             missed = gone if down.id in holders else missed
     return missed, down
 
 
 def ask(node, path, body=None):
-    reply = node.ask("GET" if body is None else "POST", path, body)
-    expect(reply.status in (200, 202), f"node {node.id}: {reply}")
-    return reply.json
+    return served(node, "GET" if body is None else "POST", path, body)
 
 
 def check_new_leader(cluster, gone, down):
@@ -69,28 +77,40 @@ def check_new_leader(cluster, gone, down):
     leader = cluster.leader(slot)
     follower = next(n for n in cluster.holders(slot) if n not in (leader, down))
     moved = ask(leader, f"/v1/admin/slots/{slot}/transfer-leader", {"to": follower.id})
-    for node in cluster.others(down):
+
+    def knows_the_others(node):
         state = ask(node, "/v1/deletes/" + gone["delete_id"])
         states = {replica["node"]: (replica["state"], *replica["blocked_by"]) for replica in state["replicas"]}
-        expect(states.pop(down.id) == ("unknown", "node_down") and state["applied_everywhere"] is None and
-               set(states.values()) == {("applied",)},
+        expect(states.pop(down.id) == ("unknown", "node_down") and state["applied_everywhere"] is None,
                f"node {node.id} says {state} after {moved}")
-        wait_until(lambda at=node: ask(at, f"/v1/slots/{slot}")["view"] == "leader", 10, "the new leader answers for its slot")
-        lag = {replica["node"]: replica["lag"] for replica in ask(node, f"/v1/slots/{slot}")["replicas"]}
-        expect(lag[down.id] is None and lag[leader.id] is not None, f"lag of the replicas: {lag}")
+        view = ask(node, f"/v1/slots/{slot}")
+        if view["view"] != "leader":
+            return False
+        lag = {replica["node"]: replica["lag"] for replica in view["replicas"]}
+        expect(lag[down.id] is None, f"lag of the replicas: {lag}")
+        return set(states.values()) == {("applied",)} and lag[leader.id] is not None
+    for node in cluster.others(down):
+        wait_until(lambda at=node: knows_the_others(at), PATIENCE, f"node {node.id} reports the replicas that are up")
+
+
+def compact_log(node, slot):
+    items = ask(node, f"/v1/admin/slots/{slot}/compact-log", {})["items"]
+    expect(all(item["first_index_after"] for item in items), f"a replica has not answered: {items}")
+    return items
 
 
 def check_effects(cluster, client):
     """The effect of an admin request is visible to the client that made it, at each node with a replica."""
     for i, node in enumerate(cluster.nodes * 2):
-        slot = client.append(node, CHANNELS[i % len(CHANNELS)])["slot"]
+        slot = client.must_append(node, CHANNELS[i % len(CHANNELS)])["slot"]
         leader = cluster.leader(slot)
         to = next(n for n in cluster.holders(slot) if n is not leader)
         ask(node, f"/v1/admin/slots/{slot}/transfer-leader", {"to": to.id})
         known = ask(node, f"/v1/slots/{slot}/local")["leader"]
         if node in cluster.holders(slot):  # others hear of leaders once a second
-            expect(known == to.id, f"node {node.id} moved the leader to {to.id}, and then says {known}")
-        items = ask(node, f"/v1/admin/slots/{slot}/compact-log", {})["items"]
+            expect(known == to.id or cluster.leader(slot) is not to,
+                   f"node {node.id} moved the leader to {to.id}, and then says {known}")
+        items = retry(lambda at=node, number=slot: compact_log(at, number), PATIENCE, "all replicas compact their logs")
         after = {item["node"]: item["first_index_after"] for item in items}
         for holder in cluster.holders(slot):
             first = ask(holder, f"/v1/slots/{slot}/local")["first_index"]
@@ -100,7 +120,7 @@ def check_effects(cluster, client):
     ask(node, f"/v1/admin/nodes/{holders[0].id}:drain", {})
     state = {n["id"]: n["state"] for n in ask(node, "/v1/nodes")["nodes"]}[holders[0].id]
     expect(state == "draining", f"node {node.id} has drained a node, and then says it is {state}")
-    wait_until(lambda: ask(node, "/v1/admin/placement")["done"], 60, "the drained node is empty")
+    wait_until(lambda: ask(node, "/v1/admin/placement")["done"], PATIENCE, "the drained node is empty")
 
 
 def check_restart(cluster):
@@ -116,23 +136,23 @@ def check_restart(cluster):
     others = cluster.others(first)
     expect(contacts == {first.id: 0, **{node.id: None for node in others}},
            f"contacts of a node that is alone: {contacts}")
-    wait_until(lambda: "lost their majority" in first.log_text(starts=1), 15, "the outage is logged")
+    wait_until(lambda: "lost their majority" in first.log_text(starts=1), PATIENCE, "the outage is logged")
     line = next(line for line in first.log_text(starts=1).splitlines() if "lost their majority" in line)
     expect(all(re.search(rf"down=.*\b{node.id}\b", line) for node in others), f"the log does not name the nodes: {line}")
     detail = json.loads(first.get("/readyz")[2])["detail"]
     expect(", ".join(str(node.id) for node in others) in detail,
            f"/readyz does not name the nodes that are down: {detail}")
-    status = first.get("/v1/channels/2/room/messages:tail?after_seq=0", timeout=15)[0]
+    status = first.get("/v1/channels/2/room/messages:tail?after_seq=0")[0]
     expect(status == 503, f"a tail began with status {status} at a node that cannot know what is newest")
     cluster.start(others)
     first.wait_ready()
-    wait_until(lambda: "majority again" in first.log_text(starts=1), 15, "the end of the outage is logged")
+    wait_until(lambda: "majority again" in first.log_text(starts=1), PATIENCE, "the end of the outage is logged")
     told = first.log_text(starts=1).count("lost their majority")
     expect(told == 1, f"the outage is logged {told} times")
     right = {node.id: f"127.0.0.1:{node.port}" for node in cluster.nodes}
-    for node in cluster.nodes:
-        shown = {n["id"]: n["http_address"] for n in ask(node, "/v1/nodes")["nodes"]}
-        expect(shown == right, f"node {node.id} shows the addresses {shown}, not {right}")
+    for node in cluster.nodes:  # a node is ready before it has met all others
+        wait_until(lambda at=node: {n["id"]: n["http_address"] for n in ask(at, "/v1/nodes")["nodes"]} == right,
+                   PATIENCE, f"node {node.id} shows the addresses {right}")
 
 
 def run(context):

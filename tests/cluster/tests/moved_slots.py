@@ -7,7 +7,7 @@ import os
 from lib.context import expect, wait_until
 from lib.daemon import free_port
 from lib.members import add, ask, make_joiner, wait_done
-from lib.rescue import back_up, lethed, new_node, whole_channel, write_journal
+from lib.rescue import back_up, lethed, new_node, served, whole_channel, write_journal
 
 TITLE = "backup, journal, restore and recovery after slots have moved"
 CI_SECONDS = 1
@@ -17,13 +17,8 @@ CHANNELS = [(2, f"c{i}") for i in range(16)]
 
 
 def send(node, channel, count):
-    """503: the slot has no leader at the moment."""
-    def is_stored():
-        status, answer = ask(node, "POST", f"/v1/channels/2/{channel[1]}/messages:batch",
-                             {"messages": [{"payload": "x"}] * count})
-        expect(status in (200, 503), f"a batch for {channel}: {status} {answer}")
-        return status == 200
-    wait_until(is_stored, 30, f"{channel} takes messages", pause=0.2)
+    served(node, "POST", f"/v1/channels/2/{channel[1]}/messages:batch?atomic=1",
+           {"messages": [{"payload": "x", "client_msg_no": str(number)} for number in range(count)]})
 
 
 def judge(context, name, into, address, expected):
@@ -79,8 +74,8 @@ def run(context):
     wait_until(lambda: len(moved_away(cluster)) == SLOTS - 2, 60, "the moved slots are removed", pause=0.5)
     backups = [back_up(node, "moved") for node in cluster.nodes]
     for number, channel in enumerate(CHANNELS):
-        ask(cluster.nodes[number % 4], "POST", f"/v1/channels/2/{channel[1]}/deletes",
-            {"start_seq": 3, "end_seq": 5}, 200)
+        served(cluster.nodes[number % 4], "POST", f"/v1/channels/2/{channel[1]}/deletes",
+               {"start_seq": 3, "end_seq": 5}, 200)
     journals = [os.path.join(context.directory, f"journal{node.id}") for node in cluster.nodes]
     for node, journal in zip(cluster.nodes, journals):
         write_journal([node], journal)

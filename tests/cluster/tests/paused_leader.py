@@ -4,7 +4,7 @@ requests are waiting in its sockets. None of its linearizable reads may return o
 import threading
 import time
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, wait_until
 
 TITLE = "leader paused for 5 s: no outdated reads"
 CI_SECONDS = 14
@@ -22,11 +22,10 @@ def one_round(context, cluster, clients, number):
     leader.pause()
     paused = time.monotonic()
     writer = clients[-1]
-    wait_until(lambda: writer.append(other, CHANNEL)["status"] == 201, 15,
+    wait_until(lambda: writer.append(other, CHANNEL)["status"] == 201, PATIENCE,
                "the others accept sends while the leader is paused")
     failover = time.monotonic() - paused
-    gone = writer.delete(other, CHANNEL, {"through_seq": 1 + number}, f"pause/{number}")
-    expect(gone["status"] == 200, f"a delete at the others failed: {gone['status']} {gone['code']}")
+    writer.must_delete(other, CHANNEL, {"through_seq": 1 + number})
     time.sleep(max(0.0, 5 - (time.monotonic() - paused)))
     readers = [threading.Thread(target=client.read, args=(leader, CHANNEL))
                for client in clients[:-1]]
@@ -35,7 +34,7 @@ def one_round(context, cluster, clients, number):
     time.sleep(0.2)
     leader.resume()
     for reader in readers:
-        reader.join(20)
+        reader.join()
     for client in clients[:-1]:
         client.read(leader, CHANNEL)
     return failover

@@ -6,7 +6,7 @@ import http.client
 import time
 
 from lib import faults
-from lib.context import expect
+from lib.context import PATIENCE, expect
 from .power_cut_one import SETTINGS
 
 TITLE = "power cut of all nodes at once"
@@ -17,12 +17,13 @@ AT_MOST_S = 0.05
 
 
 def compact_for(context, cluster, seconds):
-    """Requests log compactions at any node, which compacts all nodes. Returns how many requests succeeded."""
+    """Requests log compactions at any node, which compacts all nodes. Returns how many requests succeeded: on a
+    slow machine, it continues until one has."""
     end, taken = time.monotonic() + seconds, 0
-    while time.monotonic() < end:
+    while time.monotonic() < end + (0 if taken else PATIENCE):
         node = context.random.choice(cluster.nodes)
         try:
-            status, _, _ = node.get("/v1/admin/compact-log", 5, "POST", "{}",
+            status, _, _ = node.get("/v1/admin/compact-log", PATIENCE, "POST", "{}",
                                     {"Content-Type": "application/json"})
             taken += status == 200
         except (OSError, http.client.HTTPException):
@@ -42,7 +43,7 @@ def run(context):
         ended = [node.id for node in cluster.nodes if not node.is_running()]
         slowest = max(slowest, faults.power_cut(cluster.nodes, disks))
         try:
-            cluster.start(timeout=40)
+            cluster.start()
         except Exception:
             for node in cluster.nodes:
                 expect(node.is_running(), f"node {node.id} refused to start\n{node.log_tail(12)}")

@@ -7,8 +7,9 @@ import json
 import os
 import time
 
-from lib.context import expect, wait_until
-from lib.history import outcome
+from lib.client import answered
+from lib.context import PATIENCE, expect, wait_until
+from lib.history import now, outcome
 from lib.members import ask
 from lib.rescue import lethed, new_node, whole_channel
 
@@ -46,24 +47,34 @@ def is_fenced(context, cluster, node):
     """Node 3 of the old cluster starts again and finds the new node at the address of node 1."""
     slots = [cluster.slot(node, slot) for slot in range(cluster.slot_count)]
     third = cluster.node(3)
-    third.start()
-    wait_until(lambda: "wrong_identity" in third.log_text(1), 20, "an old node is refused")
+    third.start().wait_ready(path="/livez")
+    wait_until(lambda: "wrong_identity" in third.log_text(1), PATIENCE, "an old node is refused")
     time.sleep(context.seconds / 6)
     expect(third.get("/readyz")[0] != 200, "an old node is ready")
     for slot in range(cluster.slot_count):
-        now = cluster.slot(node, slot)
-        expect((now["term"], now["leader"]) == (slots[slot]["term"], 1), f"slot {slot}: {now}")
+        state = cluster.slot(node, slot)
+        expect((state["term"], state["leader"]) == (slots[slot]["term"], 1), f"slot {slot}: {state}")
     third.kill()
     status, reply = ask(node, "POST", "/v1/channels/2/later/messages", {"payload": "x"})
     expect(status == 201, f"an old node has stopped the new cluster: {status} {reply}")
+
+
+def catch_up(client, node, channels):
+    """Returns a moment: the node has everything that was acknowledged before it, and a message of each channel."""
+    for channel in channels:
+        client.must_append(node, channel)
+    moment = now()
+    for channel in channels:
+        answered(client.figures, node, channel)
+    return moment
 
 
 def run(context):
     cluster = context.cluster(3).start()
     load = context.load(cluster, {"W1": 2, "W2": 4}, rate=250)
     time.sleep(context.seconds / 2)
-    survivor = cluster.node(1)
-    channels = context.channels()
+    survivor, channels = cluster.node(1), load.shared.channels
+    known_until = catch_up(context.client(cluster), survivor, channels)
     for node in (cluster.node(2), cluster.node(3), survivor):
         node.kill()
     load.stop()
@@ -88,19 +99,18 @@ def run(context):
         status, reply = ask(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages",
                             {"payload": "new", "from_uid": "after"})
         expect(status == 201 and reply["message_seq"] == last + 1, f"{channel}: {status} {reply}")
-    judge_history(context, node, channels)
+    judge_history(context, node, channels, known_until)
     is_fenced(context, cluster, node)
     context.note(f"{known} messages, {report['log_entries']} entries of the log's end, "
                  f"{report['channels_raised']} channels raised")
     node.stop()
 
 
-def judge_history(context, node, channels):
-    """The log of the remaining node was at most a moment behind. Writes that were acknowledged well before
-    the end are there, messages deleted well before it are not, and seqs in any reply are not used again."""
+def judge_history(context, node, channels, known_until):
+    """Writes that were acknowledged before known_until are there, messages deleted before it are not, and seqs in
+    any reply are not used again."""
     records = [r for r in context.history.records if not r["args"].get("dry_run")]
-    end = max(record["end"] for record in records if record.get("end"))
-    early = [r for r in records if r.get("end") and r["end"] < end - 2.0 and r["status"] in (200, 201)]
+    early = [r for r in records if r["end"] < known_until and r["status"] in (200, 201)]
     for channel in channels:
         found, last = whole_channel(node, channel)
         mine = [r for r in early if tuple(r["channel"]) == channel]

@@ -4,8 +4,8 @@ also after they were restarted, and the error says how to replace it. One reques
 import shutil
 import time
 
-from lib.context import expect, wait_until
-from lib.members import add, ask, make_joiner, wait_done
+from lib.context import PATIENCE, expect, wait_until
+from lib.members import add, ask, make_joiner, placement, wait_done
 
 TITLE = "a node with an empty directory is refused, and replaced by a new one"
 CI_SECONDS = 6
@@ -16,7 +16,7 @@ def run(context):
     cluster = context.cluster(3).start()
     load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
     time.sleep(context.seconds / 3)
-    wait_until(lambda: ask(cluster.node(1), "GET", "/v1/admin/placement")[1]["revision"] > 0, 20,
+    wait_until(lambda: (placement(cluster.node(1)) or {}).get("revision"), PATIENCE,
                "the member table is stored")
     third = cluster.node(3)
     third.kill()
@@ -25,13 +25,14 @@ def run(context):
     # restart the others, so that they know the node only from their stored state
     for other in cluster.nodes[:2]:
         other.stop()
-        other.start().wait_ready(30)
+        other.start().wait_ready()
     third.start()
-    wait_until(lambda: "new data directory" in third.log_text(1), 30, "the empty node is refused")
+    wait_until(lambda: "new data directory" in third.log_text(1), PATIENCE, "the empty node is refused")
     time.sleep(context.seconds / 3)
     expect(not third.is_ready(), "the empty node is ready")
     expect("replace" in third.log_text(1), "its log does not say how to replace it")
-    refused = ask(cluster.node(1), "GET", "/v1/nodes/3")[1].get("refused", "")
+    refused = wait_until(lambda: ask(cluster.node(1), "GET", "/v1/nodes/3")[1].get("refused"), PATIENCE,
+                         "node 1 has refused it, too")
     expect("replace" in refused, f"/v1/nodes/3 does not say why: '{refused}'")
     joiner = make_joiner(context, cluster, 4)
     cluster.nodes.remove(third)

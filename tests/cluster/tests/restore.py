@@ -7,10 +7,11 @@ import json
 import os
 import time
 
-from lib.context import expect, wait_until
+from lib.checks import NO_REPLY
+from lib.context import PATIENCE, expect, wait_until
 from lib.daemon import free_port
 from lib.members import add, ask, wait_done
-from lib.rescue import back_up, joiner, lethed, new_node, whole_channel, write_journal
+from lib.rescue import back_up, joiner, lethed, new_node, served, whole_channel, write_journal
 
 TITLE = "restore of a backup that is older than some deletes"
 CI_SECONDS = 8
@@ -80,8 +81,8 @@ def run(context):
     time.sleep(context.seconds / 3)
     wide = (2, "many-ranges")  # later, a delete with more ranges than others
     for _ in range(6):
-        ask(cluster.node(1), "POST", "/v1/channels/2/many-ranges/messages:batch",
-            {"messages": [{"payload": "x"}] * 100}, 200)
+        served(cluster.node(1), "POST", "/v1/channels/2/many-ranges/messages:batch?atomic=1",
+               {"messages": [{"payload": "x"}] * 100}, 200)
     channels = context.channels() + [wide]
     before = {channel: whole_channel(cluster.node(1), channel) for channel in channels}
     backup = back_up(cluster.node(1), "first")
@@ -93,10 +94,10 @@ def run(context):
         seqs = sorted(before[channel][0])
         if seqs:
             client.delete(cluster.node(2), channel, {"seqs": seqs[-2:]}, "late")
-    ask(cluster.node(2), "POST", "/v1/channels/2/many-ranges/deletes", {"seqs": list(range(1, 600, 2))}, 200)
-    ask(cluster.node(2), "POST", "/v1/channels/2/new/messages", {"payload": "x"}, 201)
-    ask(cluster.node(2), "POST", "/v1/channels/2/new/deletes", {"seqs": [1], "reason": "gdpr-9"}, 200)
-    ask(cluster.node(2), "POST", "/v1/channels/2/unknown/messages", {"payload": "x"}, 201)
+    served(cluster.node(2), "POST", "/v1/channels/2/many-ranges/deletes", {"seqs": list(range(1, 600, 2))}, 200)
+    served(cluster.node(2), "POST", "/v1/channels/2/new/messages", {"payload": "x"}, 201)
+    served(cluster.node(2), "POST", "/v1/channels/2/new/deletes", {"seqs": [1], "reason": "gdpr-9"}, 200)
+    served(cluster.node(2), "POST", "/v1/channels/2/unknown/messages", {"payload": "x"}, 201)
     journal = os.path.join(context.directory, "journal")
     lines = write_journal(cluster.nodes, journal)
     at_end = {channel: whole_channel(cluster.node(2), channel) for channel in channels}
@@ -135,8 +136,8 @@ def stay_apart(context, backup, journal, slot_count):
         node.write_config()
         nodes.append(node.start())
     for node in nodes:
-        wait_until(lambda one=node: b"has data of the cluster" in one.get("/readyz?verbose")[2], 20,
-                   f"node {node.id} refuses the other")
+        wait_until(lambda one=node: b"has data of the cluster" in one.get("/readyz?verbose")[2], PATIENCE,
+                   f"node {node.id} refuses the other", ignore=NO_REPLY)
         status, reply = ask(node, "POST", "/v1/channels/2/twin/messages", {"payload": "new"})
         expect(status == 503, f"node {node.id} accepts a message: {status} {reply}")
     for node in nodes:
@@ -150,7 +151,7 @@ def grow(context, node, channels):
     add(context, holder, other)
     wait_done([node, other])
     for channel in channels:
-        wait_until(lambda c=channel: whole_channel(other, c, "local") == whole_channel(node, c), 20,
+        wait_until(lambda c=channel: whole_channel(other, c, "local") == whole_channel(node, c), PATIENCE,
                    f"{channel} is equal on both nodes")
     for one in (other, node):
         one.stop()

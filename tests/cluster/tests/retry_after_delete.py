@@ -5,8 +5,9 @@ import json
 import socket
 import time
 
+from lib.checks import happens
 from lib.client import channel_path
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib import history as hist
 
 TITLE = "send retried after its deletion, under a new leader"
@@ -21,7 +22,7 @@ def send_and_hang_up(client, node, channel, number):
     record = {"op": "append", "client": client.name, "node": node.id, "boot": node.boot,
               "channel": list(channel), "slot": hist.slot_of(channel[1], client.slot_count),
               "args": {"items": [[client.name, number]], "expected": None}, "start": hist.now()}
-    with socket.create_connection(("127.0.0.1", node.port), timeout=5) as raw:
+    with socket.create_connection(("127.0.0.1", node.port), timeout=PATIENCE) as raw:
         raw.sendall(f"POST {channel_path(channel)}/messages HTTP/1.1\r\nHost: x\r\n"
                     f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n".encode()
                     + body)
@@ -33,10 +34,12 @@ def send_and_hang_up(client, node, channel, number):
 def one_round(context, cluster, client, number):
     channel = (2, f"retry-{number}")
     node = context.random.choice(cluster.nodes)
-    send_and_hang_up(client, node, channel, number)
-    wait_until(lambda: client.read(node, channel)["last_seq"] == 1, 5, "the lost send is stored")
-    gone = client.delete(node, channel, {"seqs": [1]}, "retry/" + number)
-    expect(gone["status"] == 200, f"the delete returned {gone['status']} {gone['code']}")
+
+    def is_stored():  # the send is refused if the slot has no leader
+        send_and_hang_up(client, node, channel, number)
+        return happens(lambda: client.read(node, channel).get("last_seq") == 1, 1)
+    wait_until(is_stored, PATIENCE, "the lost send is stored")
+    gone = client.must_delete(node, channel, {"seqs": [1]})
     leader = cluster.leader(gone["slot"])
     leader.kill()
     other = context.random.choice(cluster.others(leader))
@@ -45,7 +48,7 @@ def one_round(context, cluster, client, number):
     def retried():
         replies.append(client.append(other, channel, number))
         return hist.outcome(replies[-1]["status"], replies[-1]["code"]) == "done"
-    wait_until(retried, 15, "the retry is answered by a new leader")
+    wait_until(retried, PATIENCE, "the retry is answered by a new leader")
     result = replies[-1]["results"][0]
     expect(replies[-1]["status"] == 200 and result["duplicate"] and result["deleted"] and
            result["seq"] == 1, f"the retry got {result}")

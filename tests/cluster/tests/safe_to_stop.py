@@ -3,10 +3,21 @@
 import json
 import os
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, wait_until
+from lib.rescue import served
 
 TITLE = "a follower is not safe to stop while another one receives a copy"
 CI_SECONDS = SECONDS = 5
+
+
+def is_copied(cluster, leader):
+    """Asks for the copy until it runs: a new leader knows nothing of the request."""
+    replicas = (cluster.slot(leader, 0, local=False) or {}).get("replicas", [])
+    if any(replica["state"] == "full" for replica in replicas):
+        return True
+    cluster.admin("/v1/admin/slots/0/transfer-leader", {"to": leader.id})
+    leader.ask("POST", "/v1/admin/slots/0/full-sync", {"node": 3})
+    return False
 
 
 def run(context):
@@ -17,13 +28,9 @@ def run(context):
     cluster.admin("/v1/admin/slots/0/transfer-leader", {"to": 1})
     for _ in range(20):
         body = json.dumps({"payload": os.urandom(200000).hex()})
-        wait_until(lambda text=body: first.get("/v1/channels/2/c/messages", method="POST", body=text, timeout=30,
+        wait_until(lambda text=body: first.get("/v1/channels/2/c/messages", method="POST", body=text,
                                                headers={"Content-Type": "application/json"})[0] == 201,
                    60, "a send succeeds")
     third.start().wait_ready(60, "/livez")
-    cluster.admin("/v1/admin/slots/0/full-sync", {"node": 3}, among=[first])
-    wait_until(lambda: any(replica["state"] == "full" for replica in cluster.slot(first, 0, local=False)["replicas"]),
-               60, "node 3 receives a copy")
-    status, _, body = second.get("/readyz?maintenance=1", timeout=30)
-    expect(status == 412, f"node 2: {status} {body}")
-    context.note(json.loads(body)["detail"])
+    wait_until(lambda: is_copied(cluster, first), PATIENCE, "node 3 receives a copy", pause=0.2)
+    context.note(served(second, "GET", "/readyz?maintenance=1", status=412)["detail"])

@@ -16,7 +16,7 @@ def refused(context, title, words, **settings):
     node.settings["node"]["data_dir"] = context.clusters[0].nodes[0].data_dir
     node.write_config()
     node.start()
-    code = node.wait_end(10)
+    code = node.wait_end()
     text = node.log_text()
     expect(code not in (0, None) and code > 0, f"{title}: exited with {code}")
     expect(any(word in text for word in words),
@@ -45,7 +45,7 @@ def run(context):
     busy.settings["http"]["listen"] = f"127.0.0.1:{node.port}"
     busy.write_config()
     busy.start()
-    expect(busy.wait_end(10) not in (0, None), "two nodes use the same port")
+    expect(busy.wait_end() not in (0, None), "two nodes use the same port")
     expect(str(node.port) in busy.log_text(), "the log does not name the port")
     expect(os.path.isdir(node.data_dir) and free_port() != node.port, "the data directory is gone")
     context.finish(cluster, stop="term")

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""SIGTERM under load: requests in progress get a reply, and the node exits within 10 s."""
+"""SIGTERM under load: requests in progress get a reply, and the node exits without waiting for its time limit."""
 import time
 
-from lib.context import expect
+from lib.context import PATIENCE, expect
 from lib import history as hist
 
 TITLE = "SIGTERM under load: requests in progress get a reply"
@@ -11,15 +11,16 @@ SECONDS = 60
 
 
 def run(context):
-    cluster, node = context.single()
+    cluster, node = context.single(settings={"node": {"stop_timeout": "1h"}})
     node.start().wait_ready()
     context.load(cluster, {"W1": 6, "W2": 6, "W6": 2}, rate=1500)
     end, slowest, in_flight = time.monotonic() + context.seconds, 0.0, 0
-    while time.monotonic() < end:
+    while time.monotonic() < end or in_flight == 0:
+        expect(time.monotonic() < end + PATIENCE, "no call was ever in flight: the test has no effect")
         time.sleep(context.random.uniform(0.5, 1.5))
         asked = hist.now()
         node.terminate()
-        code = node.wait_end(10)
+        code = node.wait_end()
         slowest = max(slowest, hist.now() - asked)
         expect(code == 0, f"SIGTERM under load ends with {code}")
         open_then = hist.in_flight(list(context.history.records), node, asked)
@@ -28,6 +29,5 @@ def run(context):
                f"answer: {unanswered[:1]}")
         in_flight += len(open_then)
         node.start().wait_ready()
-    expect(in_flight > 0, "no call was ever in flight: the test has no effect")
     context.note(f"{in_flight} requests in flight answered, slowest exit {slowest:.2f} s")
     context.finish(cluster)

@@ -4,7 +4,7 @@ stored once and in order. What a last line left without an answer was not stored
 their client_msg_no settles them."""
 import time
 
-from lib.context import expect
+from lib.context import PATIENCE, expect
 from lib.stream import Streamer
 
 TITLE = "streams of messages while leaders and other nodes are killed or stopped"
@@ -22,7 +22,8 @@ def run(context):
         streamer.start()
     context.load(cluster, {"W2": 2}, rate=50)
     end, kills, stops = time.monotonic() + context.seconds, 0, 0
-    while min(kills, stops) == 0 or time.monotonic() < end:
+    while min(kills, stops) == 0 or time.monotonic() < end or max(streamer.streams for streamer in streamers) < 2:
+        expect(time.monotonic() < end + 2 * PATIENCE, "no stream was interrupted")
         time.sleep(context.random.uniform(0.3, 1.5))
         leader = cluster.leader(context.random.randrange(cluster.slot_count))
         victim = leader if context.random.random() < 0.6 else context.random.choice(cluster.nodes)
@@ -38,5 +39,4 @@ def run(context):
         streamer.stop()
     streams, repeated, last = (sum(getattr(s, name) for s in streamers) for name in ("streams", "repeated", "last_lines"))
     context.note(f"{kills} kills, {stops} stops, {streams} streams, {last} ended by a node, {repeated} messages repeated")
-    expect(streams > STREAMS, "no stream was interrupted")
     context.finish(cluster)

@@ -7,8 +7,9 @@ import random
 import time
 
 from lib import checkers
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.dump import dump
+from lib.rescue import served
 from lib.tail import Tail, judge
 
 TITLE = "tails continue at other nodes after kills and leader changes"
@@ -22,7 +23,7 @@ def change_leaders(context, cluster):
     for slot in range(cluster.slot_count):
         to = context.random.choice(cluster.nodes).id
         context.random.choice(cluster.nodes).get(
-            f"/v1/admin/slots/{slot}/transfer-leader", timeout=8, method="POST",
+            f"/v1/admin/slots/{slot}/transfer-leader", method="POST",
             body=json.dumps({"to": to}), headers={"Content-Type": "application/json"})
 
 
@@ -30,10 +31,17 @@ def is_at_end(tail, client, node):
     """Whether the reader has received everything that the node has. Nothing is written any more."""
     record = client.read(node, tail.channel, consistency="linearizable", limit=1)
     last = record["last_seq"] if record["status"] == 200 else None
-    deletes = json.loads(node.get(f"/v1/channels/2/{tail.channel[1]}/deletes?limit=10000")[2])["deletes"]
+    deletes = served(node, "GET", f"/v1/channels/2/{tail.channel[1]}/deletes?limit=10000")["deletes"]
     newest = max((row["log_index"] for row in deletes), default=0)
     seq, index = tail.place()
     return last is not None and seq >= last and index >= newest
+
+
+def have_moved(tails):
+    for tail in tails:
+        if tail.problem is not None:
+            raise tail.problem
+    return set().union(*(tail.asked for tail in tails)) == {1, 2, 3} and any(tail.streams > 1 for tail in tails)
 
 
 def run(context):
@@ -44,7 +52,8 @@ def run(context):
     for tail in tails:
         tail.start()
     end, kills = time.monotonic() + context.seconds, 0
-    while kills == 0 or time.monotonic() < end:
+    while kills == 0 or time.monotonic() < end or not have_moved(tails):
+        expect(time.monotonic() < end + PATIENCE, "a node had no reader, or no reader had to continue at another node")
         time.sleep(context.random.uniform(0.5, 1.5))
         victim = context.random.choice(cluster.nodes)
         victim.kill()
@@ -53,21 +62,20 @@ def run(context):
         victim.start().wait_ready()
         change_leaders(context, cluster)
     load.stop()
+    cluster.settle()
     client = context.client(cluster)
     for tail in tails:
-        wait_until(lambda tail=tail: tail.problem or is_at_end(tail, client, cluster.nodes[0]), 20,
+        wait_until(lambda tail=tail: tail.problem or is_at_end(tail, client, cluster.nodes[0]), PATIENCE,
                    f"a reader of {tail.channel} reaches the end")
     client.close()
     for tail in tails:
         tail.stopping.set()
-        tail.join(10)
+        tail.join(PATIENCE)
         if tail.problem is not None:
             raise tail.problem
     streams = sum(tail.streams for tail in tails)
     context.note(f"{kills} kills, {streams} streams of {len(tails)} readers, "
                  f"{sum(len(tail.events) for tail in tails)} events")
-    expect({node for tail in tails for node in tail.asked} == {1, 2, 3}, "a node had no reader")
-    expect(streams > len(tails), "no reader had to continue at another node")
     context.finish(cluster)
     witness = checkers.witness(context.history.records, [dump(node) for node in cluster.nodes])
     for tail in tails:

@@ -4,7 +4,8 @@ are equal."""
 import json
 import time
 
-from lib.context import expect, wait_until
+from lib.checks import Failure, retry
+from lib.context import PATIENCE, expect, wait_until
 from .one_node import check_answers, check_metrics
 
 TITLE = "three nodes start in any order, with all kinds of load, without faults"
@@ -24,18 +25,21 @@ def check_views(cluster):
         expect({n["id"]: n["http_address"] for n in view["nodes"]} ==
                {n.id: f"127.0.0.1:{n.port}" for n in cluster.nodes},
                f"node {node.id} does not know the addresses: {view['nodes']}")
+    return True
 
 
 def check_redirect(cluster):
-    """?redirect=1 redirects to the leader if another node leads the slot."""
+    """?redirect=1 redirects to the leader if another node leads the slot. Returns False if none leads it."""
     for node in cluster.nodes:
         status, headers, _ = node.get("/v1/channels/2/redirect/messages?redirect=1")
         if status == 307:
             port = int(headers["Location"].split("/")[2].split(":")[1])
             expect(port in {n.port for n in cluster.others(node)}, f"redirects to {port}")
-            return
+            return True
+        if status == 503:
+            return False
         expect(status == 200, f"redirect=1 returned {status}")
-    expect(False, "no node redirects, although only one can lead the slot")
+    raise Failure("no node redirects, although only one can lead the slot")
 
 
 def run(context):
@@ -48,20 +52,11 @@ def run(context):
     for node in order:
         node.wait_ready()
     cluster.settle()
-    wait_until(lambda: try_views(cluster), 10, "every node sees all others up")
-    check_views(cluster)
-    check_redirect(cluster)
+    retry(lambda: check_views(cluster), PATIENCE, "every node sees all others up")
+    wait_until(lambda: check_redirect(cluster), PATIENCE, "a node redirects")
     loads = [context.load(cluster, {"W1": 2, "W2": 4}, rate=300),
              context.load(cluster, {"W6": 2, "W7": 1}, rate=80, channels=4)]
     time.sleep(context.seconds)
     check_metrics(context, cluster, loads)
     check_answers(context)
     context.finish(cluster)
-
-
-def try_views(cluster):
-    try:
-        check_views(cluster)
-        return True
-    except Exception:  # pylint: disable=broad-except
-        return False

@@ -11,8 +11,10 @@ import time
 
 from lib.behind import Behind
 from lib.checkers import channel_of, names_by_id
-from lib.context import expect, wait_until
+from lib.client import answered
+from lib.context import PATIENCE, expect, wait_until
 from lib.history import now
+from lib.rescue import served
 
 TITLE = "all messages of a user are deleted while the user sends, leaders change and a node is down"
 CI_SECONDS = 20
@@ -20,6 +22,7 @@ SECONDS = 20
 USERS = {"log": "Ann Logan", "delta": "Ann Delta", "full": "Ann Fuller"}
 OTHERS = ["bob", "Ann"]
 SENDERS = 4
+PAUSE_S = 0.01
 
 
 class Sender(threading.Thread):
@@ -29,11 +32,11 @@ class Sender(threading.Thread):
         super().__init__(name=f"sender{number}", daemon=True)
         self.client = context.client(cluster, self.name)
         self.nodes, self.channels, self.over, self.problem = cluster.nodes, channels, over, None
-        self.count = number
+        self.count, self.pause = number, PAUSE_S
 
     def run(self):
         try:
-            while not self.over.wait(0.01):
+            while not self.over.wait(self.pause):
                 self.count += 1
                 users = [*USERS.values(), *OTHERS]
                 self.client.append(self.nodes[self.count % 3], self.channels[self.count % 7 % len(self.channels)],
@@ -49,7 +52,7 @@ def path_of(user):
 
 
 def ask(node, path, method="GET"):
-    status, _, body = node.get(path, method=method, timeout=10)
+    status, _, body = node.get(path, method=method)
     return status, json.loads(body)
 
 
@@ -62,7 +65,7 @@ def forget(behind, user):
         status, found["reply"] = ask(behind.staying[0], path_of(user) + "/messages?reason=asked", "DELETE")
         found["answered"] = now()
         return status == 202
-    wait_until(done, 20, f"the deletion of {user} begins: {found}", pause=0.1)
+    wait_until(done, PATIENCE, f"the deletion of {user} begins: {found}", pause=0.1)
     return found["reply"]["id"], found["sent"], found["answered"]
 
 
@@ -74,7 +77,7 @@ def change_leaders(behind):
         behind.cluster.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": other.id}, among=behind.staying)
     victim = behind.context.random.choice(behind.staying)
     victim.kill()
-    victim.start().wait_ready(40)
+    victim.start().wait_ready()
     for slot in range(behind.cluster.slot_count):
         behind.cluster.leader(slot, among=behind.staying)
 
@@ -87,12 +90,10 @@ def written(context, user):
 
 
 def shown(client, node, channel, user):
-    """The seqs of the user's messages in the node's own data; None if it cannot be read now."""
+    """The seqs of the user's messages in the node's own data."""
     seqs, start = set(), 1
     while True:
-        page = client.read(node, channel, start, None, limit=1000, consistency="local")
-        if page["status"] != 200:
-            return None
+        page = answered(client.read, node, channel, start, None, limit=1000, consistency="local")
         seqs |= {message[0] for message in page["messages"] if message[1] == user}
         if not page["more"]:
             return seqs
@@ -102,47 +103,52 @@ def shown(client, node, channel, user):
 def is_gone(behind, node, user, old):
     for channel in {channel for channel, _ in old}:
         seqs = shown(behind.client, node, channel, user)
-        if seqs is None or any((channel, seq) in old for seq in seqs):
+        if any((channel, seq) in old for seq in seqs):
             return False
     return True
 
 
-def one_round(context, behind, mode):
+def one_round(context, behind, senders, mode):
     """Returns the id of the job, and when its request was sent and answered."""
     user, third = USERS[mode], behind.third
     time.sleep(context.seconds / 20)
+    wait_until(lambda: len(written(context, user)) > 10, PATIENCE, f"{user} has sent messages")
     behind.leave()
     time.sleep(context.seconds / 40)
-    job, sent, answered = forget(behind, user)
+    job, sent, replied = forget(behind, user)
     change_leaders(behind)
+    for sender in senders:  # however long node 3 is down, the delta must stay smaller than a full copy
+        sender.pause = 20 * PAUSE_S
     old = {(channel, seq) for channel, seq, _, end in written(context, user) if end < sent}
-    expect(len(old) > 10, f"only {len(old)} messages of {user} before the request")
     for node in behind.staying:
-        wait_until(lambda node=node: is_gone(behind, node, user, old), 30, f"node {node.id} deletes what {user} wrote")
-    status, state = ask(behind.staying[0], f"/v1/jobs/{job}")
-    expect(status == 200 and state["state"] == "running" and state["from_uid"] == user, f"without node 3: {state}")
+        wait_until(lambda node=node: is_gone(behind, node, user, old), PATIENCE, f"node {node.id} deletes what {user} wrote")
+    state = served(behind.staying[0], "GET", f"/v1/jobs/{job}")
+    expect(state["state"] == "running" and state["from_uid"] == user, f"without node 3: {state}")
     if mode != "log":
         behind.miss(full=mode == "full")
-    third.start().wait_ready(40)
+    third.start().wait_ready(path="/livez")
+    for sender in senders:
+        sender.pause = PAUSE_S
+    third.wait_ready()
     behind.wait_whole()
     expect(set(behind.modes()) == {mode} - {"log"}, f"node 3 caught up by {behind.modes()}, not by {mode}")
-    wait_until(lambda: ask(third, f"/v1/jobs/{job}")[1].get("state") == "done", 30, f"the job of {user} ends")
+    wait_until(lambda: ask(third, f"/v1/jobs/{job}")[1].get("state") == "done", PATIENCE, f"the job of {user} ends")
     expect(is_gone(behind, third, user, old), f"the job has ended, but node 3 still has messages of {user}")
-    status, state = ask(third, f"/v1/jobs/{job}")
+    state = served(third, "GET", f"/v1/jobs/{job}")
     expect(state["from_uid"] is None and user not in json.dumps(state), f"the job names the user: {state}")
-    return job, sent, answered
+    return job, sent, replied
 
 
 def check_rows(context, dumped, user, job):
     """Checks the rows of a stopped node. Returns how many messages the job has deleted."""
-    name, sent, answered = job
+    name, sent, replied = job
     rows = {kind: [row for kinds in dumped.rows.values() for row in kinds.get(kind, [])]
             for kind in ("message", "dedup", "user_channel", "channel", "deleted", "delete", "user_deletion")}
     where = f"node {dumped.node}"
     stored = {(channel_of(row), row["seq"]) for row in rows["message"] if row["from_uid"] == user}
     acknowledged = written(context, user)
     left = [(channel, seq) for channel, seq, _, end in acknowledged if end < sent and (channel, seq) in stored]
-    lost = [(channel, seq) for channel, seq, start, _ in acknowledged if start > answered and (channel, seq) not in stored]
+    lost = [(channel, seq) for channel, seq, start, _ in acknowledged if start > replied and (channel, seq) not in stored]
     expect(not left, f"{where} still has {len(left)} messages of {user}: {left[:5]}")
     expect(not lost, f"{where} has lost {len(lost)} later messages of {user}: {lost[:5]}")
     channels = {channel for channel, _ in stored}
@@ -167,10 +173,10 @@ def run(context):
     senders = [Sender(context, cluster, load.shared.channels, number, over) for number in range(SENDERS)]
     for sender in senders:
         sender.start()
-    jobs = {mode: one_round(context, behind, mode) for mode in USERS}
+    jobs = {mode: one_round(context, behind, senders, mode) for mode in USERS}
     over.set()
     for sender in senders:
-        sender.join(30)
+        sender.join(PATIENCE)
         expect(not sender.is_alive() and sender.problem is None, f"{sender.name}: {sender.problem}")
     dumps = context.finish(cluster)
     gone = [check_rows(context, dumped, USERS[mode], job) for mode, job in jobs.items() for dumped in dumps]

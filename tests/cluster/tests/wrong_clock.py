@@ -2,10 +2,11 @@
 """One node has a wrong wall clock: all the time, from its start, or for a moment. No message and no backup is
 deleted because of it, and timestamps are right."""
 import time
+import uuid
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.preload import Preload
-from lib.rescue import ask, back_up
+from lib.rescue import ask, back_up, served
 
 TITLE = "one wrong wall clock: deletes by age, timestamps, backups"
 CI_SECONDS = 1
@@ -14,14 +15,15 @@ DAY = 86400
 
 
 def send(node, channel):
-    """Sends a message, and returns how far its timestamp is from the real time, in seconds."""
-    _, sent = ask(node, "POST", f"/v1/channels/2/{channel}/messages",
-                  {"payload": "x"}, 201)
-    return sent["timestamp"] / 1000 - time.time()
+    """Sends a message, and returns how far its timestamp is from the real time of the request, in seconds."""
+    begun = time.time()
+    sent = served(node, "POST", f"/v1/channels/2/{channel}/messages", {"payload": "x", "client_msg_no": uuid.uuid4().hex})
+    stamp = sent["timestamp"] / 1000
+    return stamp - min(max(stamp, begun), time.time())
 
 
 def count(node, channel):
-    return len(ask(node, "GET", f"/v1/channels/2/{channel}/messages?limit=100")[1]["messages"])
+    return len(served(node, "GET", f"/v1/channels/2/{channel}/messages?limit=100")["messages"])
 
 
 def alarms(node):
@@ -30,7 +32,7 @@ def alarms(node):
 
 def wait_for_alarm(node, kind, active):
     """active: True, False, or None if the alarm must end."""
-    wait_until(lambda: alarms(node).get(kind) is active, 20, f"alarm {kind} of node {node.id}: {active}", pause=0.1)
+    wait_until(lambda: alarms(node).get(kind) is active, PATIENCE, f"alarm {kind} of node {node.id}: {active}", pause=0.1)
 
 
 def one_of_three(context):
@@ -51,7 +53,7 @@ def one_of_three(context):
         ask(node, "POST", "/v1/channels/2/a/deletes", {"before": "-30d"})
         expect(count(node, "a") == 5, f"node {node.id} deleted messages of this minute")
         preload.clock(-60 * DAY)
-        ask(node, "PUT", f"/v1/channels/2/b{node.id}/retention", {"max_age": "30d"})
+        served(node, "PUT", f"/v1/channels/2/b{node.id}/retention", {"max_age": "30d"})
         error = send(node, f"b{node.id}")
         expect(abs(error) < 10, f"node {node.id} stamps a message with a time that is {error} s wrong")
         preload.clock(0)
@@ -76,7 +78,7 @@ def single(context):
            "the only backup was removed because the clock was wrong")
     expect(send(node, "a") > 30 * DAY, "new messages follow the clock at once")
     preload.clock(0)
-    time.sleep(3)
+    wait_until(lambda: "step_ms=-" in node.log_text(starts=1), PATIENCE, "the node follows its clock back")
     error = send(node, "b")
     expect(abs(error) < 10, f"a clock that was wrong for a moment still stamps messages {error} s wrong")
 
