@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Three readers use the query as a sync, a tail and a feed do:
+/* Three readers use the query as a sync, a tail and the scan of a feed do. The fourth follows the real feed:
  *
  *   phone   wants only the newest messages, and an unread count
  *   tail    wants records, and can stop after any event
  *   feed    keeps only a log index between two complete syncs, and may stop at an index
+ *   worker  takes a few steps at the same node whenever `feed` asks, with one cursor for each slot
  *
  * A reader is offline whenever no command names it. Its copy is compared with the witness, or with the pages of a
  * restored store, which I42 compares with the witness. */
@@ -13,15 +14,17 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "msg/feed.h"
 #include "node_clients.h"
 
-enum reader_kind { PHONE, TAIL, FEED, READERS };
+enum reader_kind { PHONE, TAIL, FEED, WORKER, READERS };
 enum { CHANNELS = 5, CHANNEL_TYPE = 2, NEWEST = 3, ROUNDS_MAX = 10000 };
 
-static const char *const kinds[] = {"phone", "tail", "feed"};
+static const char *const kinds[] = {"phone", "tail", "feed", "worker"};
 
 struct held {
     uint64_t seq, hash;
+    uint64_t message_id, channel_number; /* only the worker needs them */
 };
 
 struct messages {
@@ -43,10 +46,16 @@ struct asked {
     struct copy *copies[CHANNELS];
 };
 
+struct worker {
+    uint8_t cursor[FEED_CURSOR_MAX_BYTES]; /* encoded */
+    size_t cursor_len;                     /* 0: it has not begun */
+};
+
 struct readers {
     struct world *world;
     struct copy copies[READERS][CHANNELS];
     struct asked asked[READERS][WORLD_SLOTS_MAX];
+    struct worker workers[WORLD_SLOTS_MAX];
     struct msg *restored; /* borrowed; NULL: they read the simulated cluster */
     uint64_t history;     /* of the restored store */
 };
@@ -54,7 +63,7 @@ struct readers {
 /* An entry that was never committed can have the message id of another one, so the payload counts too. */
 static struct held held_of(uint64_t seq, uint64_t message_id, struct bytes payload)
 {
-    return (struct held){seq, hash64_of(payload, message_id)};
+    return (struct held){seq, hash64_of(payload, message_id), .message_id = message_id};
 }
 
 static struct held held_of_message(const struct msg_message *message)
@@ -110,6 +119,7 @@ struct readers *readers_new(struct world *world)
 struct readers *readers_copy(const struct readers *readers)
 {
     struct readers *ret = readers_new(readers->world);
+    memcpy(ret->workers, readers->workers, sizeof(ret->workers));
     for (int kind = 0; kind < READERS; kind++) {
         for (int i = 0; i < CHANNELS; i++) {
             const struct copy *from = &readers->copies[kind][i];
@@ -322,6 +332,110 @@ static bool take_all(struct readers *readers, enum reader_kind kind, const struc
     return is_complete;
 }
 
+/* ---- the feed ---------------------------------------------------------------------------------------- */
+
+static bool is_dropped(const struct feed_event *event, struct held held)
+{
+    bool ret = event->kind == FEED_LOST && held.message_id > event->number;
+    for (uint32_t i = 0; event->kind == FEED_FORGET && i < event->ranges_count; i++)
+        ret |= event->ranges[i].start <= held.channel_number && held.channel_number <= event->ranges[i].end;
+    return ret;
+}
+
+static void apply_event(const struct answered *it, const struct feed_event *event)
+{
+    struct messages *held = &it->copy->held;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < held->count; i++)
+        if (!is_dropped(event, held->items[i]))
+            held->items[kept++] = held->items[i];
+    held->count = kept;
+    if (!channel_is_equal(event->channel, it->copy->reader.channel))
+        return;
+    if (event->kind == FEED_DELETE) {
+        messages_drop(held, event->ranges, event->ranges_count);
+        return;
+    }
+    struct held sent = held_of_message(event->message);
+    struct messages all = visible(it->readers, event->channel, it->applied_index, it->applied_index);
+    if (!messages_has(&all, sent))
+        fail(it, "I61: a reader gets a message that is not visible: seq", sent.seq);
+    sent.channel_number = event->number;
+    if (!messages_has(held, sent))
+        messages_add(held, sent);
+    free(all.items);
+}
+
+static void take_step(struct readers *readers, slot_id slot, const struct feed_step *step)
+{
+    struct answered it = {readers, WORKER, .applied_index = step->applied_index, .through_index = step->applied_index};
+    tally_add(&readers->world->sim->events, "WORKER_SCAN", step->next.scan.phase != FEED_NO_SCAN);
+    for (int i = 0; i < CHANNELS; i++) {
+        it.copy = &readers->copies[WORKER][i];
+        if (channel_slot(it.copy->reader.channel, readers->world->slots) != slot)
+            continue;
+        for (uint32_t k = 0; k < step->count; k++)
+            apply_event(&it, &step->events[k]);
+        if (!step->more)
+            check_copy(&it);
+    }
+}
+
+/* Asks the restored store, or any node that has applied everything. */
+static bool ask(struct readers *readers, slot_id slot, const struct msg_query *query, struct arena *arena,
+                struct msg_answer *ret)
+{
+    struct world *world = readers->world;
+    if (readers->restored != NULL)
+        return msg_ask(readers->restored, query, arena, ret, NULL) == OK;
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (machine_is_live(&world->machines[id]) &&
+            node_ask(world->machines[id].node, query, arena, ret, NULL) == OK &&
+            ret->applied_index >= world->sim->witness->slots[slot].applied)
+            return true;
+    return false;
+}
+
+/* One connection: it begins with nothing but the cursor. Each second step is as small as it can be. node NULL: as `ask`.
+ * Returns whether the worker has caught up. */
+static bool follow_feed(struct readers *readers, slot_id slot, struct node *node, uint32_t steps)
+{
+    struct worker *worker = &readers->workers[slot];
+    const struct feed_filter filter = {.type = CHANNEL_TYPE};
+    struct arena arena;
+    arena_init(&arena);
+    struct feed_cursor cursor =
+        feed_cursor_new(node == NULL ? 0 : node_history(node), filter, readers->world->slots, &arena);
+    enum err err = worker->cursor_len == 0 ? OK
+                                           : feed_cursor_decode(bytes_of(worker->cursor, worker->cursor_len),
+                                                                cursor.slot_count, &arena, &cursor, NULL);
+    assert(err == OK);
+    if (readers->restored != NULL && cursor.cluster != readers->history)
+        feed_cursor_restore(&cursor, readers->history);
+    struct msg_query query = {
+        .kind = MSG_QUERY_FEED,
+        .feed = {slot, readers->history, filter, feed_cursor_get(&cursor, slot), .may_scan = true}};
+    bool more = true;
+    for (uint32_t i = 0; more && i < steps && cursor.cluster != 0; i++) {
+        struct msg_answer answer;
+        query.feed.max_items = i % 2 == 0 ? 1 : FEED_ITEMS_MAX;
+        query.feed.max_bytes = i % 2 == 0 ? 1 : MSG_PAGE_MAX_BYTES;
+        if (node == NULL ? !ask(readers, slot, &query, &arena, &answer)
+                         : node_ask(node, &query, &arena, &answer, NULL) != OK)
+            break; /* such as a replica that is behind the cursor */
+        take_step(readers, slot, &answer.feed);
+        more = answer.feed.more;
+        query.feed.place = answer.feed.next;
+        feed_cursor_set(&cursor, slot, &answer.feed.next);
+        struct buf encoded = BUF_INIT;
+        feed_cursor_encode(&encoded, &cursor);
+        memcpy(worker->cursor, encoded.data, worker->cursor_len = encoded.len);
+        buf_done(&encoded);
+    }
+    arena_done(&arena);
+    return !more;
+}
+
 /* ---- asking ------------------------------------------------------------------------------------------ */
 
 static struct msg_changes_query make_query(struct readers *readers, enum reader_kind kind, slot_id slot,
@@ -349,9 +463,9 @@ static struct msg_changes_query make_query(struct readers *readers, enum reader_
 enum step readers_ask(struct readers *readers, struct op *op, const struct words *words)
 {
     int kind = 0;
-    while (words->words_count > 3 && kind < READERS && strcmp(kinds[kind], words->word[3]) != 0)
+    while (words->words_count > 3 && kind < WORKER && strcmp(kinds[kind], words->word[3]) != 0)
         kind++;
-    if (words->words_count < 4 || kind == READERS)
+    if (words->words_count < 4 || kind == WORKER)
         return STEP_UNKNOWN;
     struct asked *asked = &readers->asked[kind][op->slot];
     if (asked->is_open)
@@ -364,6 +478,9 @@ enum step readers_ask(struct readers *readers, struct op *op, const struct words
     query.max_bytes = words_number(words, "bytes", 0);
     query.through_index = kind == FEED && back > 0 && back < applied ? applied - back : 0;
     asked->events = kind == TAIL ? words_number(words, "events", UINT64_MAX) : UINT64_MAX;
+    const struct machine *machine = &readers->world->machines[op->node];
+    if (kind == FEED && machine_is_live(machine) && !machine->history->was_damaged)
+        (void)follow_feed(readers, op->slot, machine->node, query.max_bytes == 0 ? ROUNDS_MAX : 1 + applied % 5);
     asked->is_open = true;
     op->reader = kind;
     op->query = (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query};
@@ -384,22 +501,6 @@ void readers_answered(struct readers *readers, const struct op *op, const struct
                    world->machines[op->served_by].history->was_damaged);
 }
 
-/* Asks the restored store, or any node that has applied everything. */
-static bool ask(struct readers *readers, const struct msg_changes_query *changes, struct arena *arena,
-                struct msg_answer *ret)
-{
-    struct world *world = readers->world;
-    const struct msg_query query = {.kind = MSG_QUERY_CHANGES, .changes = *changes};
-    if (readers->restored != NULL)
-        return msg_ask(readers->restored, &query, arena, ret, NULL) == OK;
-    for (node_id id = 1; id <= world->nodes; id++)
-        if (machine_is_live(&world->machines[id]) &&
-            node_ask(world->machines[id].node, &query, arena, ret, NULL) == OK &&
-            ret->applied_index >= world->sim->witness->slots[changes->slot].applied)
-            return true;
-    return false;
-}
-
 /* Each second answer is as small as it can be. */
 static void sync_slot(struct readers *readers, enum reader_kind kind, slot_id slot)
 {
@@ -413,7 +514,8 @@ static void sync_slot(struct readers *readers, enum reader_kind kind, slot_id sl
         query.max_bytes = round % 2 == 0 ? 1 : 0;
         if (query.readers_count == 0)
             break;
-        if (round == ROUNDS_MAX || !ask(readers, &query, &arena, &answer))
+        if (round == ROUNDS_MAX ||
+            !ask(readers, slot, &(struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query}, &arena, &answer))
             world_fail(world, "I62: the %s cannot complete a sync of slot %u", kinds[kind], slot);
         else
             is_complete = take_all(readers, kind, &query, &answer.changes, false);
@@ -431,7 +533,10 @@ static bool has_synced(const struct readers *readers, enum reader_kind kind)
 
 void readers_finish(struct readers *readers)
 {
-    for (int kind = 0; kind < READERS; kind++)
+    for (slot_id slot = 0; slot < readers->world->slots; slot++)
+        if (readers->workers[slot].cursor_len > 0 && !follow_feed(readers, slot, NULL, ROUNDS_MAX))
+            world_fail(readers->world, "I62: the worker cannot catch up in slot %u", slot);
+    for (int kind = 0; kind < WORKER; kind++)
         for (slot_id slot = 0; slot < readers->world->slots && has_synced(readers, (enum reader_kind)kind); slot++)
             sync_slot(readers, (enum reader_kind)kind, slot);
 }
