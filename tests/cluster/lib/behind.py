@@ -33,11 +33,7 @@ class Behind:
         return self
 
     def batch(self, channel, count, node=None):
-        node = node or self.staying[0]
-
-        def sent():
-            return self.client.batch(node, channel, count, True)["status"] in (200, 201)
-        wait_until(sent, PATIENCE, f"a batch for {channel} is stored")
+        return self.client.must_batch(node or self.staying[0], channel, count)
 
     # ---- during the outage -----------------------------------------------------------------------
     def leave(self):
@@ -50,14 +46,7 @@ class Behind:
 
     def delete(self, channel, form):
         self.deletes += 1
-        record = {}
-
-        def done():
-            record.update(self.client.delete(self.staying[self.deletes % 2], channel, form,
-                                             f"behind/{self.deletes}"))
-            return record["status"] == 200
-        wait_until(done, PATIENCE, f"the delete {form} of {channel} succeeds")
-        return record
+        return self.client.must_delete(self.staying[self.deletes % 2], channel, form)
 
     def miss(self, full=False):
         """Deletes messages in every way, with sends in between, then removes the logs."""
@@ -69,7 +58,7 @@ class Behind:
         before = self.context.random.randint(1, 20)
         for number, channel in enumerate(self.channels):
             self.batch(channel, 30)
-            last = self.client.batch(self.staying[0], channel, 5, True)["seqs"][-1]
+            last = self.batch(channel, 5)["seqs"][-1]
             form = [{"start_seq": max(1, last - 60), "end_seq": last - 10},
                     {"seqs": [last - 7, last - 5, last - 3]},
                     {"ranges": [[last - 20, last - 15], [last - 12, last - 11]]},

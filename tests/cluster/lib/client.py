@@ -138,8 +138,9 @@ class Client:
         return self.call(node, "append", channel, args, "POST",
                          channel_path(channel) + "/messages", body, fill)
 
-    def batch(self, node, channel, count, atomic):
-        numbers = [self.new_number() for _ in range(count)]
+    def batch(self, node, channel, count, atomic, numbers=None):
+        """numbers: those of an earlier batch, to retry it."""
+        numbers = numbers or [self.new_number() for _ in range(count)]
         args = {"items": [[self.name, number] for number in numbers], "atomic": atomic}
 
         def fill(record, reply):
@@ -173,6 +174,10 @@ class Client:
     def must_append(self, node, channel):
         """Stores exactly one message, whatever happens to the first attempts."""
         return answered(self.append, node, channel, self.new_number())
+
+    def must_batch(self, node, channel, count):
+        """Likewise for an atomic batch."""
+        return answered(self.batch, node, channel, count, True, [self.new_number() for _ in range(count)])
 
     def must_delete(self, node, channel, form):
         """Each attempt has a reason of its own, by which the checkers find it."""

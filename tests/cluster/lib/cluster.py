@@ -100,6 +100,13 @@ class Cluster:
             return max(terms, key=terms.get, default=None)
         return wait_until(best, timeout, f"slot {slot} has a leader", pause=0.1)
 
+    def lead(self, slot, node):
+        """Makes the node the leader of the slot."""
+        def leads():
+            self.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": node.id})
+            return self.leader(slot) is node
+        wait_until(leads, PATIENCE, f"node {node.id} leads slot {slot}")
+
     def settle(self, timeout=PATIENCE):
         """Waits until every slot has its full number of replicas, all normal, with equal digests at equal
         applied indexes."""
@@ -157,7 +164,7 @@ class Cluster:
         records, cursor = [], None
         while True:
             query = {"limit": 1000, **({"cursor": cursor} if cursor else {})}
-            page = node.ask("GET", "/v1/deletes?" + urlencode(query), expect=200).json
+            page = node.insist("GET", "/v1/deletes?" + urlencode(query), expect=200).json
             records += page["deletes"]
             cursor = page.get("next_cursor")
             if not page["more"]:

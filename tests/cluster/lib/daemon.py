@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """One lethed process: its folder, configuration and log; start, stop and kill."""
 import contextlib
+import glob
 import os
 import re
 import shutil
@@ -130,6 +131,14 @@ class Node:
         with self.connect(timeout) as connection:
             return connection.ask(method, path, body, self.with_token(headers), expect)
 
+    def insist(self, method, path, body=None, headers=None, expect=None):
+        """ask for a request that can be repeated. Repeats it if an election or a pause has prevented its answer."""
+        def answer():
+            reply = self.ask(method, path, body, headers)
+            check(reply.status not in (503, 504), reply)
+            return reply
+        return wait_until(answer, PATIENCE, f"node {self.id} answers", pause=0.1, ignore=Failure).expect(expect)
+
     def get(self, path, timeout=PATIENCE, method="GET", body=None, headers=None):
         """Sends the body as it is, on a new connection. Returns (status, headers, body)."""
         with self.connect(timeout) as connection:
@@ -162,8 +171,16 @@ class Node:
             raise Failure(f"node {self.id} has not exited after {timeout} s") from None
 
     def pause(self):
-        self.process.send_signal(signal.SIGSTOP)
+        """Returns when the process has stopped. Until one of its threads has taken the signal, the others run."""
+        def has_stopped():
+            for path in glob.glob(f"/proc/{self.process.pid}/task/*/stat"):
+                with contextlib.suppress(OSError), open(path, encoding="utf-8") as file:  # a thread may end
+                    if file.read().rpartition(")")[2].split()[0] in "Tt":
+                        return True
+            return not self.is_running()
         self.is_paused = True
+        self.process.send_signal(signal.SIGSTOP)
+        wait_until(has_stopped, PATIENCE, f"node {self.id} stops", pause=0.001)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)

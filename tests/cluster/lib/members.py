@@ -71,10 +71,16 @@ def wait_done(nodes, timeout=90):
 
 
 def remove(cluster, node, by):
+    may_be_made = False
+
     def is_taken():
+        nonlocal may_be_made
         status, document = ask(by, "DELETE", f"/v1/admin/nodes/{node.id}")
-        expect(status in (202, 503) or "in progress" in document["detail"], f"{status} {document}")
-        return status == 202
+        if status == 202 or may_be_made and any(words in document["detail"] for words in MADE_ALREADY):
+            return True
+        expect(status in (503, 504) or "in progress" in document["detail"], f"{status} {document}")
+        may_be_made |= status == 504
+        return False
 
     wait_until(is_taken, PATIENCE, f"node {node.id} can be removed", pause=0.5)
     cluster.nodes.remove(node)

@@ -2,7 +2,7 @@
 """Backups, journals, and new clusters from old data directories."""
 import json
 
-from .checks import PATIENCE, retry, wait_until
+from .checks import PATIENCE, retry
 from .client import channel_path
 from .context import expect
 from .members import ask
@@ -13,10 +13,7 @@ from .request import wait_job
 def served(node, method, path, body=None, status=None):
     """Repeats a request while an election or a pause prevents it, and returns the document of the reply. It must do no
     harm if it is applied twice."""
-    def answer():
-        reply = node.ask(method, path, body)
-        return reply.status not in (503, 504) and reply
-    reply = wait_until(answer, PATIENCE, f"node {node.id} serves {method} {path}", pause=0.1).expect(status)
+    reply = node.insist(method, path, body, expect=status)
     expect(status or reply.status < 300, reply)
     return reply.json
 

@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import time
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.daemon import LETHED, Node, free_port
 
 TITLE = "three nodes with mutual TLS, HTTPS and tokens"
@@ -42,11 +42,8 @@ def secure(cluster, certs):
 
 
 def ask(node, method, path, body, wanted):
-    """Repeats a request while the reply says that it was not applied."""
-    def answer():
-        reply = node.ask(method, path, body, timeout=10)
-        return reply.status != 503 and reply
-    return wait_until(answer, 15, f"node {node.id} executes {method} {path}", pause=0.2).expect(wanted).json
+    """It does not matter here if a message is stored twice."""
+    return node.insist(method, path, body, expect=wanted).json
 
 
 def check_stranger(context, cluster, victim):
@@ -64,8 +61,9 @@ def check_stranger(context, cluster, victim):
     stranger.start()
     try:
         wait_until(lambda: all(cluster.metric(n, "peer_certificate_refused_total") > before[n.id]
-                               for n in cluster.others(victim)), 15, "the foreign node is refused")
-        expect("without a valid certificate" in cluster.others(victim)[0].log_text(), "the refusal is not logged")
+                               for n in cluster.others(victim)), PATIENCE, "the foreign node is refused")
+        wait_until(lambda: "without a valid certificate" in cluster.others(victim)[0].log_text(), PATIENCE,
+                   "the refusal is logged")
     finally:
         stranger.kill()
 
@@ -90,7 +88,7 @@ def check_new_certs(cluster, certs):
             return expiry(node) < before[node.id]
         except ssl.SSLError:
             return False  # still the previous certificate
-    wait_until(lambda: all(is_new(node) for node in cluster.nodes), 10, "the new certificates are in use")
+    wait_until(lambda: all(is_new(node) for node in cluster.nodes), PATIENCE, "the new certificates are in use")
 
 
 def run(context):

@@ -3,7 +3,7 @@
 returns. Node 3 catches up without a full copy and never shows these messages again."""
 import time
 
-from lib.context import expect, seconds_until, wait_until
+from lib.context import PATIENCE, expect, seconds_until, wait_until
 
 TITLE = "messages deleted while a node is down, log compacted: catches up by a delta"
 CI_SECONDS = 12
@@ -21,10 +21,9 @@ def fill(client, cluster):
     """Stores much data that does not change. Only then is a delta smaller than a full copy."""
     for number in range(8):
         for i in range(12):
-            sent = client.batch(cluster.nodes[i % 3], (2, f"bulk-{number}"), 100, True)
-            expect(sent["status"] in (200, 201), f"a batch returned {sent['status']} {sent['code']}")
+            client.must_batch(cluster.nodes[i % 3], (2, f"bulk-{number}"), 100)
     for i in range(25):
-        slot = client.batch(cluster.nodes[i % 3], CHANNEL, 10, True)["slot"]
+        slot = client.must_batch(cluster.nodes[i % 3], CHANNEL, 10)["slot"]
     return slot
 
 
@@ -33,13 +32,13 @@ def run(context):
     client, third = context.client(cluster), cluster.node(3)
     slot = fill(client, cluster)
     cluster.settle()
-    time.sleep(3)  # a delta begins at the commit index that the node has stored, which can be 2 s old
+    cluster.wait_saved(third)  # a delta begins at what the node has stored
     before = cluster.slot(third, slot)["applied_index"]
     third.kill()
-    wait_until(lambda: client.append(cluster.node(1), CHANNEL)["status"] == 201, 15,
-               "sends with two of three nodes")
-    gone = client.delete(cluster.node(2), CHANNEL, {"start_seq": 100, "end_seq": 200}, "delta")
-    expect(gone["status"] == 200 and gone["deleted_count"] == 101, f"the delete returned {gone}")
+    for node in cluster.others(third):  # both know the new leader, so the delete does not go to the killed one
+        client.must_append(node, CHANNEL)
+    gone = client.must_delete(cluster.node(2), CHANNEL, {"start_seq": 100, "end_seq": 200})
+    expect(gone["deleted_count"] == 101, f"the delete returned {gone}")
 
     def compacted():
         client.append(cluster.node(1), CHANNEL)
@@ -48,14 +47,14 @@ def run(context):
     wait_until(compacted, 60, "the log entry of the delete is removed", pause=0.01)
     context.load(cluster, {"W1": 2, "W2": 2}, rate=100)
     time.sleep(context.seconds / 8)
-    third.start().wait_ready(40)
+    third.start().wait_ready()
     reads = []
 
     def reads_there():  # refused while it catches up
         reads.append(client.read(third, CHANNEL, 90, 210, 200, consistency="local",
                                  min_index=gone["log_index"]))
         return reads[-1]["status"] == 200
-    spent = seconds_until(reads_there, 20, "node 3 serves reads at the index of the delete")
+    spent = seconds_until(reads_there, PATIENCE, "node 3 serves reads at the index of the delete")
     mine = reads[-1]
     shown = [m[0] for m in mine["messages"]]
     expect(not [seq for seq in shown if 100 <= seq <= 200], f"node 3 shows deleted messages: {shown}")

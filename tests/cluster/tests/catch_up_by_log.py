@@ -4,7 +4,8 @@ the log while it serves, and never shows these messages again."""
 import json
 import time
 
-from lib.context import expect, seconds_until, wait_until
+from lib.client import answered
+from lib.context import PATIENCE, expect, seconds_until
 
 TITLE = "messages deleted while a node is down: catches up by the log"
 CI_SECONDS = 10
@@ -16,23 +17,20 @@ def run(context):
     cluster = context.cluster(3).start()
     client, third = context.client(cluster), cluster.node(3)
     for i in range(25):
-        expect(client.batch(cluster.nodes[i % 3], CHANNEL, 10, True)["status"] in (200, 201),
-               "a batch fails")
+        client.must_batch(cluster.nodes[i % 3], CHANNEL, 10)
     context.load(cluster, {"W1": 2, "W2": 3}, rate=250)
     time.sleep(1)
     third.kill()
-    wait_until(lambda: client.append(cluster.node(1), CHANNEL)["status"] == 201, 15,
-               "sends with two of three nodes")
-    gone = client.delete(cluster.node(2), CHANNEL, {"start_seq": 100, "end_seq": 200}, "log")
-    expect(gone["status"] == 200 and gone["deleted_count"] == 101, f"the delete returned {gone}")
+    for node in cluster.others(third):  # both know the new leader, so the delete does not go to the killed one
+        client.must_append(node, CHANNEL)
+    gone = client.must_delete(cluster.node(2), CHANNEL, {"start_seq": 100, "end_seq": 200})
+    expect(gone["deleted_count"] == 101, f"the delete returned {gone}")
     time.sleep(context.seconds / 2)
     third.start().wait_ready()
-    mine = client.read(third, CHANNEL, 90, 210, 200, consistency="local",
-                       min_index=gone["log_index"])
-    expect(mine["status"] == 200, f"node 3 does not serve reads at the index of the delete: {mine['code']}")
+    mine = answered(client.read, third, CHANNEL, 90, 210, 200, consistency="local", min_index=gone["log_index"])
     shown = [m[0] for m in mine["messages"]]
     expect(not [seq for seq in shown if 100 <= seq <= 200], f"node 3 shows deleted messages: {shown}")
-    spent = seconds_until(lambda: applied_everywhere(cluster, gone["delete_id"]), 30,
+    spent = seconds_until(lambda: applied_everywhere(cluster, gone["delete_id"]), PATIENCE,
                           "the delete is reported as applied on all nodes")
     time.sleep(context.seconds / 4)
     expect("catch-up accepted" not in third.log_text(starts=1), "it did not catch up by the log")

@@ -9,11 +9,10 @@ a record stays as long as a member needs it. The reply to a collection names tha
 by a delta.
 """
 import json
-import signal
 
 from lib import rows
 from lib.behind import SNAP, Behind
-from lib.context import expect
+from lib.context import PATIENCE, expect, wait_until
 from lib.dump import dump
 
 TITLE = "messages deleted while a node is down, delete log collected: full copy replaces all rows"
@@ -61,7 +60,11 @@ def by_age_alone(context, cluster, behind):
     cluster.wait_saved(behind.third)  # a kill removes rows of the last minutes, which may be below the new floor
     behind.leave().miss()
     context.collected += cluster.deletes(behind.staying[0])
-    reply = cluster.admin("/v1/admin/delete-log/collect", {}, among=behind.staying)
+
+    def collected():
+        reply = cluster.admin("/v1/admin/delete-log/collect", {}, among=behind.staying)
+        return all(item["code"] != "no_leader" for item in reply["failed"]) and reply
+    reply = wait_until(collected, PATIENCE, "each slot has a leader")
     missed = {}
     for channel, (index, _) in behind.gone.items():
         slot = behind.slot_of(channel)
@@ -71,28 +74,28 @@ def by_age_alone(context, cluster, behind):
         if item["slot"] in missed:
             expect(item["floor_after"] < missed[item["slot"]] and item["held_by"] == [3],
                    f"{item}, but node 3 needs the record {missed[item['slot']]}")
-    behind.third.start().wait_ready(40)
+    behind.third.start().wait_ready()
     behind.wait_whole()
     expect("full" not in behind.modes() and "delta" in behind.modes(), f"it caught up by {behind.modes()}")
 
 
-def keep_records(cluster):
-    """From now on, only requests remove delete records: the rounds need one that node 3 has."""
+def keep_records(cluster, days):
     for node in cluster.nodes:
-        node.settings["delete_log"]["retention_days"] = 7
+        node.settings["delete_log"]["retention_days"] = days
         node.write_config()
-        node.process.send_signal(signal.SIGHUP)
+        node.reload("configuration reloaded")
 
 
 def run(context):
-    cluster = context.cluster(3, settings={"cluster": SNAP, "delete_log": {"retention_days": 0}}).start()
+    cluster = context.cluster(3, settings={"cluster": SNAP, "delete_log": {"retention_days": 7}}).start()
     behind = Behind(context, cluster).fill()
     behind.delete(behind.channels[0], {"start_seq": 5, "end_seq": 7})
     behind.batch(behind.channels[0], 1)
     context.collected += cluster.deletes(cluster.nodes[0])
+    keep_records(cluster, 0)
     cluster.settle()
     by_age_alone(context, cluster, behind)
-    keep_records(cluster)
+    keep_records(cluster, 7)  # only requests remove records now: the rounds need one that node 3 has
     round_number, slowest, foreign = 0, 0.0, None
     while round_number < max(1, context.seconds // 10):
         seq = 10 + 2 * round_number  # a deleted interval and a delete record that node 3 has, for plant
@@ -101,7 +104,7 @@ def run(context):
         cluster.wait_saved(behind.third)
         behind.leave().miss(full=True)
         foreign = plant(context, behind)
-        behind.third.start().wait_ready(40)
+        behind.third.start().wait_ready()
         slowest = max(slowest, behind.wait_whole())
         modes = behind.modes()
         expect("full" in modes and "delta" not in modes, f"it caught up by {modes}, not by a full copy")

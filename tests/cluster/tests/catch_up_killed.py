@@ -5,7 +5,7 @@ import time
 
 from lib import daemon
 from lib.behind import SNAP, Behind
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 
 TITLE = "a node is killed at each step of a catch-up, by a delta and by a full copy"
 CI_SECONDS = 14
@@ -30,11 +30,12 @@ def one_point(behind, name, nth, full):
     behind.leave().miss(full)
     if name == "receiver.resume":  # reached only after a second start
         third.start(fail="receiver.wrote:abort")
-        wait_until(lambda: not third.is_running() or behind.is_caught_up(), 30, "the first catch-up")
+        wait_until(lambda: not third.is_running() or behind.is_caught_up(), PATIENCE, "the first catch-up")
     if third.is_running():
         return False
     third.start(fail=f"{name}:abort:{nth}")
-    wait_until(lambda: not third.is_running() or behind.is_caught_up(), 40, f"{name} is reached or the node has caught up")
+    wait_until(lambda: not third.is_running() or behind.is_caught_up(), PATIENCE,
+               f"{name} is reached or the node has caught up")
     was_reached = not third.is_running()
     if was_reached:
         expect(third.failed_at() == name, f"the node stopped for another reason\n{third.log_tail(15)}")

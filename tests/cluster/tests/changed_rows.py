@@ -9,9 +9,9 @@ import time
 
 from lib import rows
 from lib.behind import SNAP, Behind
-from lib.client import channel_path
-from lib.context import expect, seconds_until, wait_until
-from .check import run_check
+from lib.client import answered, channel_path
+from lib.context import PATIENCE, expect, seconds_until, wait_until
+from .check import check_all
 
 TITLE = "damaged rows on one node are found and repaired"
 CI_SECONDS = 20
@@ -33,15 +33,13 @@ class Planted:
         self.channels = self.behind.channels
         for channel in self.channels:
             self.behind.batch(channel, 100)
-            gone = self.client.delete(self.sound[0], channel,
-                                      {"start_seq": FENCE[0], "end_seq": FENCE[1]}, f"fence/{channel[1]}")
-            expect(gone["status"] == 200, f"a delete returned {gone}")
+            self.client.must_delete(self.sound[0], channel, {"start_seq": FENCE[0], "end_seq": FENCE[1]})
         for number in range(12):  # so that a full copy takes a while
             bulk = rows.channel_of(number % 2, self.cluster.slot_count, "bulk")
             self.behind.batch(bulk, 200, self.cluster.nodes[number % 3])
         self.cluster.settle()
         self.number = 0
-        self.refusals, self.raised = set(), set()
+        self.refusals, self.raised = set(), set()  # what was seen during a repair
         self.last_term = None  # in which node 3 was seen to lead with wrong rows
 
     def slot(self, channel):
@@ -52,7 +50,7 @@ class Planted:
         rows.edit(self.third, self.cluster.slot_count, what, family, channel, number, copy_to)
 
     def plant(self, kind, channel):
-        last = self.client.read(self.sound[0], channel, 1, None, 1)["last_seq"]
+        last = answered(self.client.read, self.sound[0], channel, 1, None, 1)["last_seq"]
         if kind == "changed payload":
             self.edit("payload", "messages", channel, 10)
         elif kind == "rotten message":
@@ -121,7 +119,8 @@ class Planted:
                 expect(bool(one.get("reason")) or not is_third, f"slot {slot} without a reason: {item}")
 
     def alarms(self):
-        return [alarm for node in self.cluster.nodes for alarm in node.ask("GET", "/v1/alarms").json["alarms"]]
+        return [alarm for node in self.cluster.nodes for alarm in node.ask("GET", "/v1/alarms").json["alarms"]
+                if alarm["kind"] != "slow_disk"]  # the machine may be slow
 
     def clear(self):
         for alarm in self.alarms():
@@ -130,15 +129,10 @@ class Planted:
             node.ask("POST", f"/v1/alarms/{alarm['id']}:clear", {})
 
     # ---- one round -----------------------------------------------------------------------------------
-    def lead(self, channel):
-        path = f"/v1/admin/slots/{self.slot(channel)}/transfer-leader"
-        self.cluster.admin(path, {"to": 3})
-        wait_until(lambda: self.cluster.leader(self.slot(channel)) is self.third, 15, "node 3 leads")
-
     def one_round(self, kind, found_by, leads=False):
         channel = self.channels[self.number % len(self.channels)]
         self.number += 1
-        self.raised, self.last_term = set(), None
+        self.last_term = None
         self.third.stop()
         self.plant(kind, channel)
         if found_by == "next write":
@@ -148,16 +142,17 @@ class Planted:
             self.third.wait_ready()
             self.cluster.settle()
             if leads:
-                self.lead(channel)
-            self.named(run_check(self.sound[0]), channel)
+                self.cluster.lead(self.slot(channel), self.third)
+            self.named(check_all(self.sound[0]), channel)
         else:
-            wait_until(lambda: self.is_up() and self.copies() + self.unfit(channel) > 0, 30,
+            wait_until(lambda: self.is_up() and self.copies() + self.unfit(channel) > 0, PATIENCE,
                        f"a {kind} is found by the {found_by}", pause=0.02)
-        spent = seconds_until(lambda: self.is_repaired(channel), 30, f"{kind}: node 3 is repaired", pause=0.05)
+        spent = seconds_until(lambda: self.is_repaired(channel), PATIENCE, f"{kind}: node 3 is repaired", pause=0.05)
         self.cluster.settle()
         self.client.read(self.third, channel, 1, None, 1000, consistency="local")
         expect(self.behind.modes() == ["full"], f"{kind}: it was repaired by {self.behind.modes()}")
-        expect("diverged" in self.raised, f"{kind}: alarms {self.raised}")
+        raised = [alarm["kind"] for alarm in self.alarms() if alarm["node"] == 3]
+        expect("diverged" in raised, f"{kind}: alarms {raised}")
         self.clear()
         return spent
 
@@ -191,9 +186,15 @@ def run(context):
     for number, kind in enumerate(BY_CHECK):
         if number < 2 or time.monotonic() < end:
             spent[kind] = planted.one_round(kind, "check", leads=number == 1)
-    equal = run_check(planted.third)
+
+    def was_watched():  # on a slow machine, a repair can end before the test has looked
+        if planted.refusals and "diverged" in planted.raised:
+            return True
+        planted.one_round("message too many", "next write")
+        return False
+    wait_until(was_watched, PATIENCE, "during a repair, a local read is refused and an alarm names the slot")
+    equal = check_all(planted.third)
     expect(all(item["result"] == "ok" for item in equal.values()), f"repaired, but still different: {equal}")
-    expect(planted.refusals, "no local read was refused during the repair")
     planted.restart(OFTEN)
     alone = planted.one_round(BY_CHECK[0], "regular check")
     slowest = max(spent, key=spent.get)

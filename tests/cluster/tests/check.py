@@ -4,8 +4,8 @@ node down, each slot is reported as not checked, with the node and the reason. W
 are equal again."""
 import time
 
-from lib import wait_job
-from lib.context import expect, wait_until
+from lib import happens, wait_job
+from lib.context import PATIENCE, expect, wait_until
 
 TITLE = "consistency checks under load, and with a node down"
 CI_SECONDS = 6
@@ -19,19 +19,35 @@ def run_check(node):
     return {item["slot"]: item for item in job["items"]}
 
 
+def check_all(node, down=()):
+    """Repeats the check until it has reached all replicas but those on the nodes `down`, because a node may pause.
+    Returns the first item of each slot that is complete, or that reports a difference."""
+    found, last = {}, {}
+
+    def is_complete():
+        last.update(run_check(node))
+        for slot, item in last.items():
+            reached = [one for one in item["nodes"] if one["result"] != "unchecked"]
+            if item["result"] != "unchecked" or len(reached) >= 3 - len(down):
+                found.setdefault(slot, item)
+        return len(found) == len(last)
+    expect(happens(is_complete, PATIENCE, pause=0.5), f"replicas remain unchecked: {last}")
+    return found
+
+
 def run(context):
     cluster = context.cluster(3).start()
     context.load(cluster, {"W1": 2, "W2": 2}, rate=200)
     time.sleep(context.seconds / 5)
     for node in cluster.nodes:
-        items = run_check(node)
+        items = check_all(node)
         expect(sorted(items) == list(range(cluster.slot_count)), f"slots {sorted(items)}")
         for slot, item in items.items():
             expect(item["result"] == "ok" and len(item["nodes"]) == 3, f"slot {slot}: {item}")
     third = cluster.node(3)
     third.kill()
     time.sleep(3)  # until the others have noticed and lead its slots
-    for slot, item in run_check(cluster.node(1)).items():
+    for slot, item in check_all(cluster.node(1), [third]).items():
         away = [one for one in item["nodes"] if one["node"] == 3]
         expect(item["result"] == "unchecked" and away and away[0]["result"] == "unchecked"
                and away[0]["reason"], f"with node 3 down, slot {slot}: {item}")

@@ -25,7 +25,7 @@ def fill(context, cluster, node):
 
     def send(channel, count):
         for _ in range(count):
-            expect(client.append(node, channel)["status"] == 201, "a send fails")
+            client.must_append(node, channel)
 
     def press(logs):
         while len(faults.files_of(node.data_dir, LOGS)) < logs:
@@ -87,7 +87,7 @@ def starts_whole_or_refuses(node, title, held):
     """Returns 'whole' or 'refused'."""
     node.start()
     try:
-        node.wait_ready(15)
+        node.wait_ready()
     except Exception:  # pylint: disable=broad-except
         expect(not node.is_running(), f"{title}: neither ready nor stopped")
         code, text = node.process.returncode, node.log_text(starts=1)

@@ -7,7 +7,7 @@ import json
 
 from lib import rows
 from lib.client import channel_path
-from lib.context import expect, seconds_until, wait_until
+from lib.context import PATIENCE, expect, seconds_until, wait_until
 
 TITLE = "a damaged row is repaired after a read or a delete that needs it"
 CI_SECONDS = 15
@@ -27,8 +27,7 @@ class Rotted:
 
     def fill(self, channel):
         for _ in range(COUNT // 20):
-            wait_until(lambda: self.client.batch(self.cluster.nodes[0], channel, 20, True)["status"] in (200, 201),
-                       20, f"a batch for {channel} is stored")
+            self.client.must_batch(self.cluster.nodes[0], channel, 20)
 
     def rot(self, tag, seq):
         """Flips a bit of a message on the last node. Returns the channel, which is in slot 0."""
@@ -73,10 +72,6 @@ class Rotted:
     def node_alarms(self):
         return json.loads(self.node.get("/v1/alarms")[2])["alarms"]
 
-    def lead(self, node_id):
-        self.cluster.admin("/v1/admin/slots/0/transfer-leader", {"to": node_id})
-        wait_until(lambda: self.cluster.leader(0).id == node_id, 15, f"node {node_id} leads slot 0")
-
 
 def by_reader(rotted):
     channel = rotted.rot("read", 10)
@@ -89,13 +84,16 @@ def by_reader(rotted):
 def by_delete(rotted, leads):
     channel = rotted.rot(f"delete-{leads}", START - 1)
     copies = rotted.copies()
-    rotted.lead(3 if leads else 1)
+    leader = rotted.cluster.node(3 if leads else 1)
+    rotted.cluster.lead(0, leader)
+    before = rotted.cluster.slot(leader, 0)
     form = {"start_seq": START, "end_seq": END}
     record = rotted.client.delete(rotted.cluster.nodes[0], channel, form, f"rotted/{leads}")
-    expect(record["status"] == 200 or leads, f"the delete returned {record['status']}")
+    after = rotted.cluster.slot(leader, 0)
+    has_led = before["leader"] == after["leader"] == leader.id and before["term"] == after["term"]
+    expect(record["status"] == 200 or leads or not has_led, f"the delete returned {record['status']}")
     expect(record["status"] in (200, 503, 504), f"the delete returned {record['status']}")
-    wait_until(lambda: rotted.client.delete(rotted.cluster.nodes[0], channel, form, f"rotted/{leads}/again")["status"]
-               == 200, 20, "the delete succeeds")
+    rotted.client.must_delete(rotted.cluster.nodes[0], channel, form)
     return rotted.healed(channel, copies, range(START, END + 1))
 
 
@@ -116,7 +114,7 @@ def alone(context):
         if attempt == 0:
             expect(rotted.node.stop() == 0, "the node did not exit cleanly")
             rotted.node.start()
-            wait_until(lambda: rotted.client.append(rotted.node, rotted.other)["status"] == 201, 20,
+            wait_until(lambda: rotted.client.append(rotted.node, rotted.other)["status"] == 201, PATIENCE,
                        "the other slot accepts sends after a restart")
     form["start_seq"] -= 1
     status = rotted.client.delete(rotted.node, channel, form, "alone/damaged")["status"]

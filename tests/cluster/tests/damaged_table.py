@@ -7,9 +7,9 @@ messages. When the node gets a second one, the slot is copied after these messag
 import json
 import os
 
-from lib import faults, rows
+from lib import NO_REPLY, faults, rows
 from lib.client import channel_path
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.daemon import free_port
 from lib.members import ask, wait_done
 
@@ -33,8 +33,7 @@ class Spoilt:
         """Sends messages and returns their client_msg_no."""
         marks = []
         for _ in range(COUNT // 20):
-            record = self.client.batch(self.cluster.nodes[0], channel, 20, True)
-            expect(record["status"] in (200, 201), f"a batch for {channel} returned {record['status']}")
+            record = self.client.must_batch(self.cluster.nodes[0], channel, 20)
             marks += [item[1] for item in record["args"]["items"]]
         return marks
 
@@ -61,17 +60,14 @@ class Spoilt:
 
     def compact(self):
         """Compacts all messages. Returns the state of the job, or None if the node restarted meanwhile."""
-        status, job = ask(self.node, "POST", "/v1/admin/compactions", {"family": "messages"})
-        if status != 202:
-            return None
-
         def ended():
-            return ask(self.node, "GET", "/v1/jobs/" + job["id"])[1]
+            reply = ask(self.node, "GET", "/v1/jobs/" + job["id"])[1]
+            return reply.get("state") not in ("queued", "running") and reply
 
         try:
-            wait_until(lambda: ended().get("state") not in ("queued", "running"), 20, "the compaction ends")
-            return ended().get("state")
-        except OSError:
+            status, job = ask(self.node, "POST", "/v1/admin/compactions", {"family": "messages"})
+            return wait_until(ended, PATIENCE, "the compaction ends").get("state") if status == 202 else None
+        except NO_REPLY:
             return None
 
 
@@ -128,7 +124,8 @@ def alone(context):
     for _ in range(2):
         spoilt.compact()
         spoilt.node.wait_ready()
-        wait_until(lambda: spoilt.client.append(spoilt.node, second)["status"] == 201, 20, "sends are accepted")
+        wait_until(lambda: spoilt.client.append(spoilt.node, second)["status"] == 201, PATIENCE,
+                   "sends are accepted")
         expect(spoilt.read(second)["status"] == 200, "another slot is not served")
         status, _, body = spoilt.node.get(channel_path(first) + "/messages/1")
         expect(status == 200, f"an undamaged message returned {status} {body[:200]}")

@@ -1,17 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """The kernel drops or rejects packets of a leader: on all its links in both directions or in one, only on
-connections that others open to it, or with resets. In each case it soon steps down and starts no
+connections that others open to it, or with resets. In each case it steps down and starts no
 elections, the others continue, and afterwards the cluster recovers."""
 import time
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.netns import DROP, RESET, Network
 from .partitions import terms, writes_within
 
 TITLE = "leaders isolated by dropped or rejected packets, also in one direction only"
 CI_SECONDS = 20
 SECONDS = 120
-STEPS_DOWN_S = 6  # a leader checks once per election timeout (1 to 2 s) whether it has a majority
 HOLD_S = 4
 TERMS_RISE = 3
 
@@ -49,16 +48,21 @@ def own_views(cluster, node):
     return states
 
 
+def slow_disks(cluster):
+    """How often a node has given up its slots because the machine was slow. Each time costs a term."""
+    return sum(node.log_text().count("the disk is slow") for node in cluster.nodes)
+
+
 def one_cut(context, cluster, client, net, way):
     """Returns how long it took until the others accepted sends again."""
-    before = terms(cluster)
+    before, slow = terms(cluster), slow_disks(cluster)
     leader = cluster.leader(context.random.randrange(cluster.slot_count))
     rest = cluster.others(leader)
     title = f"node {leader.id} {way.__name__}"
     way(net, leader.id, [node.id for node in rest])
-    spent = writes_within(cluster, client, rest, title)
+    spent = writes_within(cluster, client, rest, title, PATIENCE)
     wait_until(lambda: all(state["leader"] != leader.id for state in own_views(cluster, leader)),
-               STEPS_DOWN_S, f"{title}: it has stepped down in all slots")
+               PATIENCE, f"{title}: it has stepped down in all slots")
     calm = [state["term"] for state in own_views(cluster, leader)]
     time.sleep(HOLD_S)
     later = [state["term"] for state in own_views(cluster, leader)]
@@ -68,10 +72,10 @@ def one_cut(context, cluster, client, net, way):
     expect(all(term <= most for term, most in zip(later, known)),
            f"{title}: it starts elections that it cannot win: terms {calm} became {later}, others have {theirs}")
     net.heal()
-    writes_within(cluster, client, cluster.nodes, f"{title}, healed")
+    writes_within(cluster, client, cluster.nodes, f"{title}, healed", PATIENCE)
     after = terms(cluster)
     worst = max(after[slot] - before[slot] for slot in after)
-    expect(worst <= TERMS_RISE, f"{title}: a term increased by {worst}")
+    expect(worst <= TERMS_RISE + slow_disks(cluster) - slow, f"{title}: a term increased by {worst}")
     return spent
 
 

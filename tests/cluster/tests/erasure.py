@@ -6,7 +6,6 @@ from before the deletes stay until an administrator replaces them.
 Each payload begins and ends with the same random bytes. Compressed blocks of a table have at least the first of them
 unchanged."""
 import base64
-import json
 import os
 import subprocess
 import time
@@ -14,7 +13,7 @@ import time
 from lib import LETHECTL, Failure
 from lib.behind import SNAP, Behind
 from lib.client import channel_path
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.rescue import back_up
 
 TITLE = "messages deleted with 'erase' while a node is down: no file has them, and certificates prove it"
@@ -34,16 +33,17 @@ FORMS = [("DELETE", f"/messages?start_seq=1&end_seq={LAST}", None), ("DELETE", "
 def ask(node, method, path, body=None):
     """Sends a request until a slot has a leader. Returns the reply."""
     def done():
-        reply = node.ask(method, path, body, timeout=5)
+        reply = node.ask(method, path, body)
         expect(reply.status in (200, 201), reply)
         return reply
-    return wait_until(done, 20, f"{method} {path} succeeds", pause=0.1, ignore=Failure).json
+    return wait_until(done, PATIENCE, f"{method} {path} succeeds", pause=0.1, ignore=Failure).json
 
 
 def plant(node, channel):
     payloads = [base64.b64encode(MARK + os.urandom(100) + MARK).decode() for _ in range(PER_CHANNEL)]
     ask(node, "POST", channel_path(channel) + "/messages:batch?atomic=1",
-        {"messages": [{"payload": payload, "payload_encoding": "base64"} for payload in payloads]})
+        {"messages": [{"payload": payload, "payload_encoding": "base64", "client_msg_no": str(number)}
+                      for number, payload in enumerate(payloads)]})
 
 
 def delete(node, channel, number, erase):
@@ -125,16 +125,16 @@ def run(context):
         deletes = [delete(first, channel, number, mode != "log") for number, channel in enumerate(channels)]
         if mode != "log":
             behind.miss(full=mode == "full")
-            status, _, body = first.get(f"/v1/deletes/{deletes[0]}/certificate")
-            expect(json.loads(body)["code"] == ("collected" if mode == "full" else "conflict"),
-                   f"a certificate without node 3: {status} {body}")
-        behind.third.start().wait_ready(40)
+            reply = first.insist("GET", f"/v1/deletes/{deletes[0]}/certificate")
+            expect(reply.json.get("code") == ("collected" if mode == "full" else "conflict"),
+                   f"a certificate without node 3: {reply}")
+        behind.third.start().wait_ready()
         behind.wait_whole()
         modes = behind.modes()
         expect(set(modes) == {mode} - {"log"}, f"it caught up by {modes}, not by {mode}")
         if mode == "log":  # the deletes have time until erasure.deadline
-            status, _, body = first.get(f"/v1/deletes/{deletes[0]}/certificate")
-            expect(status == 409, f"a certificate before the purge: {status} {body}")
+            reply = first.insist("GET", f"/v1/deletes/{deletes[0]}/certificate")
+            expect(reply.status == 409, f"a certificate before the purge: {reply}")
             erase_later(first, channels)
         # No request reminds node 3 of the deletes that it got with a copy.
         wait_until(lambda: not any(files_with_marks(node, "backups") for node in cluster.nodes), 90,

@@ -5,11 +5,13 @@ with a journal, and a restore."""
 import base64
 import json
 import os
+import re
 import subprocess
 
+from lib import happens
 from lib.behind import SNAP
 from lib.client import channel_path
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.programs import LETHECTL, free_port
 from lib.members import ask
 from lib.rescue import back_up, lethed, new_node, write_journal
@@ -144,13 +146,20 @@ def catch_up(cluster, expected):
         cluster.admin("/v1/admin/compact-log", {}, among=others)
         states = [cluster.slot(node, slot) for node in others for slot in range(SLOTS)]
         return all(state and state["first_index"] > state["applied_index"] - 2 for state in states)
-    wait_until(is_compacted, 30, "the logs are compacted", pause=0.3)
+    wait_until(is_compacted, PATIENCE, "the logs are compacted", pause=0.3)
     third.start().wait_ready()
     wait_until(is_whole, 60, "node 3 has everything", pause=0.3)
     expect("mode=delta" in third.log_text(1), "node 3 did not receive a delta")
     for slot in range(SLOTS):
-        cluster.admin(f"/v1/admin/slots/{slot}/full-sync", {"node": 3})
-    wait_until(lambda: third.log_text(1).count("mode=full") >= 2 * SLOTS, 60, "full copies have arrived", pause=0.3)
+        def is_copied(slot=slot):
+            return re.search(rf"catch-up done.* slot={slot} mode=full", third.log_text(1))
+
+        def order(slot=slot):  # an order ends with the term of its leader
+            if cluster.leader(slot) is third:
+                cluster.lead(slot, others[0])
+            cluster.admin(f"/v1/admin/slots/{slot}/full-sync", {"node": 3})
+            return happens(is_copied, 15)
+        wait_until(order, PATIENCE, f"a full copy of slot {slot} has arrived")
     wait_until(is_whole, 60, "node 3 has everything after a full copy", pause=0.3)
 
 
@@ -210,7 +219,9 @@ def run(context):
     cluster.settle()
     expect_equal(content(node, "linearizable"), content(cluster.node(3), "local"), "by the log")
     backup = back_up(node, "b" * 64)
+    cluster.wait_saved(cluster.node(3))  # a delta begins at what the node has stored
     cluster.node(3).kill()
+    content(node, "linearizable")  # then it knows the new leaders, and sends no delete to the killed one
     delete_limits(node)
     expected = content(node, "linearizable")
     catch_up(cluster, expected)

@@ -5,7 +5,7 @@ import contextlib
 import os
 
 from lib import faults
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.members import ask
 
 TITLE = "a flush that does not fit on the disk waits"
@@ -31,11 +31,11 @@ def run(context):
     disk.fill(4 * MIB)
     with contextlib.suppress(OSError):  # the checks below say whether the node has ended
         ask(node, "POST", "/v1/admin/compact-log", {})
-    wait_until(lambda: "cannot write the rows in memory" in node.log_text() or not node.is_running(), 30,
+    wait_until(lambda: "cannot write the rows in memory" in node.log_text() or not node.is_running(), PATIENCE,
                "the node tries a flush")
     expect(node.is_running(), "the node has ended")
     expect(disk.free_bytes() > 2 * MIB, f"only {disk.free_bytes()} bytes are free")
     ask(node, "DELETE", f"{MESSAGES}?start_seq=1&end_seq=1", expect_status=200)
     expect(node.get(MESSAGES + "/2")[0] == 200, "a message cannot be read")
     disk.empty()
-    wait_until(lambda: tables(node) != before, 30, "the table is written")
+    wait_until(lambda: tables(node) != before, PATIENCE, "the table is written")

@@ -21,7 +21,7 @@ DIRECT, ROOM = f"/v1/channels/1/ann@{SECRET}", "/v1/channels/2/room"
 def ask(node, method, path, body=None):
     """Sends a request until it succeeds. Returns the reply."""
     def done():
-        reply = node.ask(method, path, body, timeout=10)
+        reply = node.ask(method, path, body)
         expect(reply.status in (200, 201, 202), reply)
         return reply
     return wait_until(done, 60, f"{method} {path} succeeds", pause=0.2, ignore=Failure).json

@@ -3,7 +3,7 @@
 it was downloaded and removed. They do not list it for a slot that the node never had."""
 import os
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.members import insist, wait_done
 from lib.rescue import ask, back_up
 
@@ -31,7 +31,7 @@ def certified(node, delete_id):
 def run(context):
     cluster = context.cluster(2, slot_count=2, settings={"cluster": {"replica_count": 1}}).start()
     stays, leaves = cluster.nodes
-    channels = [wait_until(lambda number=i: send(stays, number), 30, "a message is stored") for i in range(8)]
+    channels = [wait_until(lambda number=i: send(stays, number), PATIENCE, "a message is stored") for i in range(8)]
     moves = [slot for slot in range(2) if leaves in cluster.holders(slot)]
     back_up(leaves, "before")
     expect(leaves.get("/v1/admin/backups/before:download", 60, "POST")[0] == 200, "the download failed")
@@ -39,7 +39,7 @@ def run(context):
     wait_done(cluster.nodes)
     deletes = {}  # one of each slot
     for path in channels:
-        wait_until(lambda at=path: stays.get(at)[0] == 200, 30, f"{path} has a leader")
+        wait_until(lambda at=path: stays.get(at)[0] == 200, PATIENCE, f"{path} has a leader")
         delete_id = ask(stays, "DELETE", path + "?erase=1", expect_status=200)[1]["delete_id"]
         deletes[int(delete_id.split("-")[0]) in moves] = delete_id
     expect(certified(stays, deletes[True]) == [(leaves.id, "before")], "the backup of the drained node is not listed")
@@ -47,7 +47,7 @@ def run(context):
 
     folder = ask(leaves, "GET", "/v1/admin/backups")[1]["backups"][0]["path"]
     ask(leaves, "DELETE", "/v1/admin/backups/before", expect_status=200)
-    wait_until(lambda: not os.listdir(os.path.dirname(folder)), 30, "the files of the backup are deleted")
+    wait_until(lambda: not os.listdir(os.path.dirname(folder)), PATIENCE, "the files of the backup are deleted")
     leaves.stop()
     expect(stays.get(f"/v1/deletes/{deletes[True]}/certificate", 30)[0] != 200, "a certificate without a member")
     leaves.start()

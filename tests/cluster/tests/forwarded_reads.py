@@ -7,7 +7,8 @@ import json
 import threading
 import time
 
-from lib.client import channel_path
+from lib import PATIENCE, Failure, happens
+from lib.client import answered, channel_path
 from lib.cluster import ABSENT
 from lib.context import expect, wait_until
 from lib.history import slot_of
@@ -24,9 +25,9 @@ NDJSON = {"Accept": "application/x-ndjson"}
 
 
 # ---- requests ----------------------------------------------------------------------------------------
-def ask(node, path, method="GET", body=None, headers=None):
-    """(status, headers, document or text lines)."""
-    reply = node.ask(method, path, body, headers, timeout=10)
+def ask(node, path, method="GET", body=None, headers=None, once=False):
+    """(status, headers, document or text lines). once: the request may be refused."""
+    reply = (node.ask if once else node.insist)(method, path, body, headers)
     content = reply.lines if "ndjson" in reply.type else reply.json if "json" in reply.type else reply.body.decode()
     if "marks=1" in path and reply.status == 200:  # lists of backups have the time of the request
         content = [line for line in content if "backups" not in line]
@@ -50,17 +51,24 @@ def send(node, text):
     status, _, reply = ask(node, PATH + "/messages", "POST",
                            {"payload": text, "from_uid": "u1",
                             "client_msg_no": text})
-    expect(status == 201, f"a send at node {node.id}: {status} {reply}")
+    expect(status in (200, 201), f"a send at node {node.id}: {status} {reply}")
     return reply
 
 
-def events(node, after, count):
-    """The first `count` events of a tail, without their positions, and without those about the serving node."""
-    connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=8)
-    try:
+def events(node, after, count, meanwhile=lambda: None):
+    """The first `count` events of a tail, without their positions, and without those about the serving node. Calls
+    meanwhile() when the tail has begun."""
+    connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=PATIENCE)
+
+    def begun():
+        connection.close()
         connection.request("GET", f"{PATH}/messages:tail?after_seq={after}", headers=NDJSON)
         reply = connection.getresponse()
+        return reply.status != 503 and reply
+    try:
+        reply = wait_until(begun, PATIENCE, f"node {node.id} begins a tail")
         expect(reply.status == 200, f"a tail at node {node.id}: {reply.status}")
+        meanwhile()
         told = []
         while len(told) < count:
             event = json.loads(reply.readline())
@@ -83,7 +91,7 @@ def in_background(call):
     thread.start()
 
     def wait():
-        thread.join(12)
+        thread.join(2 * PATIENCE)
         expect(result and not isinstance(result[0], Exception), f"a waiting read returned {result}")
         return result[0]
     return wait
@@ -128,11 +136,19 @@ def every_question(last):
             (PATH + "/deletes", {"start_seq": 3, "end_seq": 8, "dry_run": True, "reason": "why"})]
 
 
+def ask_both(leader, stranger, *request):
+    """The replies of both nodes. Some replies describe the replicas, so the leader's must be the same before and
+    after."""
+    def replies():
+        before, other, after = (ask(node, *request) for node in (leader, stranger, leader))
+        return bare(before[2]) == bare(after[2]) and (before, other)
+    return wait_until(replies, PATIENCE, f"the leader gives the same reply twice to {request}")
+
+
 def expect_same(leader, stranger, last, slot, delete_id):
     asked = 0
     for path, headers in every_read(slot, last, delete_id):
-        (status, _, mine), (other_status, _, other) = ask(leader, path, headers=headers), \
-            ask(stranger, path, headers=headers)
+        (status, _, mine), (other_status, _, other) = ask_both(leader, stranger, path, "GET", None, headers)
         same = (status, bare(mine)) == (other_status, bare(other))
         expect(same, f"GET {path}: the leader returned {status} {mine}, the other {other_status} {other}")
         if isinstance(other, dict) and "read" in other:
@@ -140,8 +156,7 @@ def expect_same(leader, stranger, last, slot, delete_id):
                    f"GET {path} is served by {other['read']}")
         asked += 1
     for path, body in every_question(last):
-        (status, _, mine), (other_status, _, other) = ask(leader, path, "POST", body), \
-            ask(stranger, path, "POST", body)
+        (status, _, mine), (other_status, _, other) = ask_both(leader, stranger, path, "POST", body)
         expect(status == 200 and (status, bare(mine)) == (other_status, bare(other)),
                f"POST {path} {body}: the leader returned {status} {mine}, the other {other_status} {other}")
         asked += 1
@@ -150,14 +165,14 @@ def expect_same(leader, stranger, last, slot, delete_id):
     return asked + 1
 
 
-def expect_refusals(leader, stranger, slot, delete_id):
+def expect_refusals(cluster, stranger, slot, delete_id):
     """With consistency=local the reply explains the refusal. With redirect=1 it names another node."""
-    status, _, reply = ask(stranger, PATH + "/messages:tail?after_seq=1&consistency=local")
+    status, _, reply = ask(stranger, PATH + "/messages:tail?after_seq=1&consistency=local", once=True)
     expect(status == 503 and reply["code"] == "unready", f"a local tail returned {status} {reply}")
     for path in (PATH + "/messages?", PATH + "/messages/3?", PATH + "/messages?seqs=1&", PATH + "?",
                  PATH + "/messages?client_msg_no=m7&", PATH + "/deletes?", PATH + "/messages:export?",
                  f"/v1/channels?slot={slot}&", f"/v1/deletes?slot={slot}&"):
-        status, _, reply = ask(stranger, path + "consistency=local")
+        status, _, reply = ask(stranger, path + "consistency=local", once=True)
         expect(status == 503 and reply["code"] == "unready" and
                f"node {stranger.id} holds no replica of slot {slot}" in reply["detail"],
                f"a local read {path} returned {status} {reply}")
@@ -166,27 +181,31 @@ def expect_refusals(leader, stranger, slot, delete_id):
     for path in (PATH + "/messages?", PATH + "/messages/3?", PATH + "?", PATH + "/deletes?",
                  PATH + "/messages:export?", PATH + "/messages:tail?after_seq=1&", PATH + "/retention?",
                  PATH + "/messages?after_seq=99&wait=9s&", f"/v1/deletes/{delete_id}?"):
-        path += "redirect=1"
-        status, headers, reply = ask(stranger, path)
-        wanted = f"http://127.0.0.1:{leader.port}{path}"
-        expect(status == 307 and headers["Location"] == wanted,
-               f"{path} returned {status} {headers['Location']} {reply}, not {wanted}")
+        def names_leader(path=path + "redirect=1"):
+            status, headers, reply = ask(stranger, path)
+            wanted = f"http://127.0.0.1:{cluster.leader(slot).port}{path}"
+            expect(status == 307 and headers["Location"] == wanted,
+                   f"{path} returned {status} {headers['Location']} {reply}, not {wanted}")
+            return True
+        wait_until(names_leader, PATIENCE, "a redirect to the leader", ignore=Failure)
 
 
 def expect_waiting(leader, stranger, last):
     """A long poll and a tail at the node without a replica return what is sent and deleted after they
     started."""
-    poll = in_background(lambda: ask(stranger, f"{PATH}/messages?after_seq={last}&wait=8s"))
-    tail = in_background(lambda: events(stranger, last, 2))
-    time.sleep(0.4)
-    sent = send(leader, "live")
-    status, _, reply = ask(leader, PATH + "/deletes", "POST", {"seqs": [last], "reason": "live"})
-    expect(status == 200 and reply["deleted_count"] == 1, f"a delete returned {status} {reply}")
+    poll = in_background(lambda: ask(stranger, f"{PATH}/messages?after_seq={last}&wait=30s"))
+    sent = {}
+
+    def change():
+        time.sleep(0.4)  # the poll has probably begun by then
+        sent.update(send(leader, "live"))
+        status, _, reply = ask(leader, PATH + "/deletes", "POST", {"seqs": [last], "reason": "live"})
+        expect(status == 200 and reply["deleted_count"] == 1, f"a delete returned {status} {reply}")
+    told = events(stranger, last, 2, change)
     status, _, reply = poll()
     expect(status == 200 and [m["message_seq"] for m in reply["messages"]] == [sent["message_seq"]]
            and reply["messages"][0]["payload"] == "live" and reply["read"]["served_by"] != stranger.id,
            f"a long poll after {last} returned {status} {reply}")
-    told = tail()
     expect(sorted(name for name, _ in told) == ["delete", "message"], f"a tail after {last}: {told}")
     return sent["message_seq"]
 
@@ -215,15 +234,15 @@ def expect_after_kill(cluster, leader, stranger, slot):
             stranger, f"{PATH}/messages?from_seq=1&limit=100&consistency={c}")) for _ in range(8)]
         answers = [wait() for wait in waiting]
         expect(all(status == 200 for status, _, _ in answers), f"with all up a read returned {answers}")
-    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?from_seq=1&limit=100"))
+    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?from_seq=1&limit=100", once=True))
                for _ in range(12)]
     leader.kill()
     answers, refused = [wait() for wait in waiting], 0
 
     def is_served():
-        answers.append(ask(stranger, PATH + "/messages?from_seq=1&limit=100"))
+        answers.append(ask(stranger, PATH + "/messages?from_seq=1&limit=100", once=True))
         return answers[-1][0] == 200 and answers[-1][2]["read"]["served_by"] != leader.id
-    wait_until(is_served, 10, f"slot {slot} is served by another member")
+    wait_until(is_served, PATIENCE, f"slot {slot} is served by another member")
     for status, _, reply in answers:
         expect((status == 200 and bare(reply) == wanted) or (status == 503 and reply["detail"]),
                f"with node {leader.id} killed a read returned {status} {reply}, not {wanted}")
@@ -234,7 +253,7 @@ def expect_after_kill(cluster, leader, stranger, slot):
 
 def without_replica(context, cluster):
     slot = slot_of(CHANNEL[1], cluster.slot_count)
-    wait_until(lambda: cluster.leader(slot) and is_agreed(cluster, slot), 15, "all nodes know the leader")
+    wait_until(lambda: cluster.leader(slot) and is_agreed(cluster, slot), PATIENCE, "all nodes know the leader")
     leader, others, stranger = holders(cluster, slot)
     for i in range(12):
         last = send(cluster.nodes[i % 4], f"m{i}")["message_seq"]
@@ -244,10 +263,11 @@ def without_replica(context, cluster):
         expect(status == 201, f"a send returned {status} {reply}")
     status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"seqs": [2, 4, 5], "reason": "three"})
     expect(status == 200 and gone["deleted_count"] == 3, f"a delete returned {status} {gone}")
+    cluster.settle()
     asked = expect_same(leader, stranger, last, slot, gone["delete_id"])
-    expect_refusals(leader, stranger, slot, gone["delete_id"])
+    expect_refusals(cluster, stranger, slot, gone["delete_id"])
     expect_waiting(leader, stranger, last)
-    refused, reads = expect_after_kill(cluster, leader, stranger, slot)
+    refused, reads = expect_after_kill(cluster, cluster.leader(slot), stranger, slot)
     expect_deletes(cluster.leader(slot), stranger)
     served = cluster.metric(stranger, "reads_forwarded_total")
     context.note(f"{asked} reads without a replica are equal, {served:.0f} served by other nodes, "
@@ -272,9 +292,7 @@ class Installed:
 
     def fill(self):
         for _ in range(BULK_BATCHES):
-            sent = self.client.batch(self.cluster.node(1), CHANNEL, 100, True)
-            expect(sent["status"] in (200, 201), f"a batch returned {sent['status']} {sent['code']}")
-            self.last = sent["seqs"][-1]
+            self.last = self.client.must_batch(self.cluster.node(1), CHANNEL, 100)["seqs"][-1]
         self.cluster.settle()
         return self
 
@@ -284,21 +302,21 @@ class Installed:
 
     def install(self):
         """Starts the full copy and waits until the replica no longer serves."""
-        self.leader = self.cluster.leader(self.slot)
-        self.away = self.cluster.others(self.leader)[0]
-        self.cluster.admin(f"/v1/admin/slots/{self.slot}/full-sync", {"node": self.away.id})
-        wait_until(lambda: not self.is_normal(), 10, f"node {self.away.id} receives a full copy",
-                   pause=0.01)
+        def has_begun():  # an order ends with the term of its leader
+            self.cluster.settle()
+            self.leader = self.cluster.leader(self.slot)
+            self.away = self.cluster.others(self.leader)[0]
+            self.leader.ask("POST", f"/v1/admin/slots/{self.slot}/full-sync", {"node": self.away.id})
+            return happens(lambda: not self.is_normal(), 10, pause=0.01)
+        wait_until(has_begun, PATIENCE, "a follower receives a full copy")
 
     def write(self):
         """Sends a message. Every third time it also deletes one."""
-        sent = self.client.append(self.leader, CHANNEL)
-        expect(sent["status"] == 201, f"a send returned {sent['status']} {sent['code']}")
+        sent = self.client.must_append(self.leader, CHANNEL)
         self.last = sent["seqs"][-1]
         if self.rounds % 3 == 0:
             seq = self.last - 2
-            gone = self.client.delete(self.leader, CHANNEL, {"seqs": [seq]}, f"fresh/{seq}")
-            expect(gone["status"] == 200, f"a delete returned {gone['status']} {gone['code']}")
+            self.client.must_delete(self.leader, CHANNEL, {"seqs": [seq]})
             self.deleted.add(seq)
 
     def read(self, consistency):
@@ -317,12 +335,10 @@ class Installed:
         """Runs one round of reads. Returns False if the full copy ended before the round."""
         self.rounds += 1
         self.write()
-        records = [self.read(consistency) for consistency in ("linearizable", "leader")]
-        status, _, reply = ask(self.away, PATH + "/messages?consistency=local")
-        for record in records:
-            expect(record["status"] == 200, f"during a full copy a read returned {record}")
+        records = [answered(self.read, consistency) for consistency in ("linearizable", "leader")]
+        status, _, reply = ask(self.away, PATH + "/messages?consistency=local", once=True)
         if self.away.id in [record["served_by"] for record in records] or status == 200:
-            wait_until(self.is_normal, 1, f"node {self.away.id} serves itself and is normal")
+            wait_until(self.is_normal, PATIENCE, f"node {self.away.id} serves itself and is normal")
             return False
         expect(status == 503 and reply["code"] == "unready" and "brought up to date" in reply["detail"],
                f"during a full copy a local read returned {status} {reply}")
@@ -331,8 +347,8 @@ class Installed:
     def expect_own(self):
         """After the full copy the node serves reads itself."""
         for consistency in ("local", "linearizable", "leader"):
-            record = self.client.read(self.away, CHANNEL, 1, None, 10, consistency=consistency)
-            expect(record["status"] == 200 and record["served_by"] == self.away.id,
+            record = answered(self.client.read, self.away, CHANNEL, 1, None, 10, consistency=consistency)
+            expect(record["served_by"] == self.away.id,
                    f"after the full copy a {consistency} read returned {record}")
 
     def expect_after_kill(self):
@@ -344,23 +360,27 @@ class Installed:
             record = self.read("linearizable")
             statuses.append(record["status"])
             expect(record["status"] in (200, 503), f"with its server killed a read returned {record}")
-        self.leader.start().wait_ready(30)
-        wait_until(lambda: self.read("linearizable")["status"] == 200, 15, "the channel is readable again")
+        self.leader.start().wait_ready()
+        wait_until(lambda: self.read("linearizable")["status"] == 200, PATIENCE, "the channel is readable again")
         return statuses.count(200), statuses.count(503)
 
 
 def in_install(context, cluster):
     installed = Installed(context, cluster).fill()
-    installed.install()
-    while installed.expect_fresh():
-        pass
-    expect(installed.rounds > 5, f"the full copy ended after {installed.rounds} rounds")
-    wait_until(installed.is_normal, 20, "the full copy ends")
+    during = 0
+
+    def has_read_enough():  # on a slow machine, one copy may end too early
+        nonlocal during
+        installed.install()
+        while installed.expect_fresh():
+            during += 1
+        return during >= 5
+    wait_until(has_read_enough, PATIENCE, "five rounds of reads during a full copy")
     installed.expect_own()
     installed.install()
     served, refused = installed.expect_after_kill()
-    wait_until(installed.is_normal, 30, "the second full copy ends")
-    context.note(f"{installed.rounds} rounds of reads during a full copy; its server killed: "
+    wait_until(installed.is_normal, PATIENCE, "the second full copy ends")
+    context.note(f"{during} rounds of reads during a full copy; its server killed: "
                  f"{served} served, {refused} refused")
     context.finish(cluster)
 

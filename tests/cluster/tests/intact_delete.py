@@ -2,6 +2,7 @@
 """An acknowledged delete is only in the log of a killed node, and something before it is damaged. Its message does not
 return: neither by a recovery, nor in local reads of the stopped slot. A recovery
 says how many messages it drops, and is the way out for a log that no other node has."""
+import itertools
 import json
 import os
 import zlib
@@ -16,16 +17,17 @@ TITLE = "a delete after a damaged log entry or row still counts"
 CI_SECONDS = 10
 SECONDS = 10
 SECRET = "/v1/channels/2/a/messages"
+NUMBERS = itertools.count()
 
 
 def send(node, channel, text="x"):
-    status, reply = ask(node, "POST", f"/v1/channels/2/{channel}/messages",
-                        {"payload": text})
-    expect(status == 201, f"a send returned {status} {reply}")
+    body = {"payload": text, "client_msg_no": str(next(NUMBERS))}
+    reply = node.insist("POST", f"/v1/channels/2/{channel}/messages", body)
+    expect(reply.status in (200, 201), reply)
 
 
 def delete_and_kill(node):
-    expect(node.get(SECRET + "?start_seq=1&end_seq=1", method="DELETE")[0] == 200, "the delete failed")
+    node.insist("DELETE", SECRET + "?start_seq=1&end_seq=1", expect=200)
     send(node, "later")
     node.kill()
 

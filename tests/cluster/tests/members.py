@@ -4,7 +4,7 @@ keeps three replicas, evenly distributed, and deleted messages do not return. Wh
 its three members at once, writes need a majority of the old and of the new members."""
 import time
 
-from lib.context import expect, wait_until
+from lib.context import PATIENCE, expect, wait_until
 from lib.members import insist, make_joiner, placement, remove, wait_done
 from lib.rows import channel_of
 
@@ -30,16 +30,17 @@ def new_ones_alone(context, cluster, joiners, slot):
     """Pauses two old members after the new ones have joined a slot and before they vote. No write may
     succeed. Returns whether the pause came at the right moment."""
     client, channel = context.client(cluster, "half", timeout=1), channel_of(slot, cluster.slot_count, "half")
-    leader = cluster.leader(slot)
-    old = [node for node in cluster.others(leader) if node not in joiners]
-
-    def have_come():
-        replicas = (cluster.slot(leader, slot) or {"replicas": []})["replicas"]
-        return sum(replica["role"] == "learner" for replica in replicas) == len(joiners)
 
     def has_begun():
-        return f"changing the members of a slot slot={slot} voters=3 learners=0" in leader.log_text()
-    wait_until(lambda: have_come() or has_begun(), 15, f"the new nodes are learners of slot {slot}", pause=0.01)
+        return any(f"changing the members of a slot slot={slot} voters=3 learners=0" in node.log_text()
+                   for node in cluster.nodes)
+
+    def leader_of_learners():
+        node = cluster.leader(slot)
+        replicas = (cluster.slot(node, slot) or {"replicas": []})["replicas"]
+        return (sum(replica["role"] == "learner" for replica in replicas) == len(joiners) or has_begun()) and node
+    leader = wait_until(leader_of_learners, PATIENCE, f"the new nodes are learners of slot {slot}", pause=0.02)
+    old = [node for node in cluster.others(leader) if node not in joiners]
     for node in old:
         node.pause()
     is_in_time, end = not has_begun(), time.monotonic() + HALF_S
@@ -61,11 +62,11 @@ def kill_one_of_each(context, *groups):
     for node in victims:
         node.start()
     for node in victims:
-        node.wait_ready(30)
+        node.wait_ready()
 
 
 def expect_even(cluster, count):
-    document = placement(cluster.nodes[0])
+    document = wait_until(lambda: placement(cluster.nodes[0]), PATIENCE, "the placement")
     slots = [item["slots_after"] for item in document["nodes"]]
     expect(len(slots) == count and max(slots) - min(slots) <= 1, f"slots of the nodes: {slots}")
     expect(sum(slots) == 3 * cluster.slot_count, f"slots of the nodes: {slots}")
@@ -93,7 +94,7 @@ def run(context):
         kill_one_of_each(context, cluster.nodes)
         spent = wait_done(cluster.nodes)
         context.note(f"node {node.id} left {spent:.1f} s after a kill")
-        expect(node.get("/readyz")[0] == 503, f"node {node.id} is ready although it was removed")
+        wait_until(lambda gone=node: gone.get("/readyz")[0] == 503, PATIENCE, f"the removed node {node.id} is not ready")
         node.stop()
     expect_even(cluster, 3)
     time.sleep(context.seconds / 8)

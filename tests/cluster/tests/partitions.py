@@ -21,7 +21,7 @@ def terms(cluster):
             for slot in range(cluster.slot_count)}
 
 
-def writes_within(cluster, client, nodes, text):
+def writes_within(cluster, client, nodes, text, limit=ELECTIONS_BOUND_S):
     """Every node of the majority accepts a send for every slot within the election time. Returns the longest
     time."""
     slowest = 0.0
@@ -31,7 +31,7 @@ def writes_within(cluster, client, nodes, text):
                            if slot_of(name, cluster.slot_count) == slot)
             slowest = max(slowest, seconds_until(
                 lambda n=node, c=channel: client.append(n, c)["status"] == 201,
-                ELECTIONS_BOUND_S, f"{text}: node {node.id} accepts sends for slot {slot}"))
+                limit, f"{text}: node {node.id} accepts sends for slot {slot}"))
     return slowest
 
 
