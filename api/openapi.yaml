@@ -4522,6 +4522,10 @@ components:
           format: int64
         channel_id:
           type: string
+        channel_number:
+          type: integer
+          format: int64
+          description: A delete with this `channel_number` and `forgets` ends the limits.
         max_age_ms:
           type: integer
           format: int64
@@ -4648,6 +4652,10 @@ components:
           type: integer
           format: int64
           description: log index of its last change
+        channels_in_doubt:
+          type: integer
+          format: int64
+          description: as in the certificate of the job
         removed_rows:
           type: string
           description: >-
@@ -4694,6 +4702,10 @@ components:
           type: integer
           format: int64
           description: The slot has no deletes after `after_index` up to this log index.
+        through_term:
+          type: integer
+          format: int64
+          description: Raft term of the entry at `through_index`
         erase_index:
           type: integer
           format: int64
@@ -6264,6 +6276,12 @@ components:
             deletes:
               type: integer
               format: int64
+            channels_in_doubt:
+              type: integer
+              format: int64
+              description: >-
+                with `from_uid` and `forget_channels`: empty channels that the job has kept, although a restore may have lost
+                messages of the users in them
             began_at:
               type: string
               format: date-time
@@ -6273,6 +6291,7 @@ components:
           required:
           - messages
           - deletes
+          - channels_in_doubt
           - began_at
           - ended_at
         members:
@@ -6296,7 +6315,8 @@ components:
                     description: >-
                       one item per slot of which the member has a replica. It has, with colons between them: slot, nodes
                       with a replica, deletes, deleted messages, log index of the last delete, log indexes before which no
-                      message was stored and at which the job ended, and when it began and ended, in milliseconds since 1970
+                      message was stored and at which the job ended, when it began and ended, in milliseconds since 1970, and
+                      the channels in doubt
                   removed_nodes:
                     $ref: '#/components/schemas/CertificateRemovedNodes'
                   purged_at:

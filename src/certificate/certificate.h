@@ -72,6 +72,7 @@ struct certificate_slot {
     /* The messages were stored at first_index or later, and deleted at end_index or earlier */
     uint64_t first_index, end_index;
     uint64_t began_ms, ended_ms;
+    uint64_t channels_in_doubt; /* as in struct row_user_deletion */
 };
 
 struct certificate_consumer {
@@ -174,7 +175,7 @@ void certificate_sign_list(const struct certificate_key *key, struct certificate
 void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
 /* What a job did in all slots. certificate_verify has checked that none is missing. */
 struct certificate_total {
-    uint64_t deletes, messages;
+    uint64_t deletes, messages, channels_in_doubt;
     uint64_t began_ms, ended_ms; /* in the first slot, and in the last one */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);

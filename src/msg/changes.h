@@ -114,7 +114,8 @@ static inline struct msg_position msg_change_after(const struct msg_change *chan
 /* A history that a slot descends from. */
 struct msg_ancestor {
     uint64_t history;
-    uint64_t shared_index; /* both have the same entries up to here */
+    uint64_t shared_index;   /* both have the same entries up to here */
+    uint64_t restored_index; /* the restore that ended it has written its channels below this index */
 };
 
 struct msg_ancestors {

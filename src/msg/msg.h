@@ -203,13 +203,16 @@ MUST_USE enum err msg_list_consumers(struct msg *msg, uint32_t slot, bool finds_
 struct msg_forgets_query {
     uint32_t slot;
     struct selection selection; /* with users: only channels in which one of them has written */
-    uint64_t below_index;       /* only channels that earlier entries created */
+    uint64_t below_index;       /* only channels that earlier entries created, or that a restore has kept */
+    struct bytes job;           /* with users: its id */
     struct channel after;       /* `last` of the previous answer; no id: from the beginning */
 };
 struct msg_forgets {
-    const struct command_forget *commands; /* without origin. A channel can need several: ask until none is left */
+    /* Their origins have only first_index. A channel can need several commands: ask until none is left */
+    const struct command_forget *commands;
     uint32_t count;
-    bool more; /* there may be channels after `last` */
+    uint64_t channels_in_doubt; /* as in struct row_user_deletion */
+    bool more;                  /* there may be channels after `last` */
     struct channel last;
     uint64_t applied_index;
 };

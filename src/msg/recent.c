@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each slot has a ring of changes. A new one replaces the oldest. */
+/* Each slot has a ring of changes. A new one replaces the oldest. The changes are also in chains, by the hash of
+ * their channels. So forgetting a channel does not read the whole ring. */
 #include "msg/recent.h"
 
 #include <pthread.h>
@@ -14,6 +15,7 @@ enum { CAPACITY = 131072, RING_LEAST = 4 };
 struct ring {
     pthread_mutex_t lock;
     struct recent_change *changes; /* owned, with their ids; NULL: none was added yet */
+    uint64_t *chains;              /* owned; for each chain, the number of its last change, plus 1 */
     uint64_t first, end;           /* change n is at n % capacity */
     uint64_t after;                /* the ring has all changes of the entries in (after, through] */
     atomic_uint_fast64_t through;
@@ -73,6 +75,7 @@ void recent_free(struct recent *recent)
     for (uint32_t i = 0; i < recent->slot_count; i++) {
         recent_begin(recent, i, 0);
         free(recent->rings[i].changes);
+        free(recent->rings[i].chains);
         pthread_mutex_destroy(&recent->rings[i].lock);
     }
     free(recent);
@@ -90,13 +93,18 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
 
 static void add(struct recent *recent, struct ring *ring, struct recent_change change)
 {
-    if (ring->changes == NULL)
+    if (ring->changes == NULL) {
         ring->changes = alloc_array(recent->capacity, sizeof(*ring->changes));
+        ring->chains = alloc_array(recent->capacity, sizeof(*ring->chains));
+    }
     if (ring->end - ring->first == recent->capacity)
         remove_oldest(recent, ring);
     change.hash = channel_hash(change.channel);
     change.channel.id.data = alloc_copy(change.channel.id.data, change.channel.id.len);
+    uint64_t *chain = &ring->chains[change.hash % recent->capacity];
+    change.previous = *chain;
     *change_at(recent, ring, ring->end++) = change;
+    *chain = ring->end;
 }
 
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq)
@@ -126,10 +134,11 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
     uint64_t hash = channel_hash(channel);
     struct ring *ring = lock_ring(recent, slot);
     add(recent, ring, (struct recent_change){.index = index, .channel = channel});
-    for (uint64_t n = ring->first; n < ring->end; n++) {
-        struct recent_change *change = change_at(recent, ring, n);
+    for (uint64_t end = ring->end; end > ring->first;) {
+        struct recent_change *change = change_at(recent, ring, end - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))
             remove_name(change);
+        end = change->previous;
     }
     unlock_ring(ring);
 }

@@ -15,6 +15,7 @@ struct recent_change {
     uint64_t hash;          /* channel_hash */
     struct channel channel; /* no id: it was forgotten */
     uint64_t seq;           /* of the first message */
+    uint64_t previous;      /* number of the previous change in its chain, plus 1 */
     uint16_t position;      /* of the first message in the entry */
     uint16_t count;         /* of messages; 0: a delete, or the channel was forgotten */
 };

@@ -324,7 +324,7 @@ static void user_deletion_fields(struct codec *codec, struct msg_user_deletion *
     fields_codec(codec, selection_fields(&deletion->selection));
     fields_codec(codec, delete_origin_fields(&deletion->origin));
     CODEC_NUMBERS(codec, &deletion->log_index, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes,
-                  &deletion->messages, &deletion->last_index, &deletion->changed_index);
+                  &deletion->messages, &deletion->last_index, &deletion->changed_index, &deletion->channels_in_doubt);
     codec_block(codec, &deletion->removed_rows, REMOVED_ROWS_MAX_BYTES);
 }
 
@@ -343,7 +343,7 @@ static void consumers_fields(struct codec *codec, struct msg_consumers *consumer
 static void limits_fields(struct codec *codec, struct msg_limits *limits)
 {
     codec_channel(codec, &limits->channel, false);
-    CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes);
+    CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->number);
 }
 
 static void retry_fields(struct codec *codec, struct msg_retry *retry)
@@ -358,7 +358,7 @@ static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
     CODEC_ARRAY(codec, deletes->records, deletes->count, MSG_LIST_MAX, listed_record_fields);
     codec_bool(codec, &deletes->more);
     CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->last_index, &deletes->applied_index,
-                  &deletes->erase);
+                  &deletes->erase, &deletes->applied_term);
     CODEC_ARRAY(codec, deletes->limits, deletes->limits_count, MSG_LIST_MAX, limits_fields);
     codec_channel(codec, &deletes->next, true);
     CODEC_ARRAY(codec, deletes->retries, deletes->retries_count, MSG_LIST_MAX, retry_fields);

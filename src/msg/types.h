@@ -178,6 +178,7 @@ struct msg_deletes_query {
 struct msg_limits {
     struct channel channel;
     uint64_t max_age_ms, max_messages, max_bytes;
+    uint64_t number; /* of the channel, as in struct channel_trace */
 };
 
 struct msg_deletes {
@@ -188,6 +189,7 @@ struct msg_deletes {
     uint64_t floor, applied_index;
     uint64_t last_index; /* of the slot's newest record, or the floor */
     /* With is_journal: */
+    uint64_t applied_term;
     uint64_t erase;                  /* as in struct msg_slot_state */
     const struct msg_limits *limits; /* of channels that have some */
     uint32_t limits_count;

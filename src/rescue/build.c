@@ -69,6 +69,13 @@ static bool is_in_chosen(const struct build *build, const struct raftlog_entry *
     return ret;
 }
 
+/* Terms do not decrease along a log, so such an entry was never committed. */
+static bool was_replaced(const struct build *build, const struct raftlog_entry *entry)
+{
+    return build->mark != NULL && entry->index >= build->mark->log_index && entry->term < build->mark->state->term &&
+           !MUTANT(restore_ignores_terms);
+}
+
 typedef enum err on_intact(struct build *build, uint64_t index, const struct command *command, void *arg,
                            struct why *why);
 
@@ -92,7 +99,7 @@ static enum err visit_intact(struct build *build, const struct rescue_source *so
         enum err found = store_get_entry(source->store, build->slot, i, &value, &entry);
         if (found != OK && found != ERR_CORRUPT) /* find_lost counts the lost ones */
             err = why_set(why, found, "the log of slot %u in '%s' cannot be read", build->slot, source->dir);
-        if (found != OK || entry.kind != RAFT_ENTRY_DATA || is_in_chosen(build, &entry))
+        if (found != OK || entry.kind != RAFT_ENTRY_DATA || is_in_chosen(build, &entry) || was_replaced(build, &entry))
             continue;
         arena_clear(&arena);
         err = command_decode(entry.payload, &arena, &command, why);
@@ -592,7 +599,7 @@ static enum err set_limits(struct build *build, const struct msg_limits *limits,
 }
 
 /* The newest mark has all channels with limits, so the others lose theirs. A channel that the log of the source has
- * changed after the mark stays as it is. */
+ * changed after the mark stays as it is. A channel can have been forgotten between its line and the mark. */
 static enum err apply_limits(struct build *build, uint64_t log_end, struct why *why)
 {
     const struct journal_state *state = build->mark == NULL ? NULL : build->mark->state;
@@ -602,7 +609,8 @@ static enum err apply_limits(struct build *build, uint64_t log_end, struct why *
     enum err err = msg_apply_flush(build->msg, why);
     struct map *wanted = map_new();
     for (uint32_t i = 0; i < state->limits_count; i++)
-        map_put(wanted, channel_key(state->limits[i].channel, key), &state->limits[i]);
+        if (!forgotten_has_ended(build->forgotten, state->limits[i].channel, state->limits[i].number))
+            map_put(wanted, channel_key(state->limits[i].channel, key), &state->limits[i]);
     struct store_snapshot *snapshot = store_snapshot_new(build->store);
     struct store_iter *iter =
         store_iter_channels(build->store, snapshot, build->slot, -1, BYTES_NONE, (struct channel){0});
@@ -732,7 +740,7 @@ static enum err put_ancestors(struct build *build, struct why *why)
     if (all.count == MSG_HISTORIES_MAX)
         memmove(all.items, all.items + 1, --all.count * sizeof(*all.items));
     all.count = MUTANT(restore_one_ancestor) ? 0 : all.count;
-    all.items[all.count++] = (struct msg_ancestor){history, UINT64_MAX};
+    all.items[all.count++] = (struct msg_ancestor){history, UINT64_MAX, build->index + 1};
     for (uint32_t i = 0; i < all.count; i++)
         all.items[i].shared_index = MIN(all.items[i].shared_index, slots[build->slot].applied);
     return msg_set_ancestors(build->msg, build->slot, ++build->index, build->term, &all, why);

@@ -15,26 +15,39 @@
 
 enum { CREATED_BY_JOURNAL, CREATED_BY_LOG }; /* no channel has these numbers */
 
-struct forgotten {
-    struct msg *msg; /* borrowed */
-    uint32_t slot;
-    struct arena arena;
-    struct map *channels; /* owned; number and short hash -> struct channel in arena. NULL: no line needs it */
+struct named {
+    const struct named *earlier; /* with the same key */
+    struct channel channel;
+    uint64_t index; /* CREATED_BY_JOURNAL: of the line */
 };
 
-static void add(struct forgotten *forgotten, uint64_t number, struct channel channel)
+struct users {
+    struct bytes *names;
+    uint32_t count, capacity;
+};
+
+struct forgotten {
+    struct msg *msg;     /* borrowed */
+    struct store *store; /* borrowed */
+    uint32_t slot;
+    struct arena arena;
+    struct map *channels; /* owned; number and short hash -> struct named in arena. NULL: no line needs it */
+    struct map *ended;    /* owned; numbers and short hashes of the channels that lines have forgotten */
+    struct map *users;    /* owned; channel -> struct users in arena. NULL: not read yet. A restore adds no such rows */
+};
+
+static void add(struct forgotten *forgotten, uint64_t number, struct channel channel, uint64_t index)
 {
     const uint64_t key[] = {number, channel_short_hash(channel)};
-    struct channel *copy = arena_alloc(&forgotten->arena, sizeof(*copy));
-    *copy = (struct channel){channel.type, arena_copy(&forgotten->arena, channel.id)};
-    map_put(forgotten->channels, bytes_of(key, sizeof(key)), copy);
+    struct named *named = arena_alloc(&forgotten->arena, sizeof(*named));
+    *named = (struct named){.channel = {channel.type, arena_copy(&forgotten->arena, channel.id)}, .index = index};
+    named->earlier = map_put(forgotten->channels, bytes_of(key, sizeof(key)), named);
 }
 
-static struct channel find(const struct forgotten *forgotten, uint64_t number, uint32_t hash)
+static const struct named *find(const struct forgotten *forgotten, uint64_t number, uint32_t hash)
 {
     const uint64_t key[] = {number, hash};
-    const struct channel *found = map_find(forgotten->channels, bytes_of(key, sizeof(key)));
-    return found == NULL || MUTANT(restore_without_traces) ? (struct channel){0} : *found;
+    return MUTANT(restore_without_traces) ? NULL : map_find(forgotten->channels, bytes_of(key, sizeof(key)));
 }
 
 static bool has_traces(const struct journal *journal, uint32_t slot)
@@ -51,7 +64,9 @@ enum err forgotten_open(struct msg *msg, struct store *store, const struct journ
 {
     struct forgotten *forgotten = *ret = alloc_zero(sizeof(*forgotten));
     forgotten->msg = msg;
+    forgotten->store = store;
     forgotten->slot = slot;
+    forgotten->ended = map_new();
     arena_init(&forgotten->arena);
     if (!has_traces(journal, slot))
         return OK;
@@ -62,9 +77,9 @@ enum err forgotten_open(struct msg *msg, struct store *store, const struct journ
     struct store_iter *iter = store_iter_channels(store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
     while (store_iter_next(iter)) {
         uint64_t number = store_iter_channel_row(iter)->number;
-        add(forgotten, number, store_iter_channel(iter));
+        add(forgotten, number, store_iter_channel(iter), 0);
         if (message_id_log_index(number) > applied && !MUTANT(restore_trusts_tail_numbers))
-            add(forgotten, CREATED_BY_LOG, store_iter_channel(iter));
+            add(forgotten, CREATED_BY_LOG, store_iter_channel(iter), 0);
     }
     err = store_iter_done(iter);
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", slot);
@@ -75,6 +90,8 @@ void forgotten_free(struct forgotten *forgotten)
     if (forgotten == NULL)
         return;
     map_free(forgotten->channels, NULL);
+    map_free(forgotten->ended, NULL);
+    map_free(forgotten->users, NULL);
     arena_done(&forgotten->arena);
     free(forgotten);
 }
@@ -83,27 +100,75 @@ struct channel forgotten_channel_of(const struct forgotten *forgotten, const str
 {
     if (record->channel.id.len > 0)
         return record->channel;
-    struct channel found = find(forgotten, record->trace.number, record->trace.hash);
-    return found.id.len > 0 ? found : find(forgotten, CREATED_BY_LOG, record->trace.hash);
+    const struct named *found = find(forgotten, record->trace.number, record->trace.hash);
+    found = found != NULL ? found : find(forgotten, CREATED_BY_LOG, record->trace.hash);
+    return found != NULL ? found->channel : (struct channel){0};
 }
 
-enum err forgotten_forget(const struct forgotten *forgotten, struct channel channel, uint64_t term, struct why *why)
+bool forgotten_has_ended(const struct forgotten *forgotten, struct channel channel, uint64_t number)
 {
-    const struct msg_forgets_query query = {.slot = forgotten->slot,
-                                            .selection = {.channel_types = channel.type + 1u, .channel_id = channel.id},
-                                            .below_index = UINT64_MAX};
-    struct arena arena;
-    arena_init(&arena);
-    enum err err = msg_apply_flush(forgotten->msg, why);
-    for (bool has_more = true; err == OK && has_more; arena_clear(&arena)) {
-        struct msg_forgets plan;
-        err = msg_plan_forgets(forgotten->msg, &query, &arena, &plan, why);
-        if (err != OK || plan.count == 0)
-            break;
-        err = msg_replay_forget(forgotten->msg, forgotten->slot, term, &plan.commands[0], why);
-        has_more = plan.commands[0].has_more_users;
+    const uint64_t key[] = {number, channel_short_hash(channel)};
+    return map_find(forgotten->ended, bytes_of(key, sizeof(key))) != NULL && !MUTANT(restore_revives_limits);
+}
+
+static struct users *users_of(struct forgotten *forgotten, struct channel channel)
+{
+    struct buf key = BUF_INIT;
+    buf_put_u8(&key, channel.type);
+    buf_append_bytes(&key, channel.id);
+    struct users *users = map_find(forgotten->users, buf_bytes(&key));
+    if (users == NULL) {
+        users = arena_zero(&forgotten->arena, sizeof(*users));
+        map_put(forgotten->users, buf_bytes(&key), users);
     }
-    arena_done(&arena);
+    buf_done(&key);
+    return users;
+}
+
+static enum err read_users(struct forgotten *forgotten, struct why *why)
+{
+    struct store_iter *iter =
+        store_iter_user_channels(forgotten->store, NULL, forgotten->slot, BYTES_NONE, (struct channel){0});
+    forgotten->users = map_new();
+    while (store_iter_next(iter)) {
+        struct bytes from_uid;
+        (void)store_iter_user_channel_row(iter, &from_uid);
+        struct users *users = users_of(forgotten, store_iter_channel(iter));
+        if (users->count == users->capacity) {
+            users->capacity = MAX(users->capacity, 1); /* begins small: most channels have two users */
+            users->names =
+                arena_grow(&forgotten->arena, users->names, users->count, &users->capacity, sizeof(*users->names));
+        }
+        users->names[users->count++] = arena_copy(&forgotten->arena, from_uid);
+    }
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", forgotten->slot);
+}
+
+enum err forgotten_forget(struct forgotten *forgotten, struct channel channel, uint64_t term, struct why *why)
+{
+    enum err err = msg_apply_flush(forgotten->msg, why);
+    if (err == OK && forgotten->users == NULL)
+        err = read_users(forgotten, why);
+    if (err != OK)
+        return err;
+    const struct users *users = users_of(forgotten, channel);
+    const struct command_forget command = {
+        .channel = channel, .planned_at = UINT64_MAX, .users = users->names, .users_count = users->count};
+    return msg_replay_forget(forgotten->msg, forgotten->slot, term, &command, why);
+}
+
+/* Forgets each channel that lines have named since the one of the trace began, and that has its short hash. */
+static enum err forget_named(struct forgotten *forgotten, const struct journal_record *record, uint64_t term,
+                             struct why *why)
+{
+    enum err err = OK;
+    const struct named *named = find(forgotten, CREATED_BY_JOURNAL, record->trace.hash);
+    while (err == OK && named != NULL && named->index >= message_id_log_index(record->trace.number)) {
+        if (named->channel.type == record->channel.type)
+            err = forgotten_forget(forgotten, named->channel, term, why);
+        named = MUTANT(restore_forgets_one_name) ? NULL : named->earlier;
+    }
     return err;
 }
 
@@ -112,7 +177,7 @@ enum err forgotten_repeat(struct forgotten *forgotten, const struct journal_reco
 {
     if (record->channel.id.len > 0) {
         if (forgotten->channels != NULL)
-            add(forgotten, CREATED_BY_JOURNAL, record->channel);
+            add(forgotten, CREATED_BY_JOURNAL, record->channel, record->log_index);
         return OK;
     }
     enum err err = OK;
@@ -128,8 +193,11 @@ enum err forgotten_repeat(struct forgotten *forgotten, const struct journal_reco
         for (uint32_t i = 0; i < row.ranges_count && !row.trace.is_last; i++)
             row.deleted_count += row.ranges[i].end - row.ranges[i].start + 1;
         err = msg_replay_trace(forgotten->msg, forgotten->slot, term, &row, why);
-        channel = find(forgotten, CREATED_BY_JOURNAL, record->trace.hash);
     }
-    return err == OK && record->trace.is_last && channel.id.len > 0 ? forgotten_forget(forgotten, channel, term, why)
-                                                                    : err;
+    if (err != OK || !record->trace.is_last)
+        return err;
+    const uint64_t key[] = {record->trace.number, record->trace.hash};
+    map_put(forgotten->ended, bytes_of(key, sizeof(key)), forgotten);
+    return channel.id.len > 0 ? forgotten_forget(forgotten, channel, term, why)
+                              : forget_named(forgotten, record, term, why);
 }

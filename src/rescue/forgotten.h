@@ -21,8 +21,9 @@ struct channel forgotten_channel_of(const struct forgotten *forgotten, const str
  * caller has applied the delete as this entry. */
 MUST_USE enum err forgotten_repeat(struct forgotten *forgotten, const struct journal_record *record, uint64_t index,
                                    uint64_t term, struct why *why);
+/* Whether a line that was repeated has forgotten the channel that had this number in the old cluster. */
+bool forgotten_has_ended(const struct forgotten *forgotten, struct channel channel, uint64_t number);
 /* Forgets the channel as a part of the last entry. Does nothing if it has messages. */
-MUST_USE enum err forgotten_forget(const struct forgotten *forgotten, struct channel channel, uint64_t term,
-                                   struct why *why);
+MUST_USE enum err forgotten_forget(struct forgotten *forgotten, struct channel channel, uint64_t term, struct why *why);
 
 #endif

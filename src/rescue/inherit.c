@@ -2,8 +2,8 @@
 /* The journal has the catalog of each node that has answered. A source has its own, which counts unless the journal has a
  * later one. The record of a source itself always counts: that backup exists, whatever its node has believed.
  *
- * `purged` of a record stays valid, because the new log continues above the old one. `lacks_from` does not: a backup can
- * have messages that the restore has lost, so the new cluster cannot tell when a user or a channel began. */
+ * `purged` of a record stays valid, because the new log continues above the old one. `lacks_from` does so only
+ * if the backup ends no later than the source. A later one can have messages that the restore has lost, of any user and channel. */
 #include "rescue/inherit.h"
 
 #include <string.h>
@@ -12,6 +12,7 @@
 #include "store/catalog_record.h"
 
 struct heir {
+    const struct rescue_slot_report *slots;
     uint32_t slot_count;
     struct catalog_record *records; /* owned; oldest first */
     uint32_t count, capacity;
@@ -50,7 +51,9 @@ static bool take_catalog(struct heir *heir, node_id node, struct bytes encoded, 
         }
         record->old_node = record->old_node == 0 ? node : record->old_node;
         record->state = record->state == CATALOG_GONE ? CATALOG_GONE : CATALOG_INHERITED;
-        memset(record->lacks_from, 0, heir->slot_count * sizeof(*record->lacks_from));
+        for (uint32_t i = 0; i < heir->slot_count; i++)
+            if (record->lacks_from[i] > heir->slots[i].applied + 1 && !MUTANT(restore_trusts_later_backups))
+                record->lacks_from[i] = 0;
         take(heir, record);
     }
     catalog_records_free(records, 0);
@@ -90,7 +93,7 @@ static uint32_t count_unknown(const struct rescue_options *options, const struct
 enum err inherit_backups(const struct rescue_options *options, const struct journal *journal, struct store *store,
                          struct rescue_report *report, struct why *why)
 {
-    struct heir heir = {.slot_count = report->slots_count};
+    struct heir heir = {.slots = report->slots, .slot_count = report->slots_count};
     bool is_read[RESCUE_SOURCES_MAX];
     assert(options->sources_count <= RESCUE_SOURCES_MAX);
     for (uint32_t i = 0; i < journal->catalogs_count && !MUTANT(restore_forgets_backups); i++)

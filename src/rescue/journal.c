@@ -51,6 +51,12 @@ static bool read_u64(const struct jvalue *object, const char *name, uint64_t max
     return read_integer(jvalue_find(object, name), max, ret);
 }
 
+/* Leaves *ret as it is if the member is missing. */
+static bool read_optional(const struct jvalue *object, const char *name, uint64_t max, uint64_t *ret)
+{
+    return jvalue_find(object, name) == NULL || read_u64(object, name, max, ret);
+}
+
 static bool read_text(struct journal *journal, const struct jvalue *object, const char *name, size_t max,
                       struct bytes *ret)
 {
@@ -118,6 +124,7 @@ static enum err read_limits(struct journal *journal, const struct jvalue *object
     bool is_read = read_u64(object, "slot", slot_count - 1, &slot) &&
                    read_u64(object, "channel_type", UINT8_MAX, &type) &&
                    read_text(journal, object, "channel_id", CHANNEL_ID_MAX_BYTES, &limits.channel.id) &&
+                   read_optional(object, "channel_number", INT64_MAX, &limits.number) &&
                    read_u64(object, "max_age_ms", INT64_MAX, &limits.max_age_ms) &&
                    read_u64(object, "max_messages", INT64_MAX, &limits.max_messages) &&
                    read_u64(object, "max_bytes", INT64_MAX, &limits.max_bytes);
@@ -219,12 +226,6 @@ static enum err read_catalog(struct journal *journal, const struct jvalue *objec
     return OK;
 }
 
-/* Leaves *ret as it is if the member is missing. */
-static bool read_optional(const struct jvalue *object, const char *name, uint64_t max, uint64_t *ret)
-{
-    return jvalue_find(object, name) == NULL || read_u64(object, name, max, ret);
-}
-
 /* A condition that this version does not know is refused, because the job would delete more without it. */
 static bool read_selection(struct journal *journal, const struct jvalue *object, struct selection *ret)
 {
@@ -287,6 +288,7 @@ static enum err read_job(struct journal *journal, const struct jvalue *object, u
         read_u64(object, "last_index", INT64_MAX, &job.last_index) &&
         read_u64(object, "changed_index", INT64_MAX, &job.changed_index) &&
         read_optional(object, "first_index", job.changed_index, &job.origin.first_index) &&
+        read_optional(object, "channels_in_doubt", INT64_MAX, &job.channels_in_doubt) &&
         read_base64(journal, object, "removed_rows", REMOVED_ROWS_MAX_BYTES, &job.removed_rows);
     struct fields origin = delete_origin_texts(&job.origin);
     for (uint32_t i = 0; is_read && i < origin.count; i++)
@@ -318,6 +320,8 @@ static enum err take_state(struct journal *journal, const struct jvalue *object,
         (!read_u64(object, "limits_index", INT64_MAX, &state->limits_index) ||
          !read_u64(object, "erase_index", mark->log_index, &state->erase_index)))
         return bad(why, "'limits_index' or 'erase_index' of a mark is invalid");
+    if (!read_optional(object, "through_term", INT64_MAX, &state->term))
+        return bad(why, "'through_term' of a mark is invalid");
     for (uint32_t i = 0; i < state->jobs_count; i++)
         if (state->jobs[i].changed_index > mark->log_index)
             return bad(why, "a job before this mark has changed after its 'through_index'");

@@ -26,6 +26,7 @@ enum { JOURNAL_LINE_MAX_BYTES = 6 * 1024 * 1024, JOURNAL_RECORDS_MAX = 50 * 1000
 /* What a slot had besides its deletes when a mark was written. The arrays are in the arena of the journal. */
 struct journal_state {
     uint32_t slot;
+    uint64_t term;         /* of the entry at the mark's index; 0: unknown */
     uint64_t erase_index;  /* deletes up to this log index were to be purged at once */
     uint64_t limits_index; /* the limits have all changes up to this log index */
     struct msg_limits *limits;

@@ -150,8 +150,8 @@ static void put_deletes(struct buf *lines, slot_id slot, const struct msg_delete
     }
     for (uint32_t i = 0; i < found->jobs_count; i++)
         put_job(lines, &found->jobs[i]);
-    buf_printf(lines, "{\"slot\":%u,\"after_index\":%llu,\"through_index\":%llu}\n", slot, LLU(found->last_index),
-               LLU(found->applied_index));
+    buf_printf(lines, "{\"slot\":%u,\"after_index\":%llu,\"through_index\":%llu,\"through_term\":%llu}\n", slot,
+               LLU(found->last_index), LLU(found->applied_index), LLU(found->applied_term));
 }
 
 /* The replica of the slot that has applied most entries, of those that serve reads. */

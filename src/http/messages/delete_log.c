@@ -353,6 +353,7 @@ static void write_limits(struct buf *out, uint32_t slot, const struct msg_limits
     jwrite_member_u64(out, "slot", slot);
     jwrite_member_u64(out, "channel_type", limits->channel.type);
     jwrite_member_string(out, "channel_id", limits->channel.id);
+    jwrite_member_u64(out, "channel_number", limits->number);
     jwrite_member_u64(out, "max_age_ms", limits->max_age_ms);
     jwrite_member_u64(out, "max_messages", limits->max_messages);
     jwrite_member_u64(out, "max_bytes", limits->max_bytes);
@@ -395,6 +396,7 @@ static void write_job(struct buf *out, const struct msg_user_deletion *job)
     jwrite_member_u64(out, "last_index", job->last_index);
     jwrite_member_u64(out, "first_index", job->origin.first_index);
     jwrite_member_u64(out, "changed_index", job->changed_index);
+    jwrite_member_u64(out, "channels_in_doubt", job->channels_in_doubt);
     jwrite_key(out, "removed_rows");
     buf_put_u8(out, '"');
     base64_append(out, job->removed_rows);
@@ -410,6 +412,7 @@ static void write_mark(struct buf *out, const struct list_state *state, const st
     jwrite_member_u64(out, "slot", state->scan.at);
     jwrite_member_u64(out, "after_index", found->last_index);
     jwrite_member_u64(out, "through_index", found->applied_index);
+    jwrite_member_u64(out, "through_term", found->applied_term);
     jwrite_member_u64(out, "erase_index", found->erase);
     jwrite_member_u64(out, "limits_index", state->limits_index);
     buf_append_string(out, "}\n");

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The histories that a slot descends from (msg/changes.h). Only a restore changes them.
- * Format of the value ANCESTORS: for each one, oldest first, le64 history and le64 shared index. */
+ * Format of the value ANCESTORS: for each one, oldest first, le64 history, shared index and restored index. */
 #include "msg/apply/state.h"
 
-enum { ANCESTOR_BYTES = 16 };
+enum { ANCESTOR_BYTES = 24 };
 
 /* *ret is empty if the slot was never restored. */
 static enum err read_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -31,6 +31,7 @@ static enum err read_all(struct store *store, const struct store_snapshot *snaps
     for (uint32_t i = 0; i < ret->count; i++) {
         ret->items[i].history = reader_le64(&reader);
         ret->items[i].shared_index = reader_le64(&reader);
+        ret->items[i].restored_index = reader_le64(&reader);
     }
     store_value_done(&value);
     return err;
@@ -72,6 +73,7 @@ enum err ancestors_put(struct msg *msg, struct slot *slot, const struct msg_ance
     for (uint32_t i = 0; i < ancestors->count; i++) {
         buf_put_le64(&buf, ancestors->items[i].history);
         buf_put_le64(&buf, ancestors->items[i].shared_index);
+        buf_put_le64(&buf, ancestors->items[i].restored_index);
     }
     slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_ANCESTORS, old));
     slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_ANCESTORS, buf_bytes(&buf)));

@@ -498,6 +498,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
+    row->channels_in_doubt = command->channels_in_doubt;
     row->origin.first_index = command->origin.first_index;
     row->blocks = row->blocks && is_done;
     withhold_names(row);
@@ -641,6 +642,7 @@ static struct row_user_deletion row_of(const struct msg_user_deletion *job)
                                       .deletes = job->deletes,
                                       .messages = job->messages,
                                       .last_index = job->last_index,
+                                      .channels_in_doubt = job->channels_in_doubt,
                                       .changed_index = job->changed_index,
                                       .removed_rows = job->removed_rows};
 }

@@ -107,8 +107,9 @@ static enum err collect_channels(struct retries_walk *walk, struct msg_deletes *
         retention_decode(row->retention, &found);
         if (ret->limits_count == capacity)
             limits = arena_grow(walk->arena, limits, ret->limits_count, &capacity, sizeof(*limits));
-        limits[ret->limits_count++] = (struct msg_limits){ret->next, found.retention_max_age_ms,
-                                                          found.retention_max_messages, found.retention_max_bytes};
+        limits[ret->limits_count++] =
+            (struct msg_limits){ret->next, found.retention_max_age_ms, found.retention_max_messages,
+                                found.retention_max_bytes, row->number};
     }
     ret->limits = limits;
     enum err done = store_iter_done(iter);
@@ -159,6 +160,7 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     if (err == OK)
         err = collect_records(msg, snapshot, query, state.floor, arena, &found, why);
     if (err == OK && query->is_journal) {
+        found.applied_term = applied.term;
         found.erase = state.erase;
         struct retries_walk walk = {.store = msg->store,
                                     .snapshot = snapshot,

@@ -1,12 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Plans FORGET commands: finds channels without messages, and the users that have rows for them. The keys of these
- * rows begin with the user, so one scan of all of them serves many channels. */
+ * rows begin with the user, so all of them must be read. A plan therefore covers a large part of the slot's channels.
+ *
+ * A restore loses the messages after its source, but keeps the names of their channels if the source, a delete or a limit
+ * has them. So of a channel from before a restore, neither the age nor all users are known. */
 #include "msg/query/view.h"
 
-enum { CANDIDATES_MAX = 500, CHANNELS_READ_MAX = 20000 };
+enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 
 struct candidate {
+    struct candidate *next;
     struct channel channel;
+    uint64_t first_index; /* as in struct delete_origin */
+    bool is_restored;
     struct bytes selected; /* one user of the selection who has written in it; empty: none */
     struct bytes *users;   /* the others */
     uint32_t count, capacity;
@@ -17,9 +23,10 @@ struct planner {
     const struct msg_forgets_query *query;
     struct view view;
     struct arena *arena;
-    struct candidate *candidates; /* in arena */
-    uint32_t count;
-    struct map *by_name; /* owned */
+    uint32_t channels_max;           /* that the plan looks at */
+    uint64_t restored_index;         /* of the last restore; 0: there was none */
+    struct candidate *first, **last; /* in arena */
+    struct map *by_name;             /* owned; of the candidates */
 };
 
 static struct bytes name_key(struct channel channel, struct buf *space)
@@ -34,15 +41,22 @@ static enum err consider(struct planner *planner, struct channel channel, const 
                          struct why *why)
 {
     const struct msg_forgets_query *query = planner->query;
-    if (row->deleted_count != row->last_seq || message_id_log_index(row->number) >= query->below_index ||
-        !selection_has_channel(&query->selection, channel))
+    uint64_t created = message_id_log_index(row->number);
+    bool is_restored = created < planner->restored_index;
+    bool is_later = created >= query->below_index && (!is_restored || MUTANT(forget_skips_restored));
+    if (row->deleted_count != row->last_seq || is_later || !selection_has_channel(&query->selection, channel))
         return OK;
     enum err err = view_load_row(&planner->view, channel, row, why);
     if (err != OK || planner->view.last_seq != row->last_seq)
         return err;
     struct buf key = BUF_INIT;
-    struct candidate *candidate = &planner->candidates[planner->count++];
-    candidate->channel = (struct channel){channel.type, arena_copy(planner->arena, channel.id)};
+    struct candidate *candidate = arena_alloc(planner->arena, sizeof(*candidate));
+    /* Skipped seqs may have been used by an earlier channel of this name. */
+    *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)},
+                                    .first_index = row->skipped.len > 0 ? 0 : created,
+                                    .is_restored = is_restored};
+    *planner->last = candidate;
+    planner->last = &candidate->next;
     map_put(planner->by_name, name_key(channel, &key), candidate);
     buf_done(&key);
     return OK;
@@ -59,7 +73,7 @@ static enum err find_channels(struct planner *planner, struct msg_forgets *ret, 
     for (uint32_t read = 1; err == OK && !ret->more && store_iter_next(iter); read++) {
         struct channel channel = store_iter_channel(iter);
         err = consider(planner, channel, store_iter_channel_row(iter), why);
-        ret->more = planner->count == CANDIDATES_MAX || read == CHANNELS_READ_MAX;
+        ret->more = read == planner->channels_max;
         if (ret->more)
             ret->last = (struct channel){channel.type, arena_copy(planner->arena, channel.id)};
     }
@@ -73,7 +87,7 @@ static enum err find_channels_of_users(struct planner *planner, struct msg_forge
     struct view *view = &planner->view;
     const struct msg_user_query query = {.slot = view->slot,
                                          .selection = planner->query->selection,
-                                         .rows_max = CHANNELS_READ_MAX,
+                                         .rows_max = planner->channels_max,
                                          .next = planner->query->after};
     struct msg_user listed;
     enum err err = view_list_selected(view, &query, planner->arena, &listed);
@@ -81,7 +95,7 @@ static enum err find_channels_of_users(struct planner *planner, struct msg_forge
         return why_set(why, err, "cannot read the users of slot %u", view->slot);
     ret->more = listed.more;
     ret->last = listed.next;
-    for (uint32_t i = 0; err == OK && i < listed.channels_count && planner->count < CANDIDATES_MAX; i++) {
+    for (uint32_t i = 0; err == OK && i < listed.channels_count; i++) {
         struct channel channel = listed.channels[i].channel;
         struct row_channel row;
         err = store_get_channel(view->store, view->snapshot, view->slot, channel, &view->value, &row);
@@ -89,19 +103,17 @@ static enum err find_channels_of_users(struct planner *planner, struct msg_forge
             err = consider(planner, channel, &row, why);
         else
             err = err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a channel of slot %u", view->slot);
-        if (planner->count == CANDIDATES_MAX) {
-            ret->more = true;
-            ret->last = channel;
-        }
     }
     return err;
 }
 
 static void append_user(struct arena *arena, struct candidate *candidate, struct bytes from_uid)
 {
-    if (candidate->count == candidate->capacity)
+    if (candidate->count == candidate->capacity) {
+        candidate->capacity = MAX(candidate->capacity, 1); /* begins small: most channels have two users */
         candidate->users =
             arena_grow(arena, candidate->users, candidate->count, &candidate->capacity, sizeof(*candidate->users));
+    }
     candidate->users[candidate->count++] = from_uid;
 }
 
@@ -137,14 +149,29 @@ static enum err find_users(struct planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-/* The row of a selected user goes with the last command, so that the next plan has the channel again. */
-static void make_commands(const struct planner *planner, struct msg_forgets *ret)
+/* A job that has run before a restore has left its deletes, also where the rows of its users are lost. */
+static enum err find_own_delete(const struct planner *planner, struct channel channel, bool *ret, struct why *why)
 {
-    struct command_forget *commands = arena_zero(planner->arena, planner->count * sizeof(*commands) + 1);
+    const struct view *view = &planner->view;
+    struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &channel, 0, UINT64_MAX);
+    while (!*ret && store_iter_next(iter))
+        *ret = bytes_is_equal(store_iter_delete_record(iter)->origin.request_id, planner->query->job);
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+}
+
+/* The row of a selected user goes with the last command, so that the next plan has the channel again. */
+static enum err make_commands(const struct planner *planner, struct msg_forgets *ret, struct why *why)
+{
+    struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
+    enum err err = OK;
     ret->commands = commands;
-    for (uint32_t i = 0; i < planner->count; i++) {
-        struct candidate *one = &planner->candidates[i];
-        if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
+    for (struct candidate *one = planner->first; err == OK && one != NULL; one = one->next) {
+        bool is_wanted = planner->query->selection.from_uid.len == 0 || one->selected.len > 0;
+        if (!is_wanted && one->is_restored)
+            err = find_own_delete(planner, one->channel, &is_wanted, why);
+        ret->channels_in_doubt += !is_wanted && one->is_restored && !MUTANT(forget_has_no_doubt);
+        if (!is_wanted)
             continue;
         if (one->selected.len > 0 && !one->has_more)
             append_user(planner->arena, one, one->selected);
@@ -152,8 +179,28 @@ static void make_commands(const struct planner *planner, struct msg_forgets *ret
                                                          .planned_at = planner->view.applied.index,
                                                          .users = one->users,
                                                          .users_count = one->count,
-                                                         .has_more_users = one->has_more};
+                                                         .has_more_users = one->has_more,
+                                                         .origin.first_index = one->first_index};
     }
+    return err;
+}
+
+static enum err read_slot(struct msg *msg, struct planner *planner, struct why *why)
+{
+    struct view *view = &planner->view;
+    struct slot_state state;
+    struct msg_ancestors ancestors;
+    enum err err = store_get_applied(view->store, view->snapshot, view->slot, &view->applied);
+    if (err != OK)
+        return why_set(why, err, "cannot read the applied index of slot %u", view->slot);
+    err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
+    if (err == OK)
+        err = msg_get_ancestors(msg, view->slot, &ancestors, why);
+    if (err != OK)
+        return err;
+    planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), UINT32_MAX);
+    planner->restored_index = ancestors.count == 0 ? 0 : ancestors.items[ancestors.count - 1].restored_index;
+    return OK;
 }
 
 enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
@@ -163,23 +210,21 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
         .query = query,
         .view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot},
         .arena = arena,
-        .candidates = arena_zero(arena, CANDIDATES_MAX * sizeof(struct candidate)),
+        .last = &planner.first,
         .by_name = map_new()};
     struct view *view = &planner.view;
     store_value_init(&view->value);
     store_value_init(&view->scrap);
     *ret = (struct msg_forgets){0};
-    enum err err = store_get_applied(view->store, view->snapshot, view->slot, &view->applied);
-    if (err != OK)
-        why_set(why, err, "cannot read the applied index of slot %u", view->slot);
-    else if (query->selection.from_uid.len > 0)
+    enum err err = read_slot(msg, &planner, why);
+    if (err == OK && query->selection.from_uid.len > 0 && planner.restored_index == 0)
         err = find_channels_of_users(&planner, ret, why);
-    else
+    else if (err == OK)
         err = find_channels(&planner, ret, why);
-    if (err == OK && planner.count > 0)
+    if (err == OK && planner.first != NULL)
         err = find_users(&planner, why);
     if (err == OK)
-        make_commands(&planner, ret);
+        err = make_commands(&planner, ret, why);
     ret->applied_index = view->applied.index;
     map_free(planner.by_name, NULL);
     view_close(view);

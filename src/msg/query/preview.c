@@ -143,18 +143,18 @@ static enum err add_deleted(struct preview *preview, struct why *why)
 }
 
 /* Log indexes ascend with seqs. If the first message is deleted or damaged, that of the channel's creation is a bound.
- * Skipped seqs have none: a forgotten channel of the same name may have used them. */
+ * A channel with skipped seqs has none: a forgotten channel of the same name may have used this seq. */
 static uint64_t first_index_of(const struct preview *preview)
 {
     const struct view *view = preview->view;
     struct store_value value;
     struct row_message row;
     uint64_t seq = preview->ranges[0].start;
-    if (skipped_in(view->row.skipped, (struct range){seq, seq}) > 0)
-        return 0;
     store_value_init(&value);
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &value, &row);
     store_value_done(&value);
+    if (err != OK && view->row.skipped.len > 0)
+        return 0;
     return message_id_log_index(err == OK ? row.message_id : view->row.number);
 }
 

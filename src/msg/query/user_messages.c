@@ -334,8 +334,10 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
     item->origin.first_index = item->log_index;
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (bytes_is_equal(record->origin.request_id, item->job) && !record->trace.is_last) {
+        bool is_own = bytes_is_equal(record->origin.request_id, item->job);
+        if (is_own)
             item->origin.first_index = MIN(item->origin.first_index, record->origin.first_index);
+        if (is_own && !record->trace.is_last) {
             item->deletes++;
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
@@ -362,6 +364,7 @@ static struct msg_user_deletion item_of(uint32_t slot, const struct row_user_del
                                       .deletes = row->deletes,
                                       .messages = row->messages,
                                       .last_index = row->last_index,
+                                      .channels_in_doubt = row->channels_in_doubt,
                                       .changed_index = row->changed_index,
                                       .removed_rows = row->removed_rows};
 }

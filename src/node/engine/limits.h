@@ -90,6 +90,7 @@ enum {
     NODE_SCREEN_MS = 600000, /* once a retry has delayed a certificate, none is logged until they pause so long */
     NODE_UNAPPLIED_MAX_BYTES = 1 << 20, /* of entries that are searched for retries before a node signs */
     NODE_PURGE_COUNT_MAX = 5000,        /* delete records that are read per second after a start */
+    NODE_USER_FORGETS = 500,            /* channels that a job forgets in one step */
     NODE_USER_DELETES = 1000,           /* messages of a user that are deleted in one step, and */
     NODE_USER_ROWS = 20000              /* messages of all users that are read for it */
 };

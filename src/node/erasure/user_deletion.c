@@ -4,7 +4,8 @@
  *   LIST  reads the running jobs of the slot when this node becomes the leader. Later ones are added as they begin.
  *   FIND  reads the next messages that a job covers, from one snapshot. The loop proposes ordinary deletes for them, and
  *         continues when these are applied. When a pass over all channels finds nothing, the messages are gone here.
- *         With forget_channels, passes of the same kind then propose to forget the channels without messages.
+ *         With forget_channels, passes of the same kind then propose to forget the channels without messages. A plan
+ *         for that is expensive and large, so the job keeps it, and proposes a part in each step.
  *   END   When every member has applied what the last pass saw, the leader proposes the end of the job. A member
  *         that is down counts, too: while its Raft log lacks the deletes, the job has not ended. If the job asked for an
  *         immediate purge, the last delete of a pass begins it, also while a member is down, and the end of the job again.
@@ -28,6 +29,12 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
+struct plan {
+    struct arena arena;
+    struct msg_forgets forgets;
+    uint32_t next, end; /* the commands of this step */
+};
+
 /* A running job in a slot that this node leads. */
 struct deletion {
     struct list link;
@@ -39,12 +46,14 @@ struct deletion {
     raft_index first_index;                 /* as in struct delete_origin, of what the passes have seen */
     struct channel next;                    /* where the pass continues; id owned. No id: from the beginning */
     uint64_t next_seq;
-    bool has_found;         /* this pass has found messages */
-    bool has_damage;        /* this pass has left out damaged rows */
-    bool forgets;           /* the messages are gone, and the passes look for channels to forget */
-    bool is_ending;         /* its END was proposed */
-    raft_index clean_index; /* at which a whole pass has found no messages, and left out none */
-    uint64_t retry_ms;      /* the last pass met damage, and the next one waits until then; else 0 */
+    struct plan *plan;          /* owned; NULL: none is left, or the background thread has it */
+    uint64_t channels_in_doubt; /* of this pass */
+    bool has_found;             /* this pass has found messages */
+    bool has_damage;            /* this pass has left out damaged rows */
+    bool forgets;               /* the messages are gone, and the passes look for channels to forget */
+    bool is_ending;             /* its END was proposed */
+    raft_index clean_index;     /* at which a whole pass has found no messages, and left out none */
+    uint64_t retry_ms;          /* the last pass met damage, and the next one waits until then; else 0 */
 };
 
 struct led_slot {
@@ -74,8 +83,8 @@ struct user_deletions_work {
     struct arena arena;
     struct msg_user_deletions listed;
     struct msg_user found;
-    bool forgets; /* FIND looks for channels, and fills plan */
-    struct msg_forgets plan;
+    bool forgets;      /* FIND looks for channels, and fills plan */
+    struct plan *plan; /* owned */
     enum err err;
     struct why why;
 };
@@ -83,6 +92,14 @@ struct user_deletions_work {
 static struct user_deletions_work *work_of(const struct node *node)
 {
     return node->user_deletions;
+}
+
+static void free_plan(struct plan **plan)
+{
+    if (*plan != NULL)
+        arena_done(&(*plan)->arena);
+    free(*plan);
+    *plan = NULL;
 }
 
 /* ---- background thread ------------------------------------------------------------------------- */
@@ -113,10 +130,19 @@ static enum err plan_forgets(const struct group *group, struct user_deletions_wo
     const struct msg_forgets_query query = {.slot = work->slot,
                                             .selection = work->query.selection,
                                             .below_index = work->query.below_index,
+                                            .job = work->deletion.job,
                                             .after = work->query.next};
-    enum err err = msg_plan_forgets(group->node->msg, &query, &work->arena, &work->plan, &work->why);
-    for (uint32_t i = 0; err == OK && i < work->plan.count; i++) {
-        const struct command command = {.kind = COMMAND_FORGET, .forget = work->plan.commands[i]};
+    struct plan *plan = work->plan;
+    enum err err = OK;
+    if (plan == NULL) {
+        plan = work->plan = alloc_zero(sizeof(*plan));
+        arena_init(&plan->arena);
+        err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &work->why);
+    }
+    plan->next = plan->end;
+    plan->end = MIN(plan->next + NODE_USER_FORGETS, plan->forgets.count);
+    for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
+        const struct command command = {.kind = COMMAND_FORGET, .forget = plan->forgets.commands[i]};
         err = upkeep_check_command(group, &command, &work->why);
     }
     return err;
@@ -166,7 +192,7 @@ static struct deletion *new_item(struct bytes id, const struct selection *select
         item->users = bytes_of(alloc_copy(selection->from_uid.data, selection->from_uid.len), selection->from_uid.len);
     item->wants_forget = selection->forget_channels;
     item->log_index = log_index;
-    item->first_index = item->wants_forget ? 0 : log_index; /* a channel is older than the messages of its users */
+    item->first_index = log_index;
     item->began_ms = began_ms;
     return item;
 }
@@ -179,6 +205,7 @@ static void forget_item(struct user_deletions_work *work, struct deletion *item)
     free((void *)item->id.data);
     free((void *)item->users.data);
     free((void *)item->next.id.data);
+    free_plan(&item->plan);
     free(item);
 }
 
@@ -276,14 +303,18 @@ static void take_found(struct group *group, struct led_slot *slot, struct deleti
 
 static void take_plan(struct group *group, struct led_slot *slot, struct deletion *item)
 {
-    const struct msg_user_deletion *job = &work_of(group->node)->deletion;
-    const struct msg_forgets *plan = &work_of(group->node)->plan;
-    for (uint32_t i = 0; i < plan->count; i++) {
+    struct user_deletions_work *work = work_of(group->node);
+    const struct msg_user_deletion *job = &work->deletion;
+    const struct msg_forgets *plan = &work->plan->forgets;
+    for (uint32_t i = work->plan->next; i < work->plan->end; i++) {
         struct raft_pos pos;
         bool erases = job->erases && !plan->more && i + 1 == plan->count;
         struct command command = {
             .kind = COMMAND_FORGET, .flags = erases ? COMMAND_ERASE : 0, .forget = plan->commands[i]};
         command.forget.origin = job->origin;
+        command.forget.origin.first_index = plan->commands[i].origin.first_index;
+        if (!MUTANT(forget_hides_old_backups)) /* a channel is older than the messages of its users */
+            item->first_index = MIN(item->first_index, command.forget.origin.first_index);
         if (route_propose_own(group, &command, &pos) != OK) { /* the next pass finds the others */
             slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
             break;
@@ -293,10 +324,18 @@ static void take_plan(struct group *group, struct led_slot *slot, struct deletio
     }
     item->has_found |= plan->count > 0;
     item->retry_ms = 0;
+    if (work->plan->end < plan->count) {
+        item->plan = work->plan;
+        work->plan = NULL;
+        return;
+    }
+    item->channels_in_doubt += plan->channels_in_doubt;
     continue_at(item, &(struct msg_user){.more = plan->more, .next = plan->last});
     if (plan->more)
         return;
-    if (!item->has_found)
+    if (item->has_found)
+        item->channels_in_doubt = 0;
+    else
         set_clean(group, slot, item, plan->applied_index);
     item->has_found = false;
 }
@@ -332,12 +371,15 @@ static void job_done(struct node_background_job *job)
         take_found(group, slot, work->item);
     }
     work->item = NULL;
+    free_plan(&work->plan);
     arena_clear(&work->arena);
 }
 
 static void job_forget(struct node_background_job *job)
 {
-    CONTAINER_OF(job, struct user_deletions_work, job)->is_busy = false;
+    struct user_deletions_work *work = CONTAINER_OF(job, struct user_deletions_work, job);
+    work->is_busy = false;
+    free_plan(&work->plan);
 }
 
 /* FIND for item; LIST if it is NULL. */
@@ -351,6 +393,8 @@ static void submit(struct group *group, struct deletion *item)
     work->term = group->term;
     if (item != NULL) {
         work->forgets = item->forgets;
+        work->plan = item->plan;
+        item->plan = NULL;
         /* A copy, because the job can end while it is searched. */
         struct channel next = {item->next.type, arena_copy(&work->arena, item->next.id)};
         work->query = (struct msg_user_query){.slot = group->slot,
@@ -418,7 +462,8 @@ static void end_clean_jobs(struct group *group)
                                                     .origin.first_index = item->first_index,
                                                     .deletes = item->deletes,
                                                     .messages = item->messages,
-                                                    .last_index = item->last_index}};
+                                                    .last_index = item->last_index,
+                                                    .channels_in_doubt = item->channels_in_doubt}};
         struct raft_pos pos;
         if (item->is_ending)
             continue;
@@ -549,6 +594,7 @@ void user_deletions_free(struct user_deletions_work *work, uint32_t slots)
         forget_items(work, &work->slots[i].searching, UINT64_MAX);
         forget_items(work, &work->slots[i].clean, UINT64_MAX);
     }
+    free_plan(&work->plan);
     arena_done(&work->arena);
     free(work->slots);
     free(work);

@@ -12,13 +12,13 @@ CI_SECONDS = 1
 SECONDS = 1
 
 
-def send(node):
-    ask(node, "POST", "/v1/channels/2/a/messages", {"payload": "x"}, 201)
+def send(node, channel="a"):
+    ask(node, "POST", f"/v1/channels/2/{channel}/messages", {"payload": "x"}, 201)
 
 
-def erase(node):
+def erase(node, channel="a"):
     """Erases the channel, and returns the path of the certificate."""
-    path = "/v1/deletes/" + ask(node, "DELETE", "/v1/channels/2/a?erase=1", expect_status=200)[1]["delete_id"]
+    path = "/v1/deletes/" + ask(node, "DELETE", f"/v1/channels/2/{channel}?erase=1", expect_status=200)[1]["delete_id"]
     wait_until(lambda: ask(node, "GET", path)[1].get("purged_everywhere"), 60, "the purge", pause=0.1)
     return path + "/certificate"
 
@@ -34,14 +34,15 @@ def states(node):
 
 def forgotten_channel(node):
     """A backup has the channel from before the first message of the user, and from before it was created again."""
-    send(node)
+    send(node, "b")
     back_up(node, "sixth")
-    ask(node, "POST", "/v1/channels/2/a/messages", {"payload": "x", "from_uid": "ann"}, 201)
-    erase(node)
+    ask(node, "POST", "/v1/channels/2/b/messages", {"payload": "x", "from_uid": "ann"}, 201)
+    erase(node, "b")
     job = ask(node, "POST", "/v1/messages:delete", {"from_uid": "ann", "forget_channels": True, "erase": True}, 202)[1]
-    expect("sixth" in certified(node, f"/v1/jobs/{job['id']}/certificate"), "a backup with the channel is not listed")
-    send(node)
-    expect("sixth" in certified(node, erase(node)), "a backup with the erased seqs is not listed")
+    listed = certified(node, f"/v1/jobs/{job['id']}/certificate")
+    expect("sixth" in listed and "fifth" not in listed, f"only 'sixth' has the channel, but the certificate lists {listed}")
+    send(node, "b")
+    expect("sixth" in certified(node, erase(node, "b")), "a backup with the erased seqs is not listed")
 
 
 def run(context):

@@ -2,7 +2,7 @@
 """Five nodes, one of them drained and one down. Backups are made and downloaded before Ann writes, after that, and after
 her erasure. She retries her messages, also when she is blocked. One request erases her and forgets her direct channel.
 
-The certificate verifies, and lists the backups in which a search finds her messages, and no later ones. No other file has a
+The certificate verifies, and lists exactly the backups in which a search finds her messages. No other file has a
 payload, a hash of one, or the name of the channel. Her name goes with the block. The same holds after a restore
 from the oldest backups, and from those that have her messages."""
 import json
@@ -99,8 +99,7 @@ def check_erased(context, nodes, job, with_messages):
     for node in nodes:
         found = search(node, WANTED)
         expect(not found, f"node {node.id} has {found}")
-    expect(listed >= with_messages, f"the certificate lacks {sorted(with_messages - listed)}")
-    expect(all(name != "newest" for _, name in listed), f"the certificate lists later backups: {sorted(listed)}")
+    expect(listed == with_messages, f"the certificate lists {sorted(listed)}, not {sorted(with_messages)}")
     senders = [one["from_uid"] for one in ask(nodes[0], "GET", ROOM + "/messages").json["messages"]]
     expect(senders == ["bob"], f"the room has messages of {senders}")
 

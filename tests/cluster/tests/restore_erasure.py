@@ -52,6 +52,7 @@ def send_many(node, channel, count):
 def forget(node, selector):
     _, job = ask(node, "POST", "/v1/messages:delete", {**selector, "forget_channels": True}, 202)
     expect(wait_job(node, "/v1/jobs/" + job["id"])["state"] == "done", f"the job for {selector}")
+    return job["id"]
 
 
 def limits_in_pages(node):
@@ -117,7 +118,10 @@ def run(context):
         for first, retry in zip(results, send_many(node, channel, 500)):
             expect(retry.get("deleted") and retry["message_id"] == first["message_id"], f"{first} is repeated as {retry}")
     expect(ask(node, "GET", "/v1/deletes/" + parts, None, 200)[1]["deleted_count"] == 2000, "the parts of a request")
-    forget(node, {"from_uid": "dora"})
+    path = "/v1/jobs/" + forget(node, {"from_uid": "dora", "erase": True}) + "/certificate"
+    wait_until(lambda: node.get(path)[0] == 200, 60, "the certificate", pause=0.1)
+    total = ask(node, "GET", path)[1]["total"]
+    expect(total["channels_in_doubt"] == 5, f"added, b, late, lifted and z-changed are in doubt: {total}")
     expect(ask(node, "GET", "/v1/channels/2/dora@eve/messages")[1]["last_seq"] == 0, "the channel is not forgotten")
     expect(ask(node, "GET", "/v1/jobs/" + job, None, 200)[1]["state"] == "done", "the job is not done")
     for path in (f"/v1/jobs/{one}/certificate" for one in (job, erase(node, "lost"))):

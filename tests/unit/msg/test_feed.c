@@ -141,7 +141,7 @@ static void open_rig(struct scene *scene)
 static void restore(struct scene *scene)
 {
     uint64_t end = scene->rig.index[0], shared = end - rng_below(&scene->rng, end / 2);
-    struct msg_ancestors ancestors = {.items = {{scene->history++, shared}}, .count = 1};
+    struct msg_ancestors ancestors = {.items = {{scene->history++, shared, end}}, .count = 1};
     rig_flush(&scene->rig);
     rig_close(&scene->rig);
     open_rig(scene);

@@ -118,8 +118,28 @@ START_TEST(no_delta_reaches_back_before_a_forget)
 }
 END_TEST
 
+/* Each plan reads the rows of all users, so their number must not grow with that of the channels. */
+START_TEST(one_plan_has_many_channels)
+{
+    enum { CHANNELS = 1200 };
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    for (uint32_t i = 0, count = 0; count < CHANNELS; i++) {
+        char other[16];
+        (void)snprintf(other, sizeof(other), "room-%u", i);
+        if (rig_slot(channel_of(other)) != rig_slot(channel_of(name)))
+            continue;
+        (void)rig_append(&rig, other, message_from("text", "ann", ""));
+        count += (uint32_t)rig_delete(&rig, other, 1, 1).deleted_count;
+    }
+    struct msg_forgets all = plan(&rig);
+    ck_assert(all.count == CHANNELS && !all.more);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_forget(void)
 {
     return UNIT_SUITE("forget", 120, a_large_channel_is_forgotten_in_steps, a_send_after_the_plan_keeps_the_channel,
-                      no_delta_reaches_back_before_a_forget);
+                      no_delta_reaches_back_before_a_forget, one_plan_has_many_channels);
 }

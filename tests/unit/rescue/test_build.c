@@ -9,7 +9,9 @@
 
 #include "old.h"
 #include "store/backup.h"
+#include "store/catalog_record.h"
 #include "sys/file.h"
+#include "text/base64.h"
 #include "wire/config.h"
 #include "wire/identity.h"
 #include "wire/members.h"
@@ -1003,6 +1005,185 @@ START_TEST(an_uncommitted_entry_revives_no_name)
 }
 END_TEST
 
+static void line_forget(struct case_of *c, const char *channel, uint64_t index, uint64_t after, uint64_t created)
+{
+    buf_printf(&c->lines,
+               "{\"channel_type\":2,\"channel_id\":\"\",\"ranges\":[[1,1]],\"deleted_at\":5000,\"slot\":%u,"
+               "\"log_index\":%" PRIu64 ",\"after_index\":%" PRIu64 ",\"operator\":\"\",\"reason\":\"\","
+               "\"request_id\":\"\",\"channel_number\":%" PRIu64 ",\"channel_hash\":%u,\"forgets\":true}\n",
+               old_slot(channel), index, after, message_id_of(0, created, 0), channel_short_hash(channel_of(channel)));
+}
+
+static void line_limit(struct case_of *c, const char *channel, uint64_t created)
+{
+    buf_printf(&c->lines,
+               "{\"slot\":%u,\"channel_type\":2,\"channel_id\":\"%s\",\"channel_number\":%" PRIu64
+               ",\"max_age_ms\":0,\"max_messages\":5,\"max_bytes\":0}\n",
+               old_slot(channel), channel, message_id_of(0, created, 0));
+}
+
+/* The marks of both slots. That of A has its limits from index 5 on. */
+static void end_journal(struct case_of *c, uint64_t after, uint64_t through, uint64_t term)
+{
+    buf_printf(&c->lines,
+               "{\"slot\":%u,\"after_index\":%" PRIu64 ",\"through_index\":%" PRIu64 ",\"through_term\":%" PRIu64
+               ",\"erase_index\":0,\"limits_index\":5}\n",
+               old_slot(A), after, through, term);
+    line_mark(&c->lines, 1 - old_slot(A), 0, 30);
+}
+
+/* The log of a deposed leader is longer than that of the cluster. A leader of the journal's term may have acknowledged. */
+START_TEST(an_entry_of_an_old_term_revives_no_name)
+{
+    for (uint64_t later = 0; later <= 1; later++) {
+        struct case_of c;
+        case_init(&c);
+        old_append(&c.old, A, "x", true);
+        for (int i = 0; i < 8; i++)
+            set_limit(&c.old, 5, false);
+        uint64_t term = c.old.term;
+        struct store_batch *batch = store_batch_new(c.old.store);
+        store_put_hard_state(batch, old_slot(A), &(struct raftlog_state){.term = term, .commit = 1});
+        ck_assert_ok(store_write(c.old.store, batch, true, why));
+        store_batch_free(batch);
+        old_close(&c.old);
+        line_forget(&c, A, 4, 0, 1);
+        end_journal(&c, 4, 5, term + later);
+        assert_built(&c);
+        ck_assert_uint_eq(c.report.channels, !later);
+        case_done(&c);
+    }
+}
+END_TEST
+
+/* Two channels in the slot of A with the same short hash. */
+static void find_twins(char names[2][16])
+{
+    static int seen[UINT16_MAX + 1];
+    memset(seen, 0, sizeof(seen));
+    for (int i = 1;; i++) {
+        snprintf(names[0], sizeof(names[0]), "t%d", i);
+        int *other = &seen[channel_short_hash(channel_of(names[0]))];
+        if (old_slot(names[0]) != old_slot(A))
+            continue;
+        if (*other != 0) {
+            snprintf(names[1], sizeof(names[1]), "t%d", *other);
+            return;
+        }
+        *other = i;
+    }
+}
+
+/* The first pages of the journal have their names. */
+START_TEST(a_channel_that_is_forgotten_during_the_export_stays_so)
+{
+    struct case_of c;
+    char twins[2][16];
+    find_twins(twins);
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    old_close(&c.old);
+    line_delete(&c.lines, twins[0], 4, 0, 1, 1, 4000);
+    line_delete(&c.lines, twins[1], 5, 4, 1, 1, 4000);
+    line_limit(&c, A, 1);
+    line_limit(&c, twins[0], 2);
+    line_forget(&c, twins[0], 6, 5, 2);
+    line_forget(&c, twins[1], 7, 6, 3);
+    line_forget(&c, A, 8, 7, 1);
+    end_journal(&c, 8, 9, 0);
+    assert_built(&c);
+    ck_assert_uint_eq(c.report.channels, 0);
+    case_done(&c);
+}
+END_TEST
+
+/* Plans for a job that began at index 4. Returns "channels to forget/channels in doubt". */
+static const char *plan_in(const char *dir, const char *job, const char *from_uid)
+{
+    static char text[32];
+    const struct msg_forgets_query query = {.slot = old_slot(A),
+                                            .selection.from_uid = bytes_of_string(from_uid),
+                                            .below_index = 4,
+                                            .job = bytes_of_string(job)};
+    struct rescue_source *result = NULL;
+    struct msg_forgets plan;
+    struct arena arena;
+    arena_init(&arena);
+    ck_assert_ok(rescue_open(&dir, 1, &result, why));
+    ck_assert_ok(msg_plan_forgets(result->msg, &query, &arena, &plan, why));
+    snprintf(text, sizeof(text), "%u/%" PRIu64, plan.count, plan.channels_in_doubt);
+    arena_done(&arena);
+    rescue_close(result, 1);
+    return text;
+}
+
+/* The journal creates two channels without their users: one by a delete of the job, and one by a limit. */
+START_TEST(a_job_accounts_for_restored_channels)
+{
+    struct case_of c;
+    char twins[2][16];
+    find_twins(twins);
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    old_close(&c.old);
+    buf_printf(&c.lines,
+               "{\"channel_type\":2,\"channel_id\":\"%s\",\"ranges\":[[1,1]],\"deleted_at\":5000,\"slot\":%u,"
+               "\"log_index\":5,\"after_index\":0,\"operator\":\"\",\"reason\":\"\",\"request_id\":\"job\"}\n",
+               twins[0], old_slot(A));
+    line_limit(&c, twins[1], 3);
+    end_journal(&c, 5, 9, 0);
+    assert_built(&c);
+    ck_assert_str_eq(plan_in(c.into, "job", ""), "2/0");
+    ck_assert_str_eq(plan_in(c.into, "job", "ann"), "1/1");
+    ck_assert_str_eq(plan_in(c.into, "other", "ann"), "0/2");
+    append_in(c.into, twins[1]);
+    ck_assert_str_eq(plan_in(c.into, "other", "ann"), "0/1");
+    case_done(&c);
+}
+END_TEST
+
+/* A backup that ends after the source can have messages of which the new cluster knows nothing. */
+START_TEST(only_earlier_backups_keep_their_ends)
+{
+    struct case_of c;
+    struct catalog_record made[2], *records;
+    struct buf encoded = BUF_INIT;
+    case_init(&c);
+    uint64_t applied = old_append(&c.old, A, "x", true);
+    old_close(&c.old);
+    for (uint32_t i = 0; i < 2; i++) {
+        catalog_record_init(&made[i], "", OLD_SLOTS);
+        strcpy(made[i].id, "backup");
+        made[i].created_ms = 1000 + i;
+        made[i].lacks_from[old_slot(A)] = applied + 1 + i;
+    }
+    catalog_records_encode(made, 2, OLD_SLOTS, &encoded);
+    buf_append_string(&c.lines, "{\"node\":2,\"listed_at\":2000,\"backups\":\"");
+    base64_append(&c.lines, buf_bytes(&encoded));
+    buf_append_string(&c.lines, "\"}\n");
+    mark_all(&c, 30);
+    assert_built(&c);
+    const char *into = c.into;
+    struct rescue_source *result = NULL;
+    struct store_value value;
+    struct bytes stored;
+    uint32_t count;
+    store_value_init(&value);
+    ck_assert_ok(rescue_open(&into, 1, &result, why));
+    ck_assert_ok(store_get_slot_value(result->store, NULL, 0, STORE_SLOT_BACKUPS, &value, &stored));
+    ck_assert(catalog_records_decode(stored, OLD_SLOTS, &records, &count) && count == 2);
+    ck_assert_uint_eq(records[0].lacks_from[old_slot(A)], applied + 1);
+    ck_assert_uint_eq(records[1].lacks_from[old_slot(A)], 0);
+    catalog_records_free(records, count);
+    catalog_record_done(&made[0]);
+    catalog_record_done(&made[1]);
+    store_value_done(&value);
+    rescue_close(result, 1);
+    buf_done(&encoded);
+    case_done(&c);
+}
+END_TEST
+
 Suite *suite_build(void)
 {
     return UNIT_SUITE("build", 60, state_comes_back_under_another_identity, seqs_that_were_given_out_do_not_return,
@@ -1016,5 +1197,7 @@ Suite *suite_build(void)
                       an_interrupted_restore_cannot_be_opened, an_intact_expiry_is_repeated_without_the_sends_before_it,
                       intact_entries_after_a_lost_one_are_repeated_or_counted, a_job_is_done_only_with_all_its_deletes,
                       an_intact_forget_is_repeated, a_channel_of_an_uncommitted_entry_is_forgotten,
-                      an_uncommitted_send_escapes_no_delete, an_uncommitted_entry_revives_no_name);
+                      an_uncommitted_send_escapes_no_delete, an_uncommitted_entry_revives_no_name,
+                      an_entry_of_an_old_term_revives_no_name, a_channel_that_is_forgotten_during_the_export_stays_so,
+                      a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends);
 }
