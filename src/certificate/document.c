@@ -42,7 +42,6 @@ static const char *const job_not_claimed[] = {
     ("Names of the 'channels_in_doubt': these empty channels are older than a restore or a recovery, which may have "
      "lost messages of the selected users in them. The job has kept them."),
     "Names of channels in which the selected users wrote only before an earlier job for them.",
-    "That the counts are complete: they leave out deletes whose records were removed while the job ran.",
     "Backups: a delete does not change them. Each node lists below those of its own that can have the messages.",
     "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
     "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",

@@ -15,12 +15,18 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
         enum err err = msg_apply_flush(msg, why); /* records may be in the open batch */
         if (err != OK)
             return err;
+        struct user_deletions jobs;
+        err = user_deletions_read(msg->store, NULL, slot->id, &msg->arena, &jobs, why);
+        if (err != OK)
+            return err;
         struct store_iter *iter = store_iter_delete_log(msg->store, NULL, slot->id, NULL, 0, floor);
         struct hash128 gone = {0};
+        struct map *counted = map_new();
         while (store_iter_next(iter)) {
             const struct row_delete_record *record = store_iter_delete_record(iter);
             gone = hash128_add(gone, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
+            user_deletions_count(msg, slot, &jobs, record, counted);
             removed++;
         }
         err = store_iter_done(iter);
@@ -28,6 +34,9 @@ enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *ent
             why_set(why, err, "cannot read the delete log of slot %u", slot->id);
         else
             err = user_deletions_collect(msg->store, msg->batch, slot->id, floor, slot->jobs, &gone, why);
+        if (err == OK)
+            user_deletions_put_counts(msg, slot, &jobs, counted, entry->index);
+        map_free(counted, NULL);
         if (err != OK) {
             store_batch_clear(msg->batch); /* nothing else is in it */
             return err;

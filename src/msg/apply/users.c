@@ -572,6 +572,44 @@ enum err user_deletions_collect(struct store *store, struct store_batch *batch, 
     return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot);
 }
 
+static int compare_log_index(const void *log_index, const void *row)
+{
+    uint64_t one = *(const uint64_t *)log_index, other = ((const struct row_user_deletion *)row)->log_index;
+    return one < other ? -1 : one > other;
+}
+
+void user_deletions_count(struct msg *msg, const struct slot *slot, const struct user_deletions *jobs,
+                          const struct row_delete_record *record, struct map *counted)
+{
+    const uint64_t *log_index = find_job(slot, record->origin.request_id);
+    const struct row_user_deletion *old =
+        log_index == NULL ? NULL : bsearch(log_index, jobs->rows, jobs->count, sizeof(*old), compare_log_index);
+    if (old == NULL || old->state != USER_DELETION_RUNNING || record->trace.is_last ||
+        record->log_index <= user_deletion_counted(old->log_index, old->last_index) || MUTANT(floor_drops_counts))
+        return;
+    struct row_user_deletion *row = map_find_u64(counted, old->log_index);
+    if (row == NULL) {
+        row = arena_alloc(&msg->arena, sizeof(*row));
+        *row = *old;
+        map_put_u64(counted, old->log_index, row);
+    }
+    row->deletes++;
+    row->messages += record->deleted_count;
+    row->last_index = record->log_index;
+}
+
+void user_deletions_put_counts(struct msg *msg, struct slot *slot, const struct user_deletions *jobs,
+                               const struct map *counted, uint64_t index)
+{
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        struct row_user_deletion *row = map_find_u64(counted, jobs->rows[i].log_index);
+        if (row != NULL) {
+            row->changed_index = index;
+            put_changed(msg, slot, &jobs->rows[i], row);
+        }
+    }
+}
+
 /* ---- jobs of another store -------------------------------------------------------------------- */
 
 /* The rows of users that done jobs have removed in the other store. */
@@ -667,6 +705,8 @@ static bool replay_job(struct msg *msg, struct slot *slot, uint64_t index, const
         row.blocks = blocks;
         row.changed_index = index;
     }
+    if (row.state == USER_DELETION_RUNNING && row.log_index <= jobs->log_end && old == NULL)
+        row.last_index = MAX(row.last_index, row.log_index); /* its deletes are before its new index */
     if (old != NULL)
         row.log_index = old->log_index;
     else if (row.log_index <= jobs->log_end)

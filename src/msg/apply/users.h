@@ -45,4 +45,16 @@ MUST_USE enum err user_channels_remove(struct store *store, struct store_batch *
 MUST_USE enum err user_deletions_collect(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                          struct map *jobs, struct hash128 *gone, struct why *why);
 
+/* The row of a running job has the counts of its deletes up to this log index. The delete log has the later ones. */
+static inline uint64_t user_deletion_counted(uint64_t log_index, uint64_t last_index)
+{
+    return last_index != 0 ? last_index : log_index;
+}
+/* Adds a record that is about to be removed to the counts of its job, if that runs. jobs are all of the slot. counted
+ * collects the changed rows, and user_deletions_put_counts writes them. */
+void user_deletions_count(struct msg *msg, const struct slot *slot, const struct user_deletions *jobs,
+                          const struct row_delete_record *record, struct map *counted);
+void user_deletions_put_counts(struct msg *msg, struct slot *slot, const struct user_deletions *jobs,
+                               const struct map *counted, uint64_t index);
+
 #endif

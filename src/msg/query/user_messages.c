@@ -304,9 +304,9 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
 /* Another job may have removed the rows that tell when a user began, and a raise of the floor may have removed that job,
- * or deletes of this one. Call this after the deletes are counted: without a snapshot, the floor can rise meanwhile. */
+ * or deletes of this one. */
 static enum err widen_span(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
-                           struct msg_user_deletion *item)
+                           bool has_earlier_counts, struct msg_user_deletion *item)
 {
     bool is_alone = true;
     struct store_iter *iter = store_iter_user_deletions(msg->store, snapshot, slot);
@@ -318,19 +318,20 @@ static enum err widen_span(struct msg *msg, const struct store_snapshot *snapsho
         err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
     if (err != OK)
         return err;
-    if (!is_alone || state.floor > 0)
+    if (!is_alone || state.floor > 0 || has_earlier_counts)
         item->origin.first_index = 0;
     if (state.floor > item->log_index)
         item->last_index = MAX(item->last_index, state.floor); /* consumers must confirm all deletes of the job */
     return OK;
 }
 
-/* A running job has the counts of its deletes in the delete log only. Other deletes may have removed selected messages
+/* A running job has most counts of its deletes in the delete log only. Other deletes may have removed selected messages
  * before the job found them, so consumers must confirm them, too: last_index covers those since the job began. */
 static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
                               struct msg_user_deletion *item)
 {
-    struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, item->log_index + 1, UINT64_MAX);
+    uint64_t counted = user_deletion_counted(item->log_index, item->last_index);
+    struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, counted + 1, UINT64_MAX);
     item->origin.first_index = item->log_index;
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
@@ -346,7 +347,7 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
         }
     }
     enum err err = store_iter_done(iter);
-    return err == OK ? widen_span(msg, snapshot, slot, item) : err;
+    return err == OK ? widen_span(msg, snapshot, slot, counted != item->log_index, item) : err;
 }
 
 static struct msg_user_deletion item_of(uint32_t slot, const struct row_user_deletion *row)
@@ -373,14 +374,18 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
                              struct arena *arena, struct msg_user_deletion *ret, struct why *why)
 {
     struct row_user_deletion row;
-    enum err err = user_deletion_read(msg->store, NULL, slot, log_index, arena, &row, why);
-    if (err != OK)
-        return err;
-    if (row.state != USER_DELETION_RUNNING)
-        return why_set(why, ERR_NOT_FOUND, "the job has ended");
-    *ret = item_of(slot, &row);
-    err = counts_deletes ? count_deletes(msg, NULL, slot, ret) : OK;
-    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", slot);
+    struct store_snapshot *snapshot = store_snapshot_new(msg->store);
+    enum err err = user_deletion_read(msg->store, snapshot, slot, log_index, arena, &row, why);
+    if (err == OK && row.state != USER_DELETION_RUNNING)
+        err = why_set(why, ERR_NOT_FOUND, "the job has ended");
+    if (err == OK) {
+        *ret = item_of(slot, &row);
+        err = counts_deletes ? count_deletes(msg, snapshot, slot, ret) : OK;
+        if (err != OK)
+            why_set(why, err, "cannot read the delete log of slot %u", slot);
+    }
+    store_snapshot_free(msg->store, snapshot);
+    return err;
 }
 
 enum err user_deletions_list(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, struct bytes job,

@@ -42,6 +42,7 @@ raft_index purge_get(const struct group *group, const char **ret_blocked_by);
 struct purge_time purge_get_time(const struct group *group, raft_index index);
 /* Whether rows of a replica that was removed from this node may still be in its files. */
 bool purge_has_removed_rows(const struct group *group);
+void purge_load(struct group *group); /* reads what is purged, if the slot has not been looked at yet */
 /* Signs that the delete is purged here, if that is so. item has the answers of the two functions for it. */
 void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
 /* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST), and appends what

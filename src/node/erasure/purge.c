@@ -211,6 +211,12 @@ void purge_look(struct group *group)
     slot_of(group)->is_changed = true;
 }
 
+void purge_load(struct group *group)
+{
+    if (!slot_of(group)->is_loaded)
+        (void)load_position(group, slot_of(group)); /* the next look reports an error */
+}
+
 bool purge_has_removed_rows(const struct group *group)
 {
     return !slot_of(group)->is_loaded || slot_of(group)->is_dropped;

@@ -464,7 +464,8 @@ void backups_run(struct node *node)
         backups->replaces = backups->wants_replace;
         mutex_unlock(&backups->catalog.lock);
         for (uint32_t k = 0; k < node->groups_count; k++) {
-            const struct group *group = &node->groups[k];
+            struct group *group = &node->groups[k];
+            purge_load(group);
             backups->purged[k] = purged_now(group);
             backups->logged[k] = purge_has_removed_rows(group) ? UINT64_MAX : MAX(group->last.index, group->applied);
         }

@@ -643,6 +643,39 @@ START_TEST(a_job_covers_the_deletes_of_others)
 }
 END_TEST
 
+START_TEST(a_job_counts_its_collected_deletes)
+{
+    struct rig rig = {0};
+    struct msg_user_deletion job;
+    uint32_t slot = rig_slot(channel_of("room"));
+    const struct command begin = {.kind = COMMAND_USER_DELETION,
+                                  .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                    .job = bytes_of_string("job"),
+                                                    .selection.from_uid = bytes_of_string("ann")}};
+    rig_open_memory(&rig);
+    for (int i = 0; i < 6; i++)
+        (void)rig_append(&rig, "room", message_from("text", "ann", ""));
+    msg_result_free(rig_apply(&rig, slot, &begin));
+    uint64_t began = rig.index[slot];
+    for (uint64_t i = 1; i <= 3; i++) {
+        const struct range range = {2 * i - 1, 2 * i};
+        const struct command delete_ = {.kind = COMMAND_DELETE,
+                                        .delete_ = {.channel = channel_of("room"),
+                                                    .ranges = &range,
+                                                    .ranges_count = 1,
+                                                    .origin.request_id = begin.user_deletion.job}};
+        msg_result_free(rig_apply(&rig, slot, &delete_));
+    }
+    for (uint64_t floor = began + 2; floor <= began + 3; floor++) {
+        msg_result_free(rig_apply(&rig, slot, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor = {floor}}));
+        (void)rig_check(&rig, slot);
+        ck_assert_ok(msg_get_running_job(rig.msg, slot, began, true, &rig.arena, &job, why));
+        ck_assert(job.deletes == 3 && job.messages == 6 && job.last_index == began + 3);
+    }
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_delete(void)
 {
     return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
@@ -652,5 +685,5 @@ Suite *suite_delete(void)
                       each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
                       replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted,
                       retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message,
-                      a_job_covers_its_collected_deletes, a_job_covers_the_deletes_of_others);
+                      a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
 }
