@@ -678,12 +678,12 @@ END_TEST
 
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
-                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
-                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
-                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
-                      each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
-                      replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted,
-                      retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message,
-                      a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
+    return UNIT_SUITE(
+        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
+        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
+        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
+        the_delete_log_lists_and_filters, each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
+        replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted, retention_is_kept_in_the_row,
+        a_job_knows_the_index_of_a_deleted_message, a_job_covers_its_collected_deletes,
+        a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
 }
