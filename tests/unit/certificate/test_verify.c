@@ -477,7 +477,8 @@ START_TEST(the_largest_job_fits)
                                              9007199254740991,
                                              9007199254740991,
                                              1750000000100,
-                                             1750000003000};
+                                             1750000003000,
+                                             0};
     for (uint32_t i = 0; i < ARRAY_LEN(parts); i++) {
         parts[i] = sample.parts[0];
         parts[i].statement.node = nodes[i] = 65000 + i;

@@ -227,7 +227,7 @@ static void gen_user_deletion(struct rng *rng, struct arena *arena, struct comma
     ret->deletes = gen_number(rng);
     ret->messages = gen_number(rng);
     ret->last_index = gen_number(rng);
-    ret->channels_in_doubt = gen_number(rng);
+    ret->channels_in_doubt = ret->deletes ^ ret->messages;
 }
 
 void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
