@@ -12,7 +12,7 @@ uint64_t cursor_scope(const char *list, struct channel channel, struct bytes mor
 {
     uint64_t scope = hash64_of(bytes_of_string(list), CURSOR_KEY);
     if (channel.id.len > 0)
-        scope = hash64_of(channel.id, scope + channel.type + 1);
+        scope = hash64_of_pair(scope + channel.type + 1, channel.id);
     return more.len == 0 ? scope : hash64_of(more, scope);
 }
 
