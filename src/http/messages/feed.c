@@ -4,7 +4,7 @@
  *
  * Nothing is queued for a client. When it can take more data, a round reads some of the slots that have news, with one
  * linearizable READ each. So a message whose delete was acknowledged before the round is not sent, also by a node that
- * is behind. Under load a READ takes as long as a send, so a round goes on for a moment while its slots have more.
+ * is behind. Under load a READ takes as long as a send, so a round continues for a moment while its slots have more.
  * Slots that this node cannot read are polled at another node. A slot that fails is reported as unavailable
  * and tried again, while the others continue. The first rounds, before the reply begins, only check the cursor. */
 #include <string.h>
