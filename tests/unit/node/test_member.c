@@ -262,6 +262,41 @@ END_TEST
 
 /* A node was removed while it was down, and returns with all its data. It must neither vote nor
  * serve. Fails with LETHE_MUTANT=any_incarnation. */
+/* Node 4 is told nothing, except by the node at arg. */
+static bool is_news_for_4(const struct parcel *parcel, void *arg)
+{
+    return parcel->to == 4 && parcel->kind != PARCEL_RESPONSE && parcel->from != *(node_id *)arg;
+}
+
+/* A new node learns the leaders up to a tick before it has stored the identity of the cluster. A page needs that for
+ * its position. */
+START_TEST(a_new_node_forwards_no_read_before_it_knows_its_cluster)
+{
+    struct world *world = member_world(4, 3, 1);
+    struct msg_query query = {.kind = MSG_QUERY_CHANNEL, .channel = test_channel("c")};
+    slot_id slot = channel_slot(query.channel, SLOTS);
+    node_id heard = 0;
+    world_drop_if(world, is_news_for_4, &heard);
+    world_run(world, 50); /* its ticks are between those of the others */
+    test_start(world, 4);
+    (void)change(world, 1, adding(4, 0), NULL);
+    heard = world_leader(world, 0);
+    enum err err = ERR_UNREADY;
+    for (unsigned ms = 0; err == ERR_UNREADY && ms < CHANGE_MS; ms++) {
+        struct test_call call;
+        world_run(world, 1);
+        bool is_blank = node_history(world_node(world, 4)) == 0;
+        ck_assert_int_eq(test_call_query(world, 4, &call, slot, NODE_LINEARIZABLE, &query, 1000), OK);
+        test_wait(world, &call, 1100);
+        err = call.call.err;
+        ck_assert(!is_blank || err == ERR_UNREADY);
+        test_call_done(&call);
+    }
+    ck_assert_int_eq(err, OK);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_removed_node_cannot_return)
 {
     struct world *world = member_world(3, 3, 4);
@@ -952,6 +987,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_new_node_gets_its_share_of_slots);
     tcase_add_loop_test(tcase, moves_continue_after_crashes, 0, 5);
     tcase_add_test(tcase, a_wiped_node_is_refused_and_replaced);
+    tcase_add_test(tcase, a_new_node_forwards_no_read_before_it_knows_its_cluster);
     tcase_add_test(tcase, a_removed_node_cannot_return);
     tcase_add_test(tcase, impossible_changes_are_refused);
     tcase_add_test(tcase, a_learner_holds_all_slots_and_votes_after_its_promotion);
