@@ -25,6 +25,7 @@ class Cluster:
                  cluster_id="test", spares=(), defaults=FOR_FAULTS):
         self.slot_count = slot_count
         self.replica_count = ((settings or {}).get("cluster") or {}).get("replica_count", 3)
+        self.defaults = defaults
         self.proxy = None
         peer_ports = {i: free_port() for i in range(1, count + 1)}
         self.founder_ports = dict(peer_ports)

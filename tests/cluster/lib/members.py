@@ -26,7 +26,7 @@ def make_joiner(context, cluster, node_id):
     own["cluster"].update(listen=f"127.0.0.1:{port}",
                           members=founders + [f"{node_id}@127.0.0.1:{port}"])
     folder = f"c{context.clusters.index(cluster)}-joiner{node_id}"
-    node = Node(os.path.join(context.directory, folder), node_id, own)
+    node = Node(os.path.join(context.directory, folder), node_id, own, cluster.defaults)
     node.peer_address = f"127.0.0.1:{proxy.ports[0, node_id] if proxy else port}"
     return node
 
