@@ -274,3 +274,102 @@ enum err rocks_damage_cut(struct rocks_damage *damage, const struct store_damage
     mutex_unlock(&damage->lock);
     return err;
 }
+
+/* ---- filters ---------------------------------------------------------------------------------- */
+/* A lookup ignores a damaged block of a filter. But RocksDB reads all these blocks of level 0 when it opens the database,
+ * and fails. A filter of zeros has no probes, so it excludes no key: unlike other blocks, it can be replaced at once.
+ *
+ * The footer of a table points to the metaindex, and this to the list of the filter's blocks, which directly follows
+ * them. */
+enum {
+    FOOTER_BYTES = 53,
+    FILTER_LIST_MAX_BYTES = 16 << 20,
+    FILTER_TAIL_BYTES = 5 /* a filter of at most this size excludes every key */
+};
+
+struct handle {
+    uint64_t offset, size;
+};
+
+static struct handle read_handle(struct reader *reader)
+{
+    struct handle ret;
+    ret.offset = reader_varint(reader);
+    ret.size = reader_varint(reader);
+    return ret;
+}
+
+/* Returns the contents of an intact block without compression, or NULL. The caller frees them. */
+static uint8_t *read_block(int fd, struct handle at)
+{
+    size_t got = 0;
+    if (at.size > FILTER_LIST_MAX_BYTES || at.offset > INT64_MAX / 2)
+        return NULL;
+    uint8_t *bytes = alloc(at.size + TRAILER_BYTES);
+    struct reader trailer = reader_of(bytes_of(bytes + at.size + 1, TRAILER_BYTES - 1));
+    if (file_pread(fd, bytes, at.size + TRAILER_BYTES, at.offset, &got, NULL) == OK && got == at.size + TRAILER_BYTES &&
+        bytes[at.size] == 0 && reader_le32(&trailer) == checksum_of(bytes, at.size)) {
+        return bytes;
+    }
+    free(bytes);
+    return NULL;
+}
+
+/* The metaindex has whole keys, each followed by its handle. */
+static bool find_filter_list(int fd, uint64_t file_bytes, struct handle *ret)
+{
+    static const char key[] = "partitionedfilter.rocksdb.BuiltinBloomFilter";
+    uint8_t footer[FOOTER_BYTES];
+    size_t got = 0;
+    if (file_bytes < FOOTER_BYTES ||
+        file_pread(fd, footer, FOOTER_BYTES, file_bytes - FOOTER_BYTES, &got, NULL) != OK || got != FOOTER_BYTES) {
+        return false;
+    }
+    struct reader reader = reader_of(bytes_of(footer + 1, FOOTER_BYTES - 1)); /* after the type of the checksums */
+    struct handle metaindex = read_handle(&reader);
+    uint8_t *block = read_block(fd, metaindex);
+    const uint8_t *found = block == NULL ? NULL : memmem(block, metaindex.size, key, strlen(key));
+    if (found != NULL) {
+        found += strlen(key);
+        reader = reader_of(bytes_of(found, (size_t)(block + metaindex.size - found)));
+        *ret = read_handle(&reader);
+    }
+    bool is_found = found != NULL && !reader.failed;
+    free(block);
+    return is_found;
+}
+
+static bool is_in_filter(int fd, uint64_t file_bytes, const struct damaged_block *block)
+{
+    struct handle list;
+    uint8_t *entries = find_filter_list(fd, file_bytes, &list) ? read_block(fd, list) : NULL;
+    if (entries == NULL)
+        return false;
+    struct reader reader = reader_of(bytes_of(entries, list.size));
+    uint64_t shared_bytes = reader_varint(&reader);
+    (void)reader_block(&reader); /* the key of the first entry */
+    struct handle first = read_handle(&reader);
+    free(entries);
+    return !reader.failed && shared_bytes == 0 && block->offset >= first.offset && block->offset < list.offset &&
+           block->size > FILTER_TAIL_BYTES && block->size <= BLOCK_MAX_BYTES &&
+           block->size + TRAILER_BYTES <= list.offset - block->offset;
+}
+
+bool rocks_damage_clear_filter(struct rocks_damage *damage, const char *error)
+{
+    struct damaged_block block;
+    if (!parse(damage, error, &block))
+        return false;
+    rocks_damage_check_version(damage);
+    struct buf path = BUF_INIT;
+    uint64_t file_bytes = 0;
+    int fd = -1;
+    table_path(damage, block.table, &path);
+    bool is_cleared = !damage->is_untested && file_size(buf_string(&path), &file_bytes, NULL) == OK &&
+                      file_open(buf_string(&path), O_RDWR, 0, &fd, NULL) == OK &&
+                      is_in_filter(fd, file_bytes, &block) && write_empty(fd, block.offset, block.size, NULL) == OK;
+    if (fd >= 0)
+        (void)close(fd);
+    buf_done(&path);
+    return is_cleared;
+}
