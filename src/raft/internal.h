@@ -127,7 +127,7 @@ struct raft {
 struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to);
 /* Creates a reply, with start counter and number of the request, and the state of this node as flags. */
 struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft_packet *request);
-uint8_t out_unfit_flags(const struct raft *raft); /* RAFT_AMNESIA and RAFT_DAMAGED, for replies */
+uint16_t out_unfit_flags(const struct raft *raft); /* RAFT_AMNESIA, RAFT_DAMAGED and RAFT_UNABLE, for replies */
 void out_entry(struct raft *raft, const struct raft_entry *entry);
 void out_truncate(struct raft *raft, raft_index from);
 void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err);

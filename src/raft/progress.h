@@ -23,6 +23,7 @@ struct progress {
     bool unfilled;       /* sent a range of unknown size: wait for raft_filled */
     bool amnesia;        /* the peer is in amnesia: it does not count (R19) */
     bool damaged;        /* the peer is quarantined: it counts, but cannot lead */
+    bool unable;         /* likewise, because its disk is slow or it is stopping */
     bool forgot;         /* it lacks entries that it acknowledged, and does not know it yet */
     bool is_applying;    /* it has committed entries that it has not applied yet */
     bool needs_install;  /* list it in update.installs until an install is offered */

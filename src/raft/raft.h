@@ -136,7 +136,7 @@ struct raft_progress_status {
     uint32_t round_ticks;     /* duration of the last catch-up round (thesis 4.2.1); UINT32_MAX: none yet */
     bool amnesia;             /* it does not count towards a majority */
     bool damaged;             /* it is quarantined: it counts towards a majority, but cannot lead */
-    bool may_lead;            /* a voter that is neither of these: raft_transfer accepts it */
+    bool may_lead;            /* a voter that is neither of these, and says it may lead: raft_transfer accepts it */
     uint64_t install_session; /* of the running install; 0: none */
 };
 

@@ -203,6 +203,7 @@ static void hear_flags(struct raft *raft, struct progress *p, const struct raft_
 {
     p->amnesia = packet->flags & RAFT_AMNESIA;
     p->damaged = packet->flags & RAFT_DAMAGED;
+    p->unable = packet->flags & RAFT_UNABLE;
     if (p->amnesia)
         p->forgot = false; /* it knows it now */
     p->marker = packet->flags & RAFT_INSTALLING ? packet->install.session : 0;

@@ -49,7 +49,7 @@ void transfer_tick(struct raft *raft)
 
 bool transfer_may_lead(const struct progress *p)
 {
-    return !p->learner && !p->amnesia && !p->forgot && !p->damaged;
+    return !p->learner && !p->amnesia && !p->forgot && !p->damaged && !p->unable;
 }
 
 enum err raft_transfer(struct raft *raft, node_id to)

@@ -75,14 +75,17 @@ enum raft_packet_flag {
     RAFT_FORGOT = 16,      /* from the leader: your log lacks `hint`, which you acknowledged */
     RAFT_ORDERED = 32,     /* INSTALL: accept it although your log has the target */
     RAFT_UNCONFIRMED = 64, /* HEARTBEAT: no majority has replied lately: another node may lead */
-    RAFT_DAMAGED = 128     /* the sender is quarantined: it cannot lead */
+    RAFT_DAMAGED = 128,    /* the sender is quarantined: it cannot lead */
+    RAFT_UNABLE = 256,     /* the sender may not lead (raft_may_lead) */
+    RAFT_FLAGS_ALL = 511
 };
 
 struct raft_packet {
     slot_id slot;
     node_id from, to;
     uint64_t from_boot, to_boot; /* start counters; to_boot: in replies and heartbeats */
-    uint8_t kind, flags;
+    uint8_t kind;
+    uint16_t flags;
     raft_term term;            /* of the sender; PREVOTE and its positive reply: the requested term */
     struct raft_pos pos, hint; /* pos: entry before the first (APPEND), last entry (VOTE),
                                     acknowledged or refused entry (APPEND_REPLY) */

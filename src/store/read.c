@@ -18,6 +18,18 @@ void store_value_done(struct store_value *value)
 
 static _Thread_local uint64_t no_wait_section, no_wait_sections;
 static _Thread_local bool would_have_waited;
+static _Thread_local atomic_uint *reads_count;
+
+void store_count_reads(atomic_uint *count)
+{
+    reads_count = count;
+}
+
+void engine_note_read(void)
+{
+    if (reads_count != NULL)
+        atomic_fetch_add_explicit(reads_count, 1, memory_order_relaxed);
+}
 
 bool store_forbid_waiting(bool is_forbidden)
 {

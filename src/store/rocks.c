@@ -251,6 +251,7 @@ static enum err get_by_iterator(struct rocks *rocks, const struct engine_snapsho
     size_t len;
     rocks_key(&at, family, key);
     rocksdb_iter_seek(rows, chars(&at), at.len);
+    engine_note_read();
     if (rocksdb_iter_valid(rows)) {
         const char *found = rocksdb_iter_key(rows, &len);
         if (bytes_is_equal(bytes_of(at.data, at.len), bytes_of(found, len))) {

@@ -7,6 +7,8 @@
 #ifndef STORE_STORE_H
 #define STORE_STORE_H
 
+#include <stdatomic.h>
+
 #include "base/buf.h"
 #include "base/why.h"
 #include "raftlog/raftlog.h"
@@ -220,6 +222,9 @@ bool store_forbid_waiting(bool is_forbidden);
 /* Whether a read has failed so since this thread's last store_forbid_waiting. If so, discard what was concluded from all
  * these reads, also another error: rows that an iterator did not return can seem to be lost. */
 bool store_would_have_waited(void);
+/* Each lookup and each step of an iterator that this thread ends adds one to *count, so that another thread can tell slow
+ * work from a read that hangs. NULL ends that. */
+void store_count_reads(atomic_uint *count);
 
 /* Memory that the pointers in a returned row refer to. Valid until the next read with the same value. */
 struct store_value {

@@ -30,7 +30,7 @@ enum {
     PACKET_BYTES_MIN = 7, /* slot, kind, mask, from, to, from_boot, term */
     VARINT_MAX = 10,
     /* Everything except entries. */
-    PACKET_BYTES_MAX = 3 + 21 * VARINT_MAX + 1 + 3 + WIRE_CONFIG_MAX_BYTES,
+    PACKET_BYTES_MAX = 3 + 21 * VARINT_MAX + 2 + 3 + WIRE_CONFIG_MAX_BYTES,
     ENTRY_HEAD_MAX = 1 + VARINT_MAX + 5
 };
 
@@ -190,7 +190,7 @@ static void packet_fields(struct packet_codec *packets, struct raft_packet *pack
     codec_check(codec, packet->kind != 0 && packet->from != 0 && packet->to != 0);
     CODEC_NUMBERS(codec, &packet->from_boot, &packet->term);
     if (fields & FIELD_FLAGS)
-        codec_u8(codec, &packet->flags, UINT8_MAX);
+        codec_u16(codec, &packet->flags, RAFT_FLAGS_ALL);
     if (fields & FIELD_TO_BOOT)
         CODEC_NUMBERS(codec, &packet->to_boot);
     if (fields & FIELD_POS)

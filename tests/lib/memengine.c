@@ -319,6 +319,7 @@ uint64_t memdisk_waits(struct memdisk *disk)
 /* The hash of a key chooses one of 64 blocks. */
 static bool would_wait(struct memdisk *disk, enum store_family family, struct bytes key)
 {
+    engine_note_read();
     if (disk->evicts_every == 0 || (disk->bypasses_cache && engine_no_wait_section() == 0))
         return false;
     if (++disk->reads % disk->evicts_every == 0)

@@ -143,20 +143,24 @@ void route_command(struct group *group, struct node_call *call)
     }
 }
 
+/* A node notices only after some seconds that its reads hang. Until then it has all entries, but does not apply them. */
+static bool is_further(const struct raft_progress_status *peer, const struct raft_progress_status *other)
+{
+    raft_index own = MIN(peer->applied, peer->match), others = MIN(other->applied, other->match);
+    return own != others && !MUTANT(parked_is_successor) ? own > others : peer->match > other->match;
+}
+
 node_id route_successor(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    node_id best = 0;
-    raft_index best_match = 0;
+    const struct raft_progress_status *best = NULL;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        if (peer->may_lead && peer->active && (best == 0 || peer->match > best_match)) {
-            best = peer->peer;
-            best_match = peer->match;
-        }
+        if (peer->may_lead && peer->active && (best == NULL || is_further(peer, best)))
+            best = peer;
     }
-    return best;
+    return best == NULL ? 0 : best->peer;
 }
 
 void route_transfer(struct group *group, struct node_call *call)
@@ -170,8 +174,8 @@ void route_transfer(struct group *group, struct node_call *call)
             waiter_finish(node, call, to == 0 ? ERR_NO_LEADER : ERR_NOT_LEADER, NULL);
         return;
     }
-    const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up and "
-                                                "has not lost data"
+    const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up, "
+                                                "has not lost data, and has no slow disk"
                                               : "no other voter of this slot is up and has all entries";
     if (call->transfer.to == 0)
         call->transfer.to = route_successor(group);

@@ -9,7 +9,12 @@
 struct background {
     struct list waiting[NODE_BACKGROUND_READ + 1];
     struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
-    uint32_t ticks[NODE_BACKGROUND_LANES];                      /* since the job of a read lane began */
+    uint64_t tick;                                              /* calls of background_tick_reads */
+    struct read_lane {
+        atomic_uint reads; /* its thread counts them */
+        unsigned seen_reads;
+        uint64_t moved_tick; /* when its job began, or a read of it ended */
+    } lanes[NODE_READ_LANES];
 };
 
 void background_new(struct node *node)
@@ -27,14 +32,29 @@ bool background_is_idle(const struct node *node)
     return true;
 }
 
-uint32_t background_tick_reads(struct node *node)
+static struct read_lane *read_lane(const struct node *node, unsigned lane)
 {
-    uint32_t most = 0;
+    return &node->background->lanes[lane - NODE_BACKGROUND_READ];
+}
+
+/* Jobs that wait are younger than those that run. */
+struct background_reads background_tick_reads(struct node *node)
+{
+    struct background_reads ret = {0};
+    uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
-        node->background->ticks[lane] += node->background->running[lane] != NULL;
-        most = MAX(node->background->ticks[lane], most);
+        const struct node_background_job *job = node->background->running[lane];
+        if (job == NULL)
+            continue;
+        struct read_lane *state = read_lane(node, lane);
+        unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
+        if (reads != state->seen_reads && !MUTANT(long_job_is_hung))
+            state->moved_tick = tick;
+        state->seen_reads = reads;
+        ret.hung_ms = MAX((tick - state->moved_tick) * tick_ms, ret.hung_ms);
+        ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
     }
-    return most;
+    return ret;
 }
 
 static struct list *queue_of(struct node *node, uint8_t lane)
@@ -51,6 +71,8 @@ static void background_next(struct node *node, uint8_t lane)
     struct node_background_job *job = CONTAINER_OF(item, struct node_background_job, link);
     job->lane = lane;
     node->background->running[lane] = job;
+    if (lane >= NODE_BACKGROUND_READ)
+        read_lane(node, lane)->moved_tick = node->background->tick;
     node->world.background_submit(node->world.arg, job);
 }
 
@@ -65,6 +87,7 @@ void background_submit(struct node *node, struct node_background_job *job)
     assert(job->run != NULL && job->done != NULL && job->forget != NULL);
     assert(job != node->background->running[job->lane]);
     job->node = node;
+    job->submitted_tick = node->background->tick;
     list_init(&job->link);
     list_append(queue_of(node, job->lane), &job->link);
     uint8_t lane = MIN(job->lane, (uint8_t)NODE_BACKGROUND_READ);
@@ -95,7 +118,9 @@ void background_free(struct node *node)
 
 void node_background_run(struct node_background_job *job)
 {
+    store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &read_lane(job->node, job->lane)->reads : NULL);
     job->run(job);
+    store_count_reads(NULL);
 }
 
 void node_background_done(struct node *node, struct node_background_job *job)
@@ -104,7 +129,6 @@ void node_background_done(struct node *node, struct node_background_job *job)
     uint8_t lane = job->lane;
     assert(job == node->background->running[lane]);
     node->background->running[lane] = NULL;
-    node->background->ticks[lane] = 0;
     node->now_ms = node_now_us(node) / 1000;
     job->done(job);
     background_next(node, lane);

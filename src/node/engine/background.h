@@ -12,6 +12,7 @@
 struct node_background_job {
     struct node *node;
     struct list link;
+    uint64_t submitted_tick;
     uint8_t lane;                                    /* enum node_background_lane */
     void (*run)(struct node_background_job *job);    /* Thread: background */
     void (*done)(struct node_background_job *job);   /* it has run; may free job */
@@ -24,7 +25,12 @@ void background_submit(struct node *node, struct node_background_job *job);
 /* Takes back a job that has not begun; none of its functions is called. Returns false if it has begun. */
 bool background_cancel(struct node_background_job *job);
 bool background_is_idle(const struct node *node);
-/* Call it at each tick. Returns for how many ticks the oldest job of a read thread has been running. */
-uint32_t background_tick_reads(struct node *node);
+
+/* How the read threads get on. Time in which the loop did not tick is left out. */
+struct background_reads {
+    uint64_t hung_ms;   /* the longest time for which a running job has not ended a read */
+    uint64_t oldest_ms; /* since the oldest job that has not ended was submitted */
+};
+struct background_reads background_tick_reads(struct node *node); /* call it at each tick */
 
 #endif

@@ -470,6 +470,29 @@ void disk_overslept(struct node *node, uint64_t ms)
     }
 }
 
+/* Reads that are slow, but end, are only reported: they can be slow on all nodes at once, and then none would lead. While
+ * the node hands over, the alarm says that. */
+static void watch_late_reads(struct node *node, uint64_t oldest_ms)
+{
+    struct disk *disk = node->disk;
+    if (disk->is_slow) {
+        disk->is_late = false;
+    } else if (oldest_ms > NODE_READ_LATE_MS && !MUTANT(slow_reads_are_silent)) {
+        disk->late_seen_ms = node->now_ms;
+        if (!disk->is_late) {
+            disk->is_late = true;
+            log_warn("node", "reads of tables are slow", "age_ms=%" PRIu64, oldest_ms);
+            alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                        "requests or background work have waited more than %d ms for rows that are not in memory",
+                        NODE_READ_LATE_MS);
+        }
+    } else if (disk->is_late && node->now_ms - disk->late_seen_ms > NODE_READ_CALM_MS) {
+        disk->is_late = false;
+        log_info("node", "reads of tables are fast again");
+        alarm_end(node, NODE_ALARM_SLOW_DISK);
+    }
+}
+
 void disk_watch(struct node *node)
 {
     uint64_t age_ms = node->disk->flying == NULL ? 0 : node->now_ms - node->disk->flying_since_ms;
@@ -480,14 +503,14 @@ void disk_watch(struct node *node)
     if (MUTANT(no_disk_watch))
         return;
     /* Not the time that an entry is parked: many reads delay it on all replicas at once, and then none would lead. */
-    uint64_t read_ms = (uint64_t)background_tick_reads(node) * node->options.tick_ms;
+    struct background_reads reads = background_tick_reads(node);
     bool is_write = age_ms > NODE_DISK_SLOW_MS;
-    if (is_write || (read_ms > NODE_READ_HUNG_MS && !MUTANT(no_read_watch))) {
+    if (is_write || (reads.hung_ms > NODE_READ_HUNG_MS && !MUTANT(no_read_watch))) {
         node->disk->slow_seen_ms = node->now_ms;
         if (!node->disk->is_slow) {
             node->disk->is_slow = true;
             log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
-                     is_write ? age_ms : read_ms);
+                     is_write ? age_ms : reads.hung_ms);
             alarm_raise(node, NODE_ALARM_SLOW_DISK,
                         "%s has taken more than %d ms: other nodes lead the slots of this node",
                         is_write ? "a write" : "a read", is_write ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
@@ -499,4 +522,5 @@ void disk_watch(struct node *node)
         alarm_end(node, NODE_ALARM_SLOW_DISK);
         disk_report(node);
     }
+    watch_late_reads(node, reads.oldest_ms);
 }

@@ -115,8 +115,9 @@ struct disk {
     struct node_disk_job *filling;
     struct node_disk_job *flying; /* with the disk thread; NULL: none */
     struct disk_apply *parked;    /* owned array, by slot: entries that wait for reads */
-    uint64_t flying_since_ms, slow_seen_ms;
+    uint64_t flying_since_ms, slow_seen_ms, late_seen_ms;
     bool is_slow, care_due;
+    bool is_late; /* work has lately waited long for the read threads */
 };
 
 void disk_new(struct node *node);

@@ -27,7 +27,9 @@ enum {
     /* reads of rows before they are needed */
     NODE_READS_SLOW_MS = 1000, /* after a lookup that would have waited, new entries are looked at for this long, */
     NODE_LOOKS_MAX = 4096,     /* unless so many looks have not ended */
-    NODE_READ_HUNG_MS = 10000, /* one job of a read thread takes longer: the node hands over all leaderships */
+    NODE_READ_HUNG_MS = 10000, /* one read of a read thread takes longer: the node hands over all leaderships */
+    NODE_READ_LATE_MS = 2000,  /* work waits longer for the read threads: the alarm slow_disk, and nothing else */
+    NODE_READ_CALM_MS = 30000, /* the alarm ends after this time without such work */
     NODE_LOOK_ENTRIES = 256,   /* parked entries of a slot whose rows are read at the same time */
     NODE_LOOK_SHARES = 32,     /* read threads that divide the messages of one command */
     NODE_CHUNK_SHARES = 8,     /* likewise the rows of one chunk of a delta */

@@ -206,9 +206,8 @@ static void hand_over(struct group *group, const struct raft_status *status)
     raft_index best_match = 0;
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
-        if (!peer->learner && !peer->damaged && is_complete(group, status, peer->peer) &&
-            table_may_lead(group->node, peer->peer) && balance_may_take(group->node, peer->peer) &&
-            (best == 0 || peer->match > best_match)) {
+        if (peer->may_lead && is_complete(group, status, peer->peer) && table_may_lead(group->node, peer->peer) &&
+            balance_may_take(group->node, peer->peer) && (best == 0 || peer->match > best_match)) {
             best = peer->peer;
             best_match = peer->match;
         }

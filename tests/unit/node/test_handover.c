@@ -3,6 +3,9 @@
 #include <stdio.h>
 
 #include "helpers.h"
+#include "node/engine/background.h"
+#include "node/engine/disk.h"
+#include "node/engine/engine.h"
 
 Suite *suite_handover(void);
 
@@ -300,6 +303,74 @@ START_TEST(a_peer_that_answers_rarely_counts_as_up)
 }
 END_TEST
 
+static void read_once(struct node_background_job *job)
+{
+    ck_assert_int_eq(store_get_applied(job->node->store, NULL, 0, &(struct row_applied){0}), OK);
+}
+
+static void do_nothing(struct node_background_job *job)
+{
+    (void)job;
+}
+
+START_TEST(a_leader_whose_reads_are_slow_reports_it_and_leads_on)
+{
+    struct world *world = world_of(23, 1, false);
+    node_id leader = elected(world);
+    struct node_alarm alarm;
+    struct raft_status before, after;
+    struct node_background_job job = {
+        .lane = NODE_BACKGROUND_READ, .run = read_once, .done = do_nothing, .forget = do_nothing};
+    ck_assert(node_group_status(world_node(world, leader), 0, &before));
+    world->machines[leader].are_reads_stalled = true;
+    background_submit(world_node(world, leader), &job);
+    for (int i = 0; i < 64; i++) { /* one job with reads of 400 ms */
+        world_run(world, 400);
+        node_background_run(&job);
+    }
+    world->machines[leader].are_reads_stalled = false;
+    ck_assert(node_group_status(world_node(world, leader), 0, &after));
+    ck_assert(after.role == RAFT_LEADER && after.term == before.term);
+    ck_assert(test_alarm(world, leader, NODE_ALARM_SLOW_DISK, &alarm));
+    world_run(world, 31000);
+    ck_assert(!test_alarm(world, leader, NODE_ALARM_SLOW_DISK, &alarm));
+    world_free(world);
+}
+END_TEST
+
+/* The reads of one follower hang. After 1 second it has only not applied an entry. After 12 it has noticed them, and the
+ * other follower has applied no more than it. */
+START_TEST(a_node_whose_reads_hang_is_no_successor)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        struct world *world = world_of(23, 1, false);
+        node_id leader = elected(world), hung = (leader + i % 2) % 3 + 1, other = 6 - leader - hung;
+        struct test_call call;
+        struct node_background_job job = {
+            .lane = NODE_BACKGROUND_READ, .run = do_nothing, .done = do_nothing, .forget = do_nothing};
+        world->machines[hung].are_reads_stalled = true;
+        if (i < 2) {
+            (void)test_send(world, leader, "x");
+            world_run(world, 1000);
+            machine_slow_reads(&world->machines[hung], 0, 1000);
+            ck_assert_int_eq(test_call_command(world, leader, &call, 0, test_append("cold", "x", NULL), 1000), OK);
+            test_wait(world, &call, 1000);
+            test_call_done(&call);
+        } else {
+            background_submit(world_node(world, hung), &job);
+        }
+        world_run(world, i < 2 ? 1000 : 12000);
+        ck_assert(disk_is_parked(node_group(world_node(world, hung), 0)) == (i < 2));
+        ck_assert_int_eq(test_call_transfer(world, leader, &call, 0, 0, 3000), OK);
+        test_wait(world, &call, 4000);
+        ck_assert_int_eq(call.call.err, OK);
+        ck_assert_msg(world_elect(world, 0) == other, "case %u", i);
+        test_call_done(&call);
+        world_free(world);
+    }
+}
+END_TEST
+
 /* Heartbeats still arrive, but nothing commits. The node hands leadership over before clients
  * time out. It does not lead while the disk is slow, and may lead again afterwards. */
 START_TEST(a_leader_whose_disk_hangs_hands_over)
@@ -577,6 +648,7 @@ END_TEST
 Suite *suite_handover(void)
 {
     return UNIT_SUITE("handover", 120, a_leader_whose_disk_hangs_hands_over,
+                      a_leader_whose_reads_are_slow_reports_it_and_leads_on, a_node_whose_reads_hang_is_no_successor,
                       the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
                       calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
                       a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,

@@ -352,7 +352,7 @@ void gen_packet(struct rng *rng, struct arena *arena, struct raft_packet *ret)
     ret->from_boot = gen_number(rng);
     ret->term = gen_number(rng);
     uint64_t mask = rng_next(rng);
-    ret->flags = (mask & 1) ? (uint8_t)rng_next(rng) : 0;
+    ret->flags = (mask & 1) ? (uint16_t)(rng_next(rng) & RAFT_FLAGS_ALL) : 0;
     ret->to_boot = (mask & 2) ? gen_number(rng) : 0;
     ret->pos = (mask & 4) ? gen_pos(rng) : ret->pos;
     ret->hint = (mask & 8) ? gen_pos(rng) : ret->hint;
