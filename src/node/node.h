@@ -115,7 +115,7 @@ struct node_slot {
     raft_term term;
     raft_index commit_index, applied_index, durable_applied_index, first_index, last_index;
     uint64_t log_count, log_bytes;
-    bool has_counts;           /* the fields up to digest_index are known: the store could be read */
+    bool has_counts;           /* the fields up to digest are known: the store could be read */
     uint64_t delete_log_floor; /* records of deletes up to this log index were removed */
     uint64_t delete_log_count, channels;
     struct hash128 digest; /* at digest_index */
@@ -234,8 +234,8 @@ struct node_call_private {
     uint64_t index, term; /* of the log entry that it waits for */
     uint64_t started_us;
     uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
-    struct look *look;      /* owned; COMMAND: its rows are being read */
-    bool is_checked;        /* COMMAND: they can be read */
+    struct look *look;      /* owned; its rows are being read */
+    bool is_checked;        /* they were read */
     bool is_admitted;       /* counts for submit_max_commands */
     bool is_remote;         /* from another node */
     bool is_part;           /* of a call for all members: it concerns only the replica here */
@@ -417,16 +417,19 @@ uint64_t node_time_ms(const struct node *node);
  * everything that expires: if a clock jumps, nothing becomes older. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
 uint32_t node_feature_level(const struct node *node); /* of this build */
-/* False: there is no such slot. digest and digest_index belong together. */
+/* False: there is no such slot. digest and digest_index belong together. It can wait for a table. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
+/* The same for threads that must not wait: has_counts is false if the counts are not in memory. */
+bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
 /* Whether this node holds the slot, and knows neither a leader nor a handover. It does not read the store. */
 bool node_lacks_leader(struct node *node, uint32_t slot);
 /* Whether a COMMAND would be refused with ERR_QUEUE_FULL now. If so, counts it as refused. */
 bool node_refuses_command(struct node *node);
 
 /* Counts the deletes in the slot that a replica with the applied index `applied` has missed, up to
- * max. *ret_oldest_ms: time of the first one; 0: none. */
-MUST_USE enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max,
+ * max. *ret_oldest_ms: time of the first one; 0: none.
+ * Errors: ERR_WOULD_WAIT  only without may_wait */
+MUST_USE enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, bool may_wait,
                                      uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why);
 
 #include "node/metrics.h"

@@ -235,9 +235,16 @@ void stats_publish(struct node *node)
     mutex_unlock(&node->view_lock);
 }
 
+static void read_counts(struct node *node, slot_id slot, uint64_t arg)
+{
+    (void)arg;
+    enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
+    (void)err;
+}
+
 void stats_slot_call(struct group *group, struct node_call *call)
 {
-    if (route_to_leader(group, call))
+    if (route_to_leader(group, call) || !checked_has_rows(group, call, read_counts, 0))
         return;
     group_touch(group);
     publish_groups(group->node);
@@ -249,6 +256,8 @@ void stats_slot_call(struct group *group, struct node_call *call)
 /* What is applied here is also in the log on disk, so a crash does not undo it. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
+    if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.attests ? call->replicas.delete_index : 0))
+        return;
     struct raft_status status;
     raft_status(group->raft, &status);
     call->admin = alloc_zero(sizeof(*call->admin));
@@ -363,15 +372,27 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
     struct msg_slot_state state;
-    ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK;
+    ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
         ret->delete_log_count = state.delete_log_count;
         ret->channels = state.channels_count;
         ret->digest = state.digest;
         ret->digest_index = state.applied_index;
+    } else {
+        struct row_applied applied;
+        store_last_applied(node->store, slot, &applied);
+        ret->digest_index = applied.index;
     }
     return true;
+}
+
+bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
+{
+    bool was_forbidden = store_forbid_waiting(true);
+    bool is_there = node_get_slot(node, slot, ret);
+    store_forbid_waiting(was_forbidden);
+    return is_there;
 }
 
 bool node_lacks_leader(struct node *node, uint32_t slot)
@@ -385,11 +406,15 @@ bool node_lacks_leader(struct node *node, uint32_t slot)
     return ret;
 }
 
-enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, uint64_t *ret_count,
-                            uint64_t *ret_oldest_ms, struct why *why)
+enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, bool may_wait,
+                            uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why)
 {
     struct msg_deletes_sum sum = {0};
+    bool was_forbidden = store_forbid_waiting(!may_wait);
     enum err err = msg_sum_deletes(node->msg, slot, applied, UINT64_MAX, max, &sum, why);
+    if (store_would_have_waited())
+        err = why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
+    store_forbid_waiting(was_forbidden);
     *ret_count = sum.count;
     *ret_oldest_ms = sum.oldest_ms;
     return err;
@@ -497,7 +522,7 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
         room[ret->nodes_count++] = (peer->up || peer->self) && !peer->draining ? UINT32_MAX : 0;
     }
     for (uint32_t i = 0; i < slots_count; i++) {
-        (void)node_get_slot(node, i, view);
+        (void)node_try_get_slot(node, i, view);
         balance_add_slot(&slots[i], view, ret);
     }
     balance_plan(slots, slots_count, room, slots_count, ret);

@@ -75,6 +75,8 @@ void memdisk_set_cache(struct memdisk *disk, uint32_t n, uint64_t seed);
 /* While it is set, reads that may wait load no block: they are those of the test. */
 void memdisk_bypass_cache(struct memdisk *disk, bool bypasses);
 uint64_t memdisk_waits(struct memdisk *disk); /* number of reads that have loaded a block */
+/* Number of reads that would have loaded one without memdisk_bypass_cache: those of a test, or of a node's loop. */
+uint64_t memdisk_bypassed(struct memdisk *disk);
 
 /* ---- purging -------------------------------------------------------------------------------- */
 /* Calls visit with the key of each removed message that no purge has removed from the files. visit must not use the

@@ -90,7 +90,7 @@ struct memdisk {
     struct bad_block bad;
     uint32_t evicts_every; /* memdisk_set_cache */
     uint64_t cached;       /* a bit for each block */
-    uint64_t reads, waits;
+    uint64_t reads, waits, bypassed;
     bool bypasses_cache;
     bool is_stopped; /* a compaction met the bad block: writes fail until the next open */
 };

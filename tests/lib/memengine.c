@@ -316,15 +316,27 @@ uint64_t memdisk_waits(struct memdisk *disk)
     return waits;
 }
 
+uint64_t memdisk_bypassed(struct memdisk *disk)
+{
+    mutex_lock(&disk->lock);
+    uint64_t bypassed = disk->bypassed;
+    mutex_unlock(&disk->lock);
+    return bypassed;
+}
+
 /* The hash of a key chooses one of 64 blocks. */
 static bool would_wait(struct memdisk *disk, enum store_family family, struct bytes key)
 {
     engine_note_read();
-    if (disk->evicts_every == 0 || (disk->bypasses_cache && engine_no_wait_section() == 0))
+    if (disk->evicts_every == 0)
         return false;
+    uint64_t block = (uint64_t)1 << hash64_of(key, family) % 64;
+    if (disk->bypasses_cache && engine_no_wait_section() == 0) {
+        disk->bypassed += (disk->cached & block) == 0;
+        return false;
+    }
     if (++disk->reads % disk->evicts_every == 0)
         disk->cached &= ~((uint64_t)1 << hash64_of(BYTES_NONE, disk->reads) % 64);
-    uint64_t block = (uint64_t)1 << hash64_of(key, family) % 64;
     if ((disk->cached & block) != 0)
         return false;
     if (engine_no_wait_section() != 0)

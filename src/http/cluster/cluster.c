@@ -136,7 +136,17 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
 static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
-    return node_get_slot(http_node(req->http), number, ret);
+    return (req->is_long ? node_get_slot : node_try_get_slot)(http_node(req->http), number, ret);
+}
+
+/* If the counts of the slot were not in memory, runs `again` on a thread that may wait for them. */
+static bool leaves_for_counts(struct request *req, const struct node_slot *slot, request_handler *again)
+{
+    if (slot->has_counts || req->is_long)
+        return false;
+    req->is_long = true;
+    request_yield(req, again);
+    return true;
 }
 
 /* Only the leader of a slot knows the state of all replicas. Slots are therefore requested from their
@@ -153,6 +163,7 @@ struct slots_state {
     request_handler *on_safe; /* this and the next: see slots_check_stop */
     struct why unsafe;
     bool is_unknown;
+    bool shows_counts;
 };
 
 static bool is_led_here(const struct request *req, const struct node_slot *slot)
@@ -221,9 +232,14 @@ static void continue_slots(struct request *req)
         uint32_t count = 0;
         struct node_call *calls = arena_alloc(&req->arena, SLOTS_AT_ONCE * sizeof(*calls));
         state->group_end = state->at;
-        for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++)
-            if (get_slot(req, state->group_end, state->slot) && has_leader(state->slot))
+        for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++) {
+            if (!get_slot(req, state->group_end, state->slot))
+                continue;
+            if (state->shows_counts && leaves_for_counts(req, state->slot, continue_slots))
+                return;
+            if (has_leader(state->slot))
                 prepare_view(req, &calls[count++], state->group_end);
+        }
         if (count > 0) {
             request_wait_calls(req, calls, count, slots_answered);
             return;
@@ -251,6 +267,7 @@ void slots_run(struct request *req)
 {
     struct slots_state *state = slots_begin(req);
     state->on_slot = list_slot;
+    state->shows_counts = true;
     state->on_end = slots_end;
     buf_append_string(&req->out, "{\"slots\":[");
     continue_slots(req);
@@ -323,6 +340,8 @@ static void one_slot(struct request *req, bool is_local)
         reply_problem(req, ERR_NOT_FOUND, &why);
         return;
     }
+    if (leaves_for_counts(req, slot, is_local ? slot_local_run : slot_run))
+        return;
     if (!is_local && has_leader(slot) && !is_led_here(req, slot)) {
         prepare_view(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, slot_answered);

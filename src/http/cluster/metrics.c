@@ -149,7 +149,12 @@ void metrics_run(struct request *req)
     metrics_head(out, prefix, "build_info", "gauge", "Version of the server. The value is always 1.");
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
     write_node(out, prefix, metrics);
-    metrics_write_slots(req, prefix);
+    if (!metrics_write_slots(req, prefix)) { /* only then, because all readers may be waiting for a slow disk */
+        buf_clear(out);
+        req->is_long = true;
+        request_yield(req, metrics_run);
+        return;
+    }
     metrics_write_alarms(req, prefix);
     write_catchups(out, prefix, metrics);
     write_checks(out, prefix, metrics);

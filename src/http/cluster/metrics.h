@@ -25,7 +25,7 @@ struct node_metrics;
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics);
 void metrics_write_alarms(struct request *req, const char *prefix);
 
-/* metrics_slots.c: slots and their replicas */
-void metrics_write_slots(struct request *req, const char *prefix);
+/* metrics_slots.c: slots and their replicas. False: it would have to wait for a table; call it again with is_long. */
+bool metrics_write_slots(struct request *req, const char *prefix);
 
 #endif

@@ -32,7 +32,8 @@ struct sums {
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1];
     struct pending pending[NODE_MEMBERS_MAX];
     uint32_t pending_count;
-    uint64_t deletes_left; /* records that this scrape may still count */
+    uint64_t deletes_left;        /* records that this scrape may still count */
+    bool may_wait, is_incomplete; /* for tables; something was not in memory */
 };
 
 static const char *const state_names[] = {[NODE_PROBE] = "probe",
@@ -64,8 +65,10 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
         sums->deletes_left == 0)
         return;
     uint64_t count = 0, oldest_ms = 0;
-    if (node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, &count, &oldest_ms, NULL) !=
-        OK) {
+    enum err err = node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, sums->may_wait,
+                                      &count, &oldest_ms, NULL);
+    if (err != OK) {
+        sums->is_incomplete |= err == ERR_WOULD_WAIT;
         pending->is_unknown = true; /* requests that need these rows report the damage */
         return;
     }
@@ -189,7 +192,7 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
     write_gauge(out, prefix, "channels", "Channels in the slots led by this node.", sums->channels);
 }
 
-void metrics_write_slots(struct request *req, const char *prefix)
+bool metrics_write_slots(struct request *req, const char *prefix)
 {
     struct node *node = http_node(req->http);
     struct buf *out = &req->out;
@@ -197,12 +200,15 @@ void metrics_write_slots(struct request *req, const char *prefix)
     struct node_slot *all = arena_alloc(&req->arena, slots * sizeof(*all));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->deletes_left = HTTP_SCRAPE_MAX_DELETES;
+    sums->may_wait = req->is_long;
     for (uint32_t i = 0; i < slots; i++) {
         memset(&all[i], 0, sizeof(all[i]));
         all[i].slot = i;
-        if (!node_get_slot(node, i, &all[i]))
+        if (!(sums->may_wait ? node_get_slot : node_try_get_slot)(node, i, &all[i]))
             all[i].replicas_count = 0;
         add_slot(req, &all[i], sums);
+        if (!sums->may_wait && (sums->is_incomplete || !all[i].has_counts))
+            return false;
     }
     for (size_t f = 0; f < ARRAY_LEN(slot_rows); f++) {
         const struct metrics_row *row = &slot_rows[f];
@@ -225,4 +231,5 @@ void metrics_write_slots(struct request *req, const char *prefix)
     write_sums(out, prefix, sums, slots);
     write_replicas(out, prefix, sums);
     write_pending(req, prefix, sums);
+    return true;
 }

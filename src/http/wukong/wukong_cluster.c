@@ -58,7 +58,7 @@ void wukong_slots_run(struct request *req)
     struct node_slot *slot = arena_alloc(&req->arena, sizeof(*slot));
     json_t *data = json_array();
     for (uint32_t i = 0; i < node_slot_count(node); i++)
-        if (node_get_slot(node, i, slot))
+        if (node_try_get_slot(node, i, slot))
             json_array_append_new(data, slot_json(slot));
     reply_list_take(req, node_slot_count(node), data);
 }
@@ -110,7 +110,7 @@ static enum err read_migration(struct request *req, uint64_t *ret_to, struct why
     if (from == 0 || *ret_to == 0 || from == *ret_to)
         return why_set(why, ERR_BAD_PARAMETER, "'migrate_from' and 'migrate_to' must be two different nodes");
     struct node_slot *slot = arena_alloc(&req->arena, sizeof(*slot));
-    if (node_get_slot(http_node(req->http), req->slot, slot) && slot->leader == 0)
+    if (node_try_get_slot(http_node(req->http), req->slot, slot) && slot->leader == 0)
         return why_set(why, ERR_NO_LEADER, "slot %u has no leader at the moment", req->slot);
     if (slot->leader != from)
         return why_set(why, ERR_CONFLICT,

@@ -6,6 +6,7 @@
 #define NODE_CALLS_H
 
 #include "node/engine/group.h"
+#include "node/engine/reads.h"
 #include "node/node.h"
 
 struct call_request;
@@ -81,6 +82,11 @@ void waiter_pend(struct node *node, struct node_call *call);
 struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id);
 void waiter_end_list(struct node *node, struct list *list); /* the node stops */
 #define WAITER_OF(item) CONTAINER_OF(item, struct node_call, priv.link)
+
+/* ---- checked.c ------------------------------------------------------------------------------- */
+/* Whether the loop can carry out the call without waiting for what `read` reads. Otherwise a read thread reads it, and
+ * the call is then started again. */
+bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
 /* Sends call to node to. False: nothing was sent, and call is unchanged. */

@@ -2,7 +2,9 @@
 /* The only voter of a slot refuses a command that needs a damaged row: once it is logged, it would stop the slot. So
  * the rows are looked up before the command is proposed; apply then finds the results in memory. While that takes
  * time, later commands of the slot wait behind it, and keep their order. A leader that keeps retries out of
- * the log does the same, to find them without waiting for a table. */
+ * the log does the same, to find them without waiting for a table.
+ *
+ * Other calls for which the loop reads rows wait here until these are in memory. They have no order. */
 #include "node/calls/state.h"
 #include "node/engine/reads.h"
 
@@ -42,10 +44,31 @@ bool checked_allows(struct group *group, struct node_call *call)
     return false;
 }
 
+bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
+{
+    if (call->priv.is_checked || MUTANT(call_waits_on_loop))
+        return true;
+    call->priv.look = reads_fetch(group, read, arg);
+    if (call->priv.look == NULL)
+        return true;
+    call->priv.stage = WAITER_UNCHECKED;
+    list_append(&group->node->calls->fetching, &call->priv.link);
+    return false;
+}
+
 void checked_forget(struct node_call *call)
 {
     look_release(call->priv.look);
     call->priv.look = NULL;
+}
+
+static void route_checked(struct group *group, struct node_call *call)
+{
+    checked_forget(call);
+    list_remove(&call->priv.link);
+    call->priv.stage = WAITER_NEW;
+    call->priv.is_checked = true;
+    route_again(group, call);
 }
 
 static void go_on(struct group_calls *calls)
@@ -60,11 +83,7 @@ static void go_on(struct group_calls *calls)
             refuse(calls->group, call, err, &why);
             continue;
         }
-        checked_forget(call);
-        list_remove(item);
-        call->priv.stage = WAITER_NEW;
-        call->priv.is_checked = true;
-        route_again(calls->group, call);
+        route_checked(calls->group, call);
     }
     list_remove(&calls->checking);
 }
@@ -73,4 +92,10 @@ void checked_turn(struct node *node)
 {
     LIST_EACH (item, &node->calls->checking)
         go_on(CONTAINER_OF(item, struct group_calls, checking));
+    LIST_EACH (item, &node->calls->fetching) {
+        struct node_call *call = WAITER_OF(item);
+        struct why why;
+        if (look_result(call->priv.look, &why) != ERR_WOULD_WAIT)
+            route_checked(node_group(node, call->slot), call);
+    }
 }

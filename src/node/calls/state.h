@@ -32,6 +32,7 @@ struct calls {
     uint32_t leaderless_count; /* leaderless.c: in the lists of all groups */
 
     struct list checking; /* checked.c: struct group_calls that may have unchecked calls */
+    struct list fetching; /* checked.c: other calls than commands whose rows are being read */
 
     /* forward.c: calls that other nodes carry out */
     struct list forwarded;

@@ -169,6 +169,7 @@ void calls_new(struct node *node, call_handler *const *table)
     heap_init(&calls->deadlines);
     list_init(&calls->pending);
     list_init(&calls->checking);
+    list_init(&calls->fetching);
     list_init(&calls->forwarded);
     list_init(&calls->asking);
     calls->forwarded_by_id = map_new();

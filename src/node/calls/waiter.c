@@ -129,7 +129,7 @@ static void waiter_end(struct node *node, struct node_call *call, bool by_deadli
         return;
     case WAITER_UNCHECKED:
         waiter_finish(node, call, by_deadline ? ERR_BUSY : ERR_DRAINING,
-                      by_deadline ? "the rows that the command needs were not read before the deadline" : NULL);
+                      by_deadline ? "the rows that the request needs were not read before the deadline" : NULL);
         return;
     case WAITER_PENDING:
         waiter_finish(node, call, by_deadline ? ERR_TIMEOUT : ERR_DRAINING, by_deadline ? late : NULL);

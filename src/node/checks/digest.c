@@ -508,8 +508,8 @@ static void receive_question(struct group *group, node_id from, const struct wir
     }
     const struct row_applied *own = find_state(comparison, digest->index);
     struct row_applied stored;
-    if (own == NULL && digest->index == group->applied &&
-        store_get_applied(group->node->store, NULL, group->slot, &stored) == OK && stored.index == digest->index) {
+    store_last_applied(group->node->store, group->slot, &stored);
+    if (own == NULL && digest->index == group->applied && stored.index == digest->index) {
         digest_applied(group, &stored); /* reached before the last restart, or by an install */
         own = &stored;
     }

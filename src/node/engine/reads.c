@@ -21,6 +21,8 @@ struct look {
     struct list due;      /* in reads.due */
     struct blob *command; /* owned; NULL: an entry without one */
     raft_index index;     /* of its entry; 0: it is not in the log */
+    reads_function *read; /* in place of a command; it has one round */
+    uint64_t arg;
     struct msg_missing missing;
     struct list jobs; /* struct read_job: with the read threads, or waiting for one */
     uint32_t rounds;
@@ -130,6 +132,10 @@ static void job_run(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
     const struct look *look = read->look;
+    if (look->read != NULL) {
+        look->read(job->node, look->group->slot, look->arg);
+        return;
+    }
     read->err = msg_read_missing(job->node->msg, look->group->slot, command_bytes(look->command), &look->missing,
                                  read->share, read->shares, &read->why);
 }
@@ -148,7 +154,7 @@ static void job_done(struct node_background_job *job)
     read_job_free(read);
     if (!list_is_empty(&look->jobs))
         return;
-    if (look->why.err != OK || ++look->rounds == NODE_LOOK_ROUNDS)
+    if (look->why.err != OK || look->read != NULL || ++look->rounds == NODE_LOOK_ROUNDS)
         look_end(look);
     else
         list_append(&look->group->node->reads->due, &look->due);
@@ -232,6 +238,27 @@ struct look *reads_check(struct group *group, struct blob *command, enum err *re
     return look;
 }
 
+static bool is_in_memory(struct group *group, reads_function *read, uint64_t arg)
+{
+    store_forbid_waiting(true);
+    read(group->node, group->slot, arg);
+    bool would_wait = store_would_have_waited();
+    store_forbid_waiting(false);
+    return !would_wait;
+}
+
+struct look *reads_fetch(struct group *group, reads_function *read, uint64_t arg)
+{
+    if (is_in_memory(group, read, arg))
+        return NULL;
+    struct look *look = look_new(group, 0, NULL);
+    look->is_held = true;
+    look->read = read;
+    look->arg = arg;
+    look_read(look);
+    return look;
+}
+
 static struct look *look_soon(struct group *group, raft_index index, struct blob *command)
 {
     struct look *look = look_new(group, index, command);
@@ -287,8 +314,7 @@ static void gate_done(struct node_background_job *job)
     gate->has_read = true;
 }
 
-bool reads_pass(struct reads_gate *gate, struct group *group, void (*read)(struct node *, slot_id, uint64_t),
-                uint64_t arg)
+bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg)
 {
     if (gate->is_reading)
         return false;
@@ -296,11 +322,7 @@ bool reads_pass(struct reads_gate *gate, struct group *group, void (*read)(struc
         gate->has_read = false;
         return true;
     }
-    store_forbid_waiting(true);
-    read(group->node, group->slot, arg);
-    bool would_wait = store_would_have_waited();
-    store_forbid_waiting(false);
-    if (!would_wait)
+    if (is_in_memory(group, read, arg))
         return true;
     *gate = (struct reads_gate){
         .job = {.lane = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},

@@ -10,7 +10,9 @@
 #include "node/engine/background.h"
 #include "node/engine/group.h"
 
-struct look; /* the lookups of one command that have not ended */
+struct look; /* the lookups of one command or call that have not ended */
+/* Makes the reads of some work, and ignores their results. Thread: loop or background */
+typedef void reads_function(struct node *node, slot_id slot, uint64_t arg);
 
 void reads_new(struct node *node);
 void reads_free(struct node *node); /* after background_free. All looks of reads_check must be released */
@@ -26,6 +28,8 @@ void reads_for_parked(struct group *group);
  * result. Otherwise the caller owns the look until look_release.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED  the node ends */
 struct look *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
+/* Returns NULL if all that `read` reads is in memory. Otherwise a read thread calls it, and the caller owns the look. */
+struct look *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
 /* Errors: ERR_WOULD_WAIT  it has not ended; as reads_check */
 MUST_USE enum err look_result(const struct look *look, struct why *why);
 void look_release(struct look *look); /* cancels the reads that have not begun. NULL is allowed */
@@ -35,13 +39,11 @@ struct reads_gate {
     struct node_background_job job;
     slot_id slot;
     uint64_t arg;
-    /* Makes the reads of the work, and ignores their results. Thread: loop or background */
-    void (*read)(struct node *node, slot_id slot, uint64_t arg);
+    reads_function *read;
     bool is_reading, has_read;
 };
 /* Whether the work can be done now: its rows are in memory, or a read thread has read them since the last call.
  * Otherwise a read thread reads them; ask again later. */
-bool reads_pass(struct reads_gate *gate, struct group *group, void (*read)(struct node *, slot_id, uint64_t),
-                uint64_t arg);
+bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg);
 
 #endif

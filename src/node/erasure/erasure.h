@@ -45,6 +45,8 @@ bool purge_has_removed_rows(const struct group *group);
 void purge_load(struct group *group); /* reads what is purged, if the slot has not been looked at yet */
 /* Signs that the delete is purged here, if that is so. item has the answers of the two functions for it. */
 void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
+/* Reads the rows that purge_awaits_retry needs, and unless delete_index is 0, those of purge_attest. Thread: any */
+void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
 /* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST), and appends what
  * node_attested_decode reads.
  * Errors: ERR_NOT_FOUND  no slot knows the job

@@ -65,14 +65,14 @@ struct purge_slot {
     raft_index wanted;       /* a request waits for the purge of this mark */
     bool has_read_mark;
     bool is_loaded, is_counting;
-    bool has_old; /* some of these deletes are not purged: the size of their messages is unknown */
-    struct reads_gate gate;
-    bool is_changed;     /* since_ms and is_urgent have to be read again */
-    bool is_dropped;     /* rows of a removed replica are not purged, */
-    uint64_t dropped_ms; /* and this process has known it since then (monotonic time) */
-    bool is_urgent;      /* a delete asked for an immediate purge */
-    bool is_undated;     /* the oldest delete has no record, or a time in the future: it may be old */
-    bool is_taken;       /* a part of this pass */
+    bool has_old;                     /* some of these deletes are not purged: the size of their messages is unknown */
+    struct reads_gate gate, old_gate; /* for read_deletes and add_marks; for count_old */
+    bool is_changed;                  /* since_ms and is_urgent have to be read again */
+    bool is_dropped;                  /* rows of a removed replica are not purged, */
+    uint64_t dropped_ms;              /* and this process has known it since then (monotonic time) */
+    bool is_urgent;                   /* a delete asked for an immediate purge */
+    bool is_undated;                  /* the oldest delete has no record, or a time in the future: it may be old */
+    bool is_taken;                    /* a part of this pass */
 };
 
 struct purge {
@@ -338,19 +338,18 @@ static enum err add_marks(struct group *group, struct purge_slot *slot, uint64_t
 }
 
 /* Whether an entry that is in the files, and not applied, may be a retry. */
-static bool has_unapplied_retry(struct group *group)
+static bool has_unapplied_retry(struct node *node, slot_id slot, raft_index applied)
 {
-    struct node *node = group->node;
     struct store_value value;
-    uint64_t end = store_log_end(node->store, group->slot), bytes = 0;
+    uint64_t end = store_log_end(node->store, slot), bytes = 0;
     bool ret = false;
     store_value_init(&value);
-    for (raft_index i = group->applied + 1; !ret && i <= end && !MUTANT(attest_despite_unapplied); i++) {
+    for (raft_index i = applied + 1; !ret && i <= end && !MUTANT(attest_despite_unapplied); i++) {
         struct raftlog_entry entry;
-        ret = bytes > NODE_UNAPPLIED_MAX_BYTES || store_get_entry(node->store, group->slot, i, &value, &entry) != OK;
+        ret = bytes > NODE_UNAPPLIED_MAX_BYTES || store_get_entry(node->store, slot, i, &value, &entry) != OK;
         if (!ret && entry.kind == RAFT_ENTRY_DATA) {
             bytes += entry.payload.len;
-            ret = msg_has_retry(node->msg, group->slot, entry.payload);
+            ret = msg_has_retry(node->msg, slot, entry.payload);
         }
     }
     store_value_done(&value);
@@ -375,7 +374,23 @@ bool purge_awaits_retry(struct group *group)
         slot->is_changed = true;
         route_screen_retries(group);
     }
-    return err != OK || is_marked || has_unapplied_retry(group);
+    return err != OK || is_marked || has_unapplied_retry(group->node, group->slot, group->applied);
+}
+
+void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index)
+{
+    struct row_applied applied;
+    struct arena arena;
+    store_last_applied(node->store, slot, &applied);
+    (void)has_unapplied_retry(node, slot, applied.index);
+    enum err err = store_get_mark(node->store, slot, STORE_SLOT_RETRIED, &(struct row_mark){0});
+    arena_init(&arena);
+    if (err == OK && delete_index != 0)
+        err = msg_get_delete(node->msg, slot, delete_index, &arena, &(struct msg_delete_record){0}, NULL);
+    if (err == OK && delete_index != 0)
+        err = msg_list_consumers(node->msg, slot, false, &arena, &(struct msg_consumers){0}, NULL);
+    arena_done(&arena);
+    (void)err;
 }
 
 /* Finds the oldest delete that is not purged. */
@@ -405,6 +420,13 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot, struc
     return err;
 }
 
+static void read_old_ahead(struct node *node, slot_id slot, uint64_t counted)
+{
+    enum err err =
+        msg_sum_deletes(node->msg, slot, counted, UINT64_MAX, NODE_PURGE_COUNT_MAX, &(struct msg_deletes_sum){0}, NULL);
+    (void)err;
+}
+
 /* Counts the deletes that were applied before this process counted them. Reads at most *max records, and continues
  * with the next call. */
 static enum err count_old(struct group *group, struct purge_slot *slot, uint64_t *max, struct why *why)
@@ -415,7 +437,8 @@ static enum err count_old(struct group *group, struct purge_slot *slot, uint64_t
         slot->counted = slot->purged;
         slot->old_end = group->applied;
     }
-    if (slot->counted >= slot->old_end || *max == 0)
+    if (slot->counted >= slot->old_end || *max == 0 ||
+        !reads_pass(&slot->old_gate, group, read_old_ahead, slot->counted))
         return OK;
     enum err err = msg_sum_deletes(group->node->msg, group->slot, slot->counted, slot->old_end, *max, &sum, why);
     if (err == OK) {
@@ -442,6 +465,13 @@ static void read_ahead(struct node *node, slot_id slot, uint64_t purged)
     (void)err;
 }
 
+static void read_mark_ahead(struct node *node, slot_id slot, uint64_t arg)
+{
+    (void)arg;
+    enum err err = store_get_mark(node->store, slot, STORE_SLOT_REMAINS, &(struct row_mark){0});
+    (void)err;
+}
+
 static void look(struct group *group, uint64_t *max_records)
 {
     struct purge_slot *slot = slot_of(group);
@@ -457,10 +487,11 @@ static void look(struct group *group, uint64_t *max_records)
         count_none(slot);
     } else if (err == OK) {
         slot->install.blocked_by = NULL;
-        if (slot->is_changed && !reads_pass(&slot->gate, group, read_ahead, slot->purged))
-            return;
         uint64_t since_ms = slot->since_ms;
         bool reads_marks = slot->is_changed || (since_ms == 0 && slot->mark_read_at != group->applied);
+        if (reads_marks &&
+            !reads_pass(&slot->gate, group, slot->is_changed ? read_ahead : read_mark_ahead, slot->purged))
+            return;
         if (slot->is_changed) {
             slot->is_changed = false;
             err = read_deletes(group, slot, &why);

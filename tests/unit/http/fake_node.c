@@ -870,7 +870,7 @@ uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
     return node_time_ms(node) - age_ms;
 }
 
-bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
+bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
     mutex_lock(&node->lock);
@@ -878,7 +878,7 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     ret->leader = node->slot_leader;
     ret->applied_index = ret->commit_index = ret->last_index = node->log_index;
     ret->digest_index = node->log_index;
-    ret->has_counts = true;
+    ret->has_counts = !node->holds;
     ret->voters[0] = 1;
     ret->voters[1] = 2; /* except in slot 3 */
     ret->voters_count = node->follower_applied == 0 || slot == 3 ? 1 : 2;
@@ -909,13 +909,14 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     mutex_unlock(&node->lock);
 }
 
-enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, uint64_t *ret_count,
-                            uint64_t *ret_oldest_ms, struct why *why)
+enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, bool may_wait,
+                            uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why)
 {
     (void)node;
     (void)slot;
     (void)applied;
     (void)max;
+    (void)may_wait;
     (void)why;
     *ret_count = *ret_oldest_ms = 0;
     return OK;
@@ -1449,6 +1450,12 @@ enum err node_try_ask(struct node *node, const struct msg_query *query, struct a
         return ask_replica(node, query, arena, ret, why);
     *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
     return why_set(why, ERR_WOULD_WAIT, "not in memory");
+}
+
+bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
+{
+    wait_if_held(node);
+    return node_try_get_slot(node, slot, ret);
 }
 
 enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,

@@ -348,6 +348,9 @@ START_TEST(event_loops_do_not_wait_for_the_disk)
     work_beside("GET", "/v1/channels/1/a", "");
     work_beside("GET", "/v1/channels", "");
     work_beside("GET", "/v1/deletes", "");
+    work_beside("GET", "/metrics", "");
+    work_beside("GET", "/v1/slots", "");
+    work_beside("GET", "/v1/slots/3/local", "");
     work_beside("POST", "/v1/channels/1/a/deletes", "{\"seqs\":[1]}");
     stop();
 }

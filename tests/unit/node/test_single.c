@@ -313,6 +313,62 @@ START_TEST(a_node_is_not_ready_before_it_has_applied_its_log)
 }
 END_TEST
 
+static void assert_loop_reads_nothing(struct world *world, enum node_call_kind kind)
+{
+    struct machine *machine = &world->machines[1];
+    struct test_call call;
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    uint64_t before = memdisk_bypassed(machine->disk);
+    ck_assert_int_eq(test_call_admin(world, 1, &call, 0, kind, 0, false, 5000), OK);
+    test_wait(world, &call, 5000);
+    ck_assert_int_eq(call.call.err, OK);
+    ck_assert(kind == NODE_CALL_SLOT ? call.call.admin->slot.has_counts : !call.call.admin->items[0].unheard);
+    ck_assert_uint_eq(memdisk_bypassed(machine->disk), before);
+    test_call_done(&call);
+}
+
+static void run_command(struct world *world, struct blob *command)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command, 5000), OK);
+    test_wait(world, &call, 5000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+}
+
+/* For the status of a slot or a delete, and for the count of unpurged deletes after a start. */
+START_TEST(the_loop_does_not_wait_for_tables)
+{
+    struct world_options options;
+    world_options_init(&options, 1, 1);
+    options.node.erase_deadline_ms = 60000;
+    struct world *world = test_world_of(&options, NULL);
+    struct machine *machine = &world->machines[1];
+    for (uint64_t seq = 1; seq <= 30; seq++) {
+        (void)test_send(world, 1, "x");
+        run_command(world, test_delete("c", seq, seq));
+    }
+    world_stop(world, 1);
+    test_start(world, 1);
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    world_run(world, 10000);
+    ck_assert_uint_le(memdisk_bypassed(machine->disk), 1); /* how far the slot is purged, once */
+    world_run(world, options.node.erase_deadline_ms); /* the status reads more after a purge */
+    assert_loop_reads_nothing(world, NODE_CALL_SLOT);
+    assert_loop_reads_nothing(world, NODE_CALL_REPLICAS);
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    machine->are_reads_stalled = true;
+    struct test_call call;
+    ck_assert_int_eq(test_call_admin(world, 1, &call, 0, NODE_CALL_SLOT, 0, false, 1000), OK);
+    test_wait(world, &call, 2000);
+    ck_assert_int_eq(call.call.err, ERR_BUSY);
+    test_call_done(&call);
+    machine->are_reads_stalled = false;
+    world_run(world, 1000);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_single(void)
 {
     return UNIT_SUITE("single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
@@ -320,5 +376,6 @@ Suite *suite_single(void)
                       answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
                       the_uptime_of_the_machine_starts_no_flush, applied_rows_become_durable_without_new_writes,
                       the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
-                      a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
+                      the_loop_does_not_wait_for_tables, a_job_that_reads_the_log_is_not_short,
+                      a_node_is_not_ready_before_it_has_applied_its_log);
 }
