@@ -24,6 +24,7 @@ static const char *const delete_not_claimed[] = {
     "Nodes that had the channel before it moved to the members below, except for their backups.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
+    "Memory, and replies that were read before the delete: a slow client can still receive one.",
     "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
     "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
     "Other messages that quote the deleted ones.",
@@ -48,6 +49,7 @@ static const char *const job_not_claimed[] = {
     "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
+    "Memory, and replies that were read before the delete: a slow client can still receive one.",
     "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
     "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
     "Messages of others that quote the deleted ones, or name the user.",
