@@ -35,11 +35,6 @@ bool store_has_damage(struct store *store)
     return store->engine->ops->find_damage(store->engine, &damage);
 }
 
-bool store_has_cleared_filter(const struct store *store)
-{
-    return store->engine->has_cleared_filter;
-}
-
 bool store_find_damage(struct store *store, struct store_damage *ret, bool *ret_is_repairable)
 {
     bool is_found = store->engine->ops->find_damage(store->engine, ret);

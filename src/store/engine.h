@@ -23,7 +23,6 @@ struct engine {
     const char *name;                   /* the data directory, for error messages; owned by the engine */
     atomic_uint_fast64_t reserve_bytes; /* store_keep_free */
     atomic_uint_fast64_t index_bytes;   /* memory of the Raft log, which a flush takes from the block cache */
-    bool has_cleared_filter;            /* store_has_cleared_filter */
 };
 
 /* What a crash keeps of a write. In any case it keeps the whole batch or nothing. */

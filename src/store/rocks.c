@@ -760,21 +760,15 @@ static bool rocks_has_database(struct engine *engine)
     return is_there;
 }
 
-/* The limit is for a disk that does not keep what is written. */
 static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
 {
-    for (unsigned cleared = 0;; cleared++) {
-        char *error = NULL;
-        rocks->db = read_only ? rocksdb_open_for_read_only(rocks->options.db, rocks->path, 0, &error)
-                              : rocksdb_open(rocks->options.db, rocks->path, &error);
-        if (error == NULL)
-            return OK;
-        rocks->db = NULL;
-        if (read_only || cleared == DAMAGED_BLOCKS_MAX || !rocks_damage_clear_filter(&rocks->damage, error))
-            return open_error(error, rocks->path, why);
-        rocks->engine.has_cleared_filter = true;
-        rocksdb_free(error);
-    }
+    char *error = NULL;
+    rocks->db = read_only ? rocksdb_open_for_read_only(rocks->options.db, rocks->path, 0, &error)
+                          : rocksdb_open(rocks->options.db, rocks->path, &error);
+    if (error == NULL)
+        return OK;
+    rocks->db = NULL;
+    return open_error(error, rocks->path, why);
 }
 
 static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)

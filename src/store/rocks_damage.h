@@ -35,7 +35,7 @@ void rocks_damage_init(struct rocks_damage *damage, const char *dir, const char 
 void rocks_damage_done(struct rocks_damage *damage);
 /* Reads the list of an earlier run. */
 MUST_USE enum err rocks_damage_load(struct rocks_damage *damage, struct why *why);
-/* Sets is_untested. It has the version that last opened the database. */
+/* Sets is_untested. Call it after the database was opened. */
 void rocks_damage_check_version(struct rocks_damage *damage);
 /* Adds the block that the error of a read or write names.
  * met_slot: the slot whose rows were read, or STORE_ALL_SLOTS. */
@@ -51,8 +51,5 @@ bool rocks_damage_get(struct rocks_damage *damage, struct store_damage *ret);
 /* Replaces the block by an empty one, in place. A block that is intact now is left as it is.
  * Errors: ERR_DISK_FAILED */
 MUST_USE enum err rocks_damage_cut(struct rocks_damage *damage, const struct store_damage *block, struct why *why);
-/* If the error of an open names a damaged block of a filter, replaces it by one that excludes no key. False: the error
- * remains. */
-bool rocks_damage_clear_filter(struct rocks_damage *damage, const char *error);
 
 #endif

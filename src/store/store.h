@@ -132,8 +132,6 @@ void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *re
 uint64_t store_log_end(struct store *store, uint32_t slot);
 /* Whether store_open found a damaged part of the log. */
 bool store_has_damaged_log(const struct store *store);
-/* Whether store_open replaced a damaged block of a table's filter. No row is lost by that. */
-bool store_has_cleared_filter(const struct store *store);
 /* A Raft configuration, encoded by src/wire, and the index of its entry. Truncation and compaction do not
  * remove these rows: call store_remove_config. */
 void store_put_config(struct store_batch *batch, uint32_t slot, uint64_t index, uint64_t term, struct bytes config);

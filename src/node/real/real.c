@@ -352,10 +352,6 @@ static enum err real_open_store(struct real *real, const struct node_options *op
         err = store_open(&store, &real->store, why);
     if (err == OK && store_has_damaged_log(real->store))
         log_warn("node", "a part of the Raft log is damaged", "data_dir=%s", LOG_QUOTED(options->data_dir));
-    if (err == OK && store_has_cleared_filter(real->store)) {
-        log_warn("node", "the filter of a table was damaged; no row is lost, but check the disk", "data_dir=%s",
-                 LOG_QUOTED(options->data_dir));
-    }
     return err;
 }
 

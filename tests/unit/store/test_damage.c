@@ -12,7 +12,7 @@
 #include "store/rocks.h"
 #include "sys/file.h"
 
-enum { SLOTS = 3, MESSAGES = 600, CHANNELS = 6000 };
+enum { SLOTS = 3, MESSAGES = 600 };
 
 static struct rocks_damage *damage_of(struct fixture *f)
 {
@@ -175,85 +175,6 @@ START_TEST(a_damaged_block_of_an_index_is_repaired)
     }
     ck_assert(!store_has_damage(f.store));
     fixture_done(&f);
-}
-END_TEST
-
-/* Closes a new store with one table in level 0, and flips a bit some bytes before the end of its index, or in its footer.
- * The filter is before the index. *ret_table: the damaged contents. */
-static void flip_in_level_0(struct fixture *f, size_t before_end, size_t in_footer, struct buf *ret_path,
-                            struct buf *ret_table)
-{
-    static const char property[] = "rocksdb.block.based.table.index.type";
-    for (unsigned i = 0; i < CHANNELS; i++) {
-        char id[16];
-        snprintf(id, sizeof(id), "c%u", i);
-        store_put_channel(f->batch, 1, channel_of(2, id), &(struct row_channel){.last_seq = 1});
-    }
-    fixture_write(f, false);
-    assert_ok(store_flush(f->store, &f->why));
-    buf_printf(ret_path, "%s/db/%06llu.sst", f->dir, (unsigned long long)rocks_newest_table(f->store->engine));
-    fixture_close(f);
-    assert_ok(file_read(buf_string(ret_path), 64 << 20, ret_table, NULL));
-    uint8_t *properties = memmem(ret_table->data, ret_table->len, property, strlen(property));
-    ck_assert_ptr_nonnull(properties);
-    *(before_end != 0 ? properties - before_end : ret_table->data + ret_table->len - 53 + in_footer) ^= 4;
-    assert_ok(file_write_atomic(buf_string(ret_path), buf_bytes(ret_table), 0600, NULL));
-}
-
-static void assert_has_channels(struct fixture *f)
-{
-    struct store_value value;
-    store_value_init(&value);
-    for (unsigned i = 0; i < CHANNELS; i++) {
-        char id[16];
-        struct row_channel row;
-        snprintf(id, sizeof(id), "c%u", i);
-        assert_ok(store_get_channel(f->store, NULL, 1, channel_of(2, id), &value, &row));
-    }
-    store_value_done(&value);
-}
-
-/* The filter has two bytes for each channel, in several blocks. */
-START_TEST(a_damaged_filter_does_not_prevent_the_open)
-{
-    for (size_t before_end = 1500; before_end < 2 * CHANNELS; before_end += 3000) {
-        struct fixture f;
-        struct buf path = BUF_INIT, table = BUF_INIT;
-        fixture_open(&f, ON_ROCKS);
-        bool is_untested = damage_of(&f)->is_untested;
-        flip_in_level_0(&f, before_end, 0, &path, &table);
-        enum err err = fixture_try(&f);
-        ck_assert_msg(err == OK || is_untested, "%s", f.why.text);
-        if (!is_untested) {
-            ck_assert(store_has_cleared_filter(f.store));
-            assert_has_channels(&f);
-            fixture_reopen(&f);
-            ck_assert(!store_has_cleared_filter(f.store) && !store_has_damage(f.store));
-            assert_has_channels(&f);
-        }
-        buf_done(&path);
-        buf_done(&table);
-        fixture_done(&f);
-    }
-}
-END_TEST
-
-/* A block of the index, and the handles in the footer, which then name other bytes as a block. */
-START_TEST(an_open_clears_nothing_but_a_filter)
-{
-    for (size_t in_footer = 0; in_footer <= 8; in_footer++) {
-        struct fixture f;
-        struct buf path = BUF_INIT, table = BUF_INIT, after = BUF_INIT;
-        fixture_open(&f, ON_ROCKS);
-        flip_in_level_0(&f, in_footer == 0 ? 150 : 0, in_footer, &path, &table);
-        assert_err(fixture_try(&f), ERR_LOG_TOO_SHORT);
-        assert_ok(file_read(buf_string(&path), 64 << 20, &after, NULL));
-        assert_bytes(buf_bytes(&after), buf_bytes(&table));
-        buf_done(&path);
-        buf_done(&table);
-        buf_done(&after);
-        fixture_done(&f);
-    }
 }
 END_TEST
 
@@ -454,8 +375,7 @@ END_TEST
 Suite *suite_damage(void)
 {
     return UNIT_SUITE("damage", 60, a_damaged_block_is_cut_when_its_slot_was_replaced,
-                      a_damaged_block_of_an_index_is_repaired, a_damaged_filter_does_not_prevent_the_open,
-                      an_open_clears_nothing_but_a_filter, rows_of_a_cut_block_are_not_found,
+                      a_damaged_block_of_an_index_is_repaired, rows_of_a_cut_block_are_not_found,
                       a_backup_with_a_cut_block_can_be_read, a_slot_without_channels_can_need_a_block,
                       a_compaction_that_meets_damage_asks_for_another_open, an_intact_block_is_not_cut,
                       rows_that_no_install_replaces_cannot_be_repaired, an_untested_rocksdb_repairs_nothing);
