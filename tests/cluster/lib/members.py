@@ -35,15 +35,20 @@ def add(context, cluster, node, **more):
     """Starts a node and adds it through another node that is ready. A node that was just added may not be
     ready yet."""
     body = {"id": node.id, "address": node.peer_address, **more}
-    others = [other for other in cluster.nodes if other.is_ready()]
-    expect(others, "no node is ready to add another")
+    others = wait_until(lambda: [other for other in cluster.nodes if other.is_ready()], PATIENCE,
+                        "a node is ready to add another")
     node.start()
+    may_be_made = False
 
     # the cluster connects to the new node, so its listener must exist; 503: a write is in progress, try again
     def is_taken():
+        nonlocal may_be_made
         status, plan = ask(context.random.choice(others), "POST", "/v1/admin/nodes", body)
-        expect(status in (202, 503) or "no node answers" in plan["detail"], f"{status} {plan}")
-        return status == 202 and plan
+        if status == 202 or may_be_made and any(words in plan["detail"] for words in (*MADE_ALREADY, "in progress")):
+            return plan
+        expect(status in (503, 504) or "no node answers" in plan["detail"], f"{status} {plan}")
+        may_be_made |= status == 504
+        return None
 
     plan = wait_until(is_taken, PATIENCE, f"node {node.id} is added", pause=0.2)
     cluster.nodes.append(node)
