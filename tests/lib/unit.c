@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -80,6 +81,52 @@ void __wrap__mark_point(const char *file, int line)
     uintptr_t place = (uintptr_t)file + (unsigned)line;
     if (!atomic_exchange_explicit(&was_seen[place % ARRAY_LEN(was_seen)], true, memory_order_relaxed))
         __real__mark_point(file, line);
+}
+
+/* Odd: the clock is stopped, and shows this many ns. Even: it is ahead by this many. Accesses are relaxed, because
+ * ThreadSanitizer would take others for synchronization, and miss races. */
+static atomic_int_fast64_t clock_state;
+enum { SECOND_NS = 1000000000 };
+
+int __real_clock_gettime(clockid_t id, struct timespec *ret);
+
+static int64_t real_ns(void)
+{
+    struct timespec now;
+    if (__real_clock_gettime(CLOCK_MONOTONIC, &now) != 0)
+        abort();
+    return (int64_t)now.tv_sec * SECOND_NS + now.tv_nsec;
+}
+
+static int64_t shown_ns(void)
+{
+    int64_t state = atomic_load_explicit(&clock_state, memory_order_relaxed);
+    return state % 2 != 0 ? state : real_ns() + state;
+}
+
+int __wrap_clock_gettime(clockid_t id, struct timespec *ret);
+int __wrap_clock_gettime(clockid_t id, struct timespec *ret)
+{
+    if (id != CLOCK_MONOTONIC)
+        return __real_clock_gettime(id, ret);
+    int64_t ns = shown_ns();
+    *ret = (struct timespec){.tv_sec = ns / SECOND_NS, .tv_nsec = ns % SECOND_NS};
+    return 0;
+}
+
+void unit_clock_stop(void)
+{
+    atomic_store_explicit(&clock_state, shown_ns() | 1, memory_order_relaxed);
+}
+
+void unit_clock_add(unsigned ms)
+{
+    atomic_fetch_add_explicit(&clock_state, (int64_t)ms * 1000000, memory_order_relaxed);
+}
+
+void unit_clock_run(void)
+{
+    atomic_store_explicit(&clock_state, (shown_ns() - real_ns() + 1) & ~INT64_C(1), memory_order_relaxed);
 }
 
 /* The only test to run; NULL: all. The linker replaces the function that adds a test by the one below. */

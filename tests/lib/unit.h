@@ -7,6 +7,7 @@
 
 #include <check.h>
 #include <stddef.h>
+#include <unistd.h>
 
 typedef Suite *unit_suite(void);
 
@@ -41,5 +42,19 @@ char *unit_temp_dir(void);
 /* The same, with certificates of these nodes ("1 2 3"), made by scripts/make-certs. All tests of a program get copies of
  * the same ones, because making them takes longer than most tests. */
 char *unit_certificates(const char *cluster, const char *nodes);
+
+/* The limit for what must happen. On a busy machine any thread can pause for seconds. */
+enum { UNIT_WAIT_MS = 30000 };
+
+/* Waits until another thread has made the condition true. Fails the test if that does not happen. */
+#define unit_wait_for(condition)                                                                                       \
+    for (int unit_naps_ = 0; !(condition); usleep(1000))                                                               \
+    ck_assert_msg(++unit_naps_ < UNIT_WAIT_MS, "timeout, expected: %s", #condition)
+
+/* Stops the monotonic clock of sys/clock.h, so that no deadline passes because the machine is slow. Call it before
+ * other threads start. Sleeps and the timers of libraries still take real time. */
+void unit_clock_stop(void);
+void unit_clock_add(unsigned ms); /* to the stopped clock */
+void unit_clock_run(void);        /* from the time that it shows */
 
 #endif

@@ -4,6 +4,7 @@
 #include "bench/greedy.h"
 #include "bench/reply.h"
 #include "suites.h"
+#include "sys/clock.h"
 #include "unit_server.h"
 
 #include <stdio.h>
@@ -13,7 +14,7 @@
 struct script {
     unsigned requests, hang_up_every, refuse_every;
     unsigned retry_after_s; /* of refusals; 0: none */
-    unsigned slow_us;       /* before each reply */
+    unsigned slow_ms;       /* of the stopped clock, before each reply */
     uint64_t seq;
     unsigned messages; /* in the last request */
     char text[65536];
@@ -32,8 +33,7 @@ static const char *answer(const char *request, void *arg)
     struct script *script = arg;
     struct buf body = BUF_INIT;
     script->requests++;
-    if (script->slow_us != 0)
-        usleep(script->slow_us);
+    unit_clock_add(script->slow_ms);
     if (script->hang_up_every != 0 && script->requests % script->hang_up_every == 0)
         return NULL;
     bool is_refused = script->refuse_every != 0 && script->requests % script->refuse_every == 0;
@@ -86,7 +86,7 @@ static struct fates *run(struct script *script, struct bench_options *options, s
     atomic_uint_fast64_t last_seqs[4] = {0};
     uint64_t *numbers = calloc(options->clients, sizeof(*numbers));
     options->is_quiet = true;
-    options->timeout_ms = 2000;
+    options->timeout_ms = UNIT_WAIT_MS;
     options->channels = 4;
     options->size = 64;
     ck_assert_int_eq(flag_list_add(&options->targets, unit_server_url(server), NULL), OK);
@@ -140,27 +140,29 @@ START_TEST(test_batches_with_refusals)
 }
 END_TEST
 
-/* A client that is always refused with "Retry-After: 1" sends one request in half a second. */
+/* A client that is always refused waits as long as Retry-After says. Without it, or if it is impatient, it waits briefly. */
 START_TEST(test_refused_clients_respect_retry_after)
 {
     static const struct {
         unsigned retry_after_s;
         bool is_impatient;
-        unsigned least, most;
-    } rows[] = {{1, false, 1, 1}, {1, true, 2, 12}, {0, false, 2, 12}};
+        unsigned requests, least_ms;
+    } rows[] = {{1, false, 2, 500}, {30, true, 5, 160}, {0, false, 5, 160}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct script *script = calloc(1, sizeof(*script));
         struct load_counts *counts = calloc(1, sizeof(*counts));
         struct bench_options options = {.workload = BENCH_SINGLE,
                                         .clients = 1,
                                         .threads = 1,
-                                        .duration_ms = 500,
+                                        .count = rows[i].requests,
                                         .is_impatient = rows[i].is_impatient};
         script->refuse_every = 1;
         script->retry_after_s = rows[i].retry_after_s;
+        uint64_t began_ms = clock_mono_ms();
         struct fates *fates = run(script, &options, counts);
-        ck_assert_uint_ge(counts->refused, rows[i].least);
-        ck_assert_uint_le(counts->refused, rows[i].most);
+        ck_assert_uint_ge(clock_mono_ms() - began_ms, rows[i].least_ms);
+        ck_assert_uint_lt(clock_mono_ms() - began_ms, 15000);
+        ck_assert_uint_eq(counts->refused, rows[i].requests);
         ck_assert_uint_eq(fates->acknowledged, 0);
         free(fates);
         free(counts);
@@ -176,8 +178,10 @@ START_TEST(test_patience_bounds_the_wait)
     struct load_counts *counts = calloc(1, sizeof(*counts));
     struct bench_options options = {
         .workload = BENCH_SINGLE, .clients = 1, .threads = 1, .duration_ms = 1000, .rate = 1000, .patience_ms = 50};
-    script->slow_us = 10000;
+    script->slow_ms = 10;
+    unit_clock_stop();
     struct fates *fates = run(script, &options, counts);
+    unit_clock_run();
     ck_assert_uint_ge(counts->requests, 10);
     ck_assert_uint_le(counts->requests, 101);
     ck_assert_uint_ge(counts->unsent, 850);

@@ -128,7 +128,7 @@ START_TEST(test_export_reports_what_is_missing)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct probe probe = {
             .rows = {{EXPORT " ", LINE("one", "c1")}, {EXPORT "?cursor=c1 ", rows[i].later, rows[i].status}}};
-        int code = PROBE(&probe, "user", "export", "ann", "--timeout", "1s");
+        int code = PROBE(&probe, "user", "export", "ann", "--timeout", rows[i].code == CTL_UNREACHABLE ? "2s" : "30s");
         ck_assert_msg(code == rows[i].code, "%zu: %d %s", i, code, probe.err);
         ck_assert_str_eq(probe.out, WRITTEN("one"));
         ck_assert(probe_told(&probe, "the export is incomplete: it has 1 messages"));

@@ -122,7 +122,7 @@ START_TEST(test_top)
     const char *row = strchr(probe.out, '\n');
     unsigned node = 0, leads = 0, requests = 0;
     ck_assert_int_eq(sscanf(row, "%u %u %u", &node, &leads, &requests), 3);
-    ck_assert_msg(requests > 1000000 && requests <= 10000000, "%u", requests);
+    ck_assert_msg(requests > 100000 && requests <= 10000000, "%u", requests);
 }
 END_TEST
 

@@ -50,7 +50,7 @@ static void begin_tls(struct client *client)
     ck_assert_int_eq(gnutls_credentials_set(client->tls, GNUTLS_CRD_CERTIFICATE, authorities), 0);
     gnutls_session_set_verify_cert(client->tls, "localhost", 0);
     gnutls_transport_set_int(client->tls, client->fd);
-    gnutls_handshake_set_timeout(client->tls, 10000);
+    gnutls_handshake_set_timeout(client->tls, UNIT_WAIT_MS);
     int code = gnutls_handshake(client->tls);
     ck_assert_msg(code == 0, "%s", gnutls_strerror(code));
 }
@@ -181,7 +181,7 @@ int client_ask(struct client *client, const char *method, const char *target, co
     client_send(client, head, (size_t)len);
     if (body != NULL)
         client_send(client, body, strlen(body));
-    read_reply(client, 10000, strcmp(method, "HEAD") == 0);
+    read_reply(client, UNIT_WAIT_MS, strcmp(method, "HEAD") == 0);
     return client->status;
 }
 

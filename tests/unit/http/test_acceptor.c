@@ -103,7 +103,7 @@ START_TEST(connections_per_address_are_limited)
     ck_assert_int_eq(client_ask(&clients[3], "GET", "/livez", NULL, NULL), 0);
     client_close(&clients[3]);
     client_close(&clients[0]);
-    uint64_t end_ms = clock_mono_ms() + 5000;
+    uint64_t end_ms = clock_mono_ms() + UNIT_WAIT_MS;
     int status = 0;
     while (status != 200 && clock_mono_ms() < end_ms) { /* until the server has noticed the disconnect */
         usleep(10000);
@@ -128,10 +128,35 @@ static void send_text(struct client *client, const char *text)
     client_send(client, text, strlen(text));
 }
 
-static bool is_closed(const struct client *client)
+/* It has a reply, or is closed. */
+static bool is_readable(const struct client *client)
 {
     struct pollfd poller = {.fd = client->fd, .events = POLLIN};
     return poll(&poller, 1, 0) == 1;
+}
+
+static unsigned count_readable(const struct client *clients, unsigned count)
+{
+    unsigned ret = 0;
+    for (unsigned i = 0; i < count; i++)
+        ret += is_readable(&clients[i]);
+    return ret;
+}
+
+static unsigned count_idle(void)
+{
+    unsigned ret = 0;
+    for (uint32_t i = 0; i < http->loops_count; i++)
+        ret += http->loops[i].idle_count;
+    return ret;
+}
+
+static unsigned count_requests(void)
+{
+    unsigned ret = 0;
+    for (uint32_t i = 0; i < http->loops_count; i++)
+        ret += http->loops[i].requests;
+    return ret;
 }
 
 /* The longest idle connection of an event loop makes room for a new one, at each listener by itself. */
@@ -139,7 +164,7 @@ START_TEST(idle_connections_make_room)
 {
     enum { LIMIT = 6, IDLE = 2 * LIMIT };
     struct client idle[IDLE], client, admin;
-    int closed = 0;
+    unit_clock_stop();
     set_options();
     options.max_connections = LIMIT;
     options.admin_listen = "127.0.0.1:0";
@@ -148,21 +173,21 @@ START_TEST(idle_connections_make_room)
     for (int i = 0; i < IDLE; i++) {
         client_open(&idle[i], http_address(http));
         send_text(&idle[i], i % 2 == 0 ? "" : "GET /livez HTTP/1.1\r\nHost: x\r\n");
-        usleep(2000);
+        unit_wait_for(count_idle() == (unsigned)i + 2);
+        unit_clock_add(2);
     }
-    usleep(1500000);
+    unit_clock_add(1500);
+    unit_wait_for(count_readable(idle, IDLE) >= IDLE - LIMIT);
     for (int i = 0; i < 3; i++) {
         client_open(&client, http_address(http));
         ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
         client_close(&client);
     }
-    for (int i = 0; i < IDLE; i++)
-        closed += is_closed(&idle[i]);
-    ck_assert_int_ge(closed, IDLE - LIMIT);
-    ck_assert_int_lt(closed, IDLE);
+    ck_assert_uint_lt(count_readable(idle, IDLE), IDLE);
     ck_assert_int_eq(client_ask(&admin, "GET", "/v1/cluster", NULL, NULL), 200);
     for (int i = 0; i < IDLE; i++)
         client_close(&idle[i]);
+    unit_clock_run();
     client_close(&admin);
     stop();
 }
@@ -173,6 +198,7 @@ START_TEST(operators_have_connections_of_their_own)
 {
     enum { LIMIT = 4 };
     struct client busy[LIMIT], client;
+    unit_clock_stop();
     set_options();
     options.max_connections = LIMIT;
     start();
@@ -180,7 +206,8 @@ START_TEST(operators_have_connections_of_their_own)
         client_open(&busy[i], http_address(http));
         send_text(&busy[i], "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 9\r\n\r\n");
     }
-    usleep(1500000);
+    unit_wait_for(count_requests() + count_readable(busy, LIMIT) == LIMIT); /* some exceed the share of an address */
+    unit_clock_add(1500);
     static const char *const served[] = {"/livez", "/readyz", "/metrics", "/v1/admin/placement", "/v1/cluster"};
     for (size_t i = 0; i < ARRAY_LEN(served); i++) {
         client_open(&client, http_address(http));
@@ -194,12 +221,13 @@ START_TEST(operators_have_connections_of_their_own)
     ck_assert(client_has(&client, "Connection: close\r\n"));
     client_close(&client);
     client_close(&busy[0]);
-    usleep(300000); /* until the server has noticed it */
+    unit_wait_for(http->shared.connections_count[LISTENER_MAIN] < address_share(LIMIT));
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", MESSAGES, NULL, NULL), 200);
     client_close(&client);
     for (int i = 1; i < LIMIT; i++)
         client_close(&busy[i]);
+    unit_clock_run();
     stop();
 }
 END_TEST
@@ -227,7 +255,8 @@ START_TEST(one_address_leaves_connections)
         send_text(&busy[i],
                   i < LIMIT / 2 ? poll : "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 9\r\n\r\n");
     }
-    usleep(300000);
+    unit_wait_for(http->shared.readers_count + count_readable(busy, LIMIT / 2) == LIMIT / 2);
+    unit_wait_for(count_requests() + count_readable(busy, LIMIT) == LIMIT);
     ck_assert_int_eq(ask_from("127.0.0.1", "GET", MESSAGES, NULL), 503);
     ck_assert_int_eq(ask_from("127.0.0.1", "GET", "/readyz", NULL), 200);
     ck_assert_int_eq(ask_from("127.0.0.2", "GET", MESSAGES, NULL), 200);
@@ -257,7 +286,7 @@ START_TEST(announced_bodies_hold_nothing)
         client_open(&silent[i], http_address(http));
         send_text(&silent[i], announcement);
     }
-    usleep(100000);
+    unit_wait_for(count_requests() == COUNT);
     client_open(&other, http_address(http));
     ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     for (int i = 0; i < COUNT; i++)
@@ -283,7 +312,7 @@ START_TEST(one_address_leaves_memory)
         send_text(&holding[i], announcement);
         client_send(&holding[i], body, PART);
     }
-    usleep(300000);
+    unit_wait_for(http->shared.inflight_bytes >= 7 * PART);
     ck_assert_int_eq(ask_from("127.0.0.1", "POST", MESSAGES, body), 503);
     ck_assert_int_eq(ask_from("127.0.0.2", "POST", MESSAGES, body), 201);
     for (int i = 0; i < COUNT; i++)
@@ -307,7 +336,7 @@ START_TEST(memory_for_bodies_is_limited)
     send_text(&holding, announcement);
     client_send(&holding, body, 50000);
     client_send(&holding, body, 9000);
-    usleep(100000); /* until the server has received this unfinished body */
+    unit_wait_for(http->shared.inflight_bytes >= 59000);
     ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 503);
     ck_assert(client_has(&other, "\"code\":\"busy\""));
     ck_assert(client_has(&other, "Retry-After: 1\r\n"));
@@ -316,14 +345,14 @@ START_TEST(memory_for_bodies_is_limited)
                         "Transfer-Encoding: chunked\r\n\r\nc350\r\n");
     client_send(&chunked, body, 50000);
     send_text(&chunked, "\r\n0\r\n\r\n");
-    ck_assert(client_read(&chunked, 5000));
+    ck_assert(client_read(&chunked, UNIT_WAIT_MS));
     ck_assert_int_eq(chunked.status, 503);
     ck_assert_uint_eq(fake_node_commands(node), 0);
     ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, JSON, "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(client_ask(&other, "GET", "/livez", NULL, NULL), 200);
     /* Memory that was released can be used again, also after a client has disconnected. */
     client_close(&holding);
-    usleep(200000);
+    unit_wait_for(http->shared.inflight_bytes == 0);
     for (int i = 0; i < 10; i++)
         ck_assert_int_eq(client_ask(&other, "POST", MESSAGES, "Content-Type: text/plain\r\n", body), 201);
     ck_assert_int_eq(client_ask(&other, "GET", "/metrics", NULL, NULL), 200);
@@ -356,7 +385,7 @@ START_TEST(memory_for_replies_is_limited)
         setsockopt(lazy[i].fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
         send_text(&lazy[i], page);
     }
-    usleep(500000);
+    unit_wait_for(count_readable(lazy, READERS) == READERS);
     ck_assert_int_eq(client_ask(other, "GET", MESSAGES "?from_seq=1&limit=5", NULL, NULL), 503);
     ck_assert(client_has(other, "\"code\":\"busy\""));
     ck_assert(client_has(other, "Retry-After: 1\r\n"));
@@ -366,10 +395,7 @@ START_TEST(memory_for_replies_is_limited)
     ck_assert_uint_le(http->shared.inflight_bytes, options.max_inflight_bytes);
     for (int i = 0; i < READERS; i++)
         client_close(&lazy[i]);
-    uint64_t end_ms = clock_mono_ms() + 5000;
-    while (http->shared.inflight_bytes > 0 && clock_mono_ms() < end_ms)
-        usleep(10000);
-    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
+    unit_wait_for(http->shared.inflight_bytes == 0);
     client_close(other);
     free(other);
     free(body);
@@ -453,6 +479,7 @@ END_TEST
 START_TEST(connection_limits_can_change)
 {
     struct client clients[4];
+    unit_clock_stop();
     set_options();
     start();
     for (int i = 0; i < 2; i++) {
@@ -482,6 +509,7 @@ START_TEST(connection_limits_can_change)
         ck_assert_int_eq(client_ask(&clients[i], "GET", MESSAGES, NULL, NULL), 200);
     for (int i = 0; i < 3; i++)
         client_close(&clients[i]);
+    unit_clock_run();
     stop();
 }
 END_TEST
@@ -579,7 +607,7 @@ END_TEST
 
 Suite *suite_acceptor(void)
 {
-    return UNIT_SUITE("acceptor", 20, addresses, connections_per_address_are_limited, idle_connections_make_room,
+    return UNIT_SUITE("acceptor", 60, addresses, connections_per_address_are_limited, idle_connections_make_room,
                       operators_have_connections_of_their_own, one_address_leaves_connections,
                       one_address_leaves_memory, announced_bodies_hold_nothing, memory_for_bodies_is_limited,
                       memory_for_replies_is_limited, two_event_loops_do_not_take_the_same_memory,

@@ -10,6 +10,7 @@
 #include "http/request/access.h"
 #include "http/http.h"
 #include "http/request/route.h"
+#include "http/server/server.h"
 #include "suites.h"
 #include "sys/file.h"
 #include "sys/log.h"
@@ -348,12 +349,12 @@ START_TEST(revoked_tokens_end_streams)
     client_open(&poll, http_address(http));
     snprintf(text, sizeof(text), request, "?after_seq=0&wait=20s", "gone");
     client_send(&poll, text, strlen(text));
-    usleep(300000);
+    unit_wait_for(http->shared.readers_count == ARRAY_LEN(tails) + 1);
     write_tokens(after, ARRAY_LEN(after));
     ck_assert_int_eq(http_reload(http, &why), OK);
-    ck_assert(client_read(&poll, 5000));
+    ck_assert(client_read(&poll, 15000));
     ck_assert_int_eq(poll.status, 401);
-    usleep(300000);
+    unit_wait_for(http->shared.readers_count == 1);
     for (size_t i = 0; i < ARRAY_LEN(tails); i++) {
         size_t len = 0;
         ssize_t got;

@@ -9,6 +9,7 @@
 #include "fake_node.h"
 #include "http/http.h"
 #include "http/request/delete_parts.h"
+#include "http/server/server.h"
 #include "suites.h"
 #include "sys/clock.h"
 #include "sys/thread.h"
@@ -582,7 +583,7 @@ START_TEST(long_poll_returns_a_message)
     ck_assert_int_eq(thread_start(&sender, "sender", send_later, NULL), OK);
     ck_assert_int_eq(ask("GET", MESSAGES "?after_seq=0&wait=20s", NULL, NULL), 200);
     ck_assert_uint_ge(clock_mono_ms() - before_ms, 140);
-    ck_assert_uint_le(clock_mono_ms() - before_ms, 5000);
+    ck_assert_uint_le(clock_mono_ms() - before_ms, 15000);
     ck_assert(client_has(&client, "\"messages\":[{\"message_seq\":1,"));
     thread_join(&sender);
     before_ms = clock_mono_ms();
@@ -596,12 +597,14 @@ END_TEST
 /* The requested consistency also applies at the end of the wait, and its errors are reported. */
 START_TEST(long_poll_without_leader)
 {
+    unit_clock_stop();
     start();
     client_send(&client, "GET " MESSAGES "?after_seq=0&wait=300ms HTTP/1.1\r\nHost: x\r\n\r\n",
                 strlen("GET " MESSAGES "?after_seq=0&wait=300ms HTTP/1.1\r\nHost: x\r\n\r\n"));
     usleep(100000);
     fake_node_fail(node, NODE_CALL_READ, ERR_NO_LEADER, 0);
-    ck_assert(client_read(&client, 5000));
+    unit_clock_run();
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 503);
     ck_assert(client_has(&client, "\"code\":\"no_leader\""));
     stop();
@@ -615,7 +618,7 @@ START_TEST(raw_nul_in_the_target)
     start();
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     client_send(&client, request, sizeof(request) - 1);
-    client_read(&client, 5000);
+    client_read(&client, UNIT_WAIT_MS);
     ck_assert_msg(client.status == 400 || client.status == 0, "%d", client.status);
     client_close(&client);
     client_open(&client, http_address(http));
@@ -638,7 +641,7 @@ START_TEST(two_lengths)
         char request[512];
         int len = snprintf(request, sizeof(request), "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\n" JSON "%s", heads[i]);
         client_send(&client, request, (size_t)len);
-        client_read(&client, 5000);
+        client_read(&client, UNIT_WAIT_MS);
         ck_assert_msg(client.status == 400 || client.status == 0, "%d: %s", client.status, heads[i]);
         client_close(&client);
         client_open(&client, http_address(http));
@@ -658,7 +661,7 @@ START_TEST(body_in_chunks)
         usleep(20000);
         client_send(&client, pieces[i], strlen(pieces[i]));
     }
-    ck_assert(client_read(&client, 5000));
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 201);
     ck_assert(client_has(&client, "\r\nConnection: close\r\n"));
     stop();
@@ -685,7 +688,7 @@ START_TEST(large_bodies)
     client_send(&client, head, strlen(head));
     client_send(&client, body, len);
     client_send(&client, "\r\n0\r\n\r\n", 7);
-    ck_assert(client_read(&client, 10000));
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 413);
     client_close(&client);
     client_open(&client, http_address(http));
@@ -729,10 +732,12 @@ START_TEST(stops_after_open_calls)
 {
     struct thread stopper = {.is_started = false};
     struct client other;
+    unit_clock_stop(); /* or the server would soon close the idle connection */
     start();
     client_open(&other, http_address(http));
     ck_assert_int_eq(client_ask(&other, "GET", "/livez", NULL, NULL), 200);
-    fake_node_delay(node, 1500);
+    fake_node_delay(node, 500);
+    uint64_t started = fake_node_started(node);
     client_send(&client,
                 "POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
                 "Content-Length: 14\r\n\r\n"
@@ -740,12 +745,13 @@ START_TEST(stops_after_open_calls)
                 strlen("POST " MESSAGES " HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
                        "Content-Length: 14\r\n\r\n"
                        "{\"payload\":\"\"}"));
-    usleep(100000);
+    unit_wait_for(fake_node_started(node) > started);
     ck_assert_int_eq(thread_start(&stopper, "stopper", stop_http, NULL), OK);
-    usleep(50000);
+    unit_wait_for(http_is_stopping(&http->shared));
     ck_assert_int_eq(client_ask(&other, "GET", MESSAGES, NULL, NULL), 503);
     ck_assert(client_has(&other, "\"code\":\"draining\""));
-    ck_assert(client_read(&client, 5000));
+    unit_clock_run();
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 201);
     thread_join(&stopper);
     client_close(&other);
@@ -766,8 +772,8 @@ START_TEST(a_request_sent_before_the_stop_is_answered)
         client_send(&other, request, sizeof(request) - 1);
         client_send(&client, request, sizeof(request) - 1);
         http_stop(http, 10000);
-        ck_assert(client_read(&client, 5000));
-        ck_assert(client_read(&other, 5000));
+        ck_assert(client_read(&client, UNIT_WAIT_MS));
+        ck_assert(client_read(&other, UNIT_WAIT_MS));
         client_close(&other);
         client_close(&client);
         fake_node_free(node);
@@ -787,7 +793,7 @@ static bool is_answered_during_the_stop(void)
     client_send(&client, head, sizeof(head) - 1);
     usleep(50000);
     client_send(&client, "{\"payload\":\"\"}", 14);
-    bool ret = client_read(&client, 5000);
+    bool ret = client_read(&client, UNIT_WAIT_MS);
     thread_join(&stopper);
     client_close(&client);
     fake_node_free(node);

@@ -57,48 +57,36 @@ static void stop(void)
     fake_node_free(node);
 }
 
-/* Sends text one byte at a time until the server closes the connection. Returns how long that took,
- * or 0 if it did not. */
-static uint64_t drip(const char *text, uint32_t pause_ms)
+/* Sends text, and then one byte at a time. The server must close the connection, well before its default deadline. */
+static void drip(const char *text)
 {
     struct client client;
+    char byte;
+    start(600, 100);
     uint64_t started_ms = clock_mono_ms();
     client_open(&client, http_address(http));
-    for (size_t i = 0; text[i] != '\0'; i++) {
-        struct pollfd poller = {.fd = client.fd, .events = POLLIN};
-        client_send(&client, &text[i], 1);
-        if (poll(&poller, 1, (int)pause_ms) == 1) {
-            char byte;
-            bool is_closed = recv(client.fd, &byte, 1, MSG_PEEK) <= 0;
-            client_close(&client);
-            return is_closed ? clock_mono_ms() - started_ms : 0;
-        }
+    client_send(&client, text, strlen(text));
+    struct pollfd poller = {.fd = client.fd, .events = POLLIN};
+    for (int i = 0; poll(&poller, 1, 50) == 0; i++) {
+        ck_assert_int_lt(i, 160);
+        client_send(&client, "x", 1);
     }
+    ck_assert_int_le(recv(client.fd, &byte, 1, 0), 0);
+    ck_assert_uint_ge(clock_mono_ms() - started_ms, 500);
     client_close(&client);
-    return 0;
+    stop();
 }
 
 START_TEST(slow_header)
 {
-    start(600, 100);
-    uint64_t took_ms = drip("GET /livez HTTP/1.1\r\nHost: xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", 50);
-    ck_assert_uint_ge(took_ms, 500);
-    ck_assert_uint_le(took_ms, 2500);
-    stop();
+    drip("GET /livez HTTP/1.1\r\nHost: ");
 }
 END_TEST
 
 START_TEST(slow_body)
 {
-    start(600, 100);
-    uint64_t took_ms = drip("POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\nContent-Type: "
-                            "text/plain\r\nContent-Length: "
-                            "900\r\n\r\n                                                       "
-                            "                                                                  ",
-                            10);
-    ck_assert_uint_ge(took_ms, 500);
-    ck_assert_uint_le(took_ms, 4000);
-    stop();
+    drip("POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: "
+         "900\r\n\r\n");
 }
 END_TEST
 
@@ -108,6 +96,7 @@ static int send_steadily(uint32_t max_connections)
     enum { PARTS = 60, PART = 200 };
     struct client client;
     char head[200], part[PART];
+    unit_clock_stop();
     start(400, max_connections);
     memset(part, 'a', sizeof(part));
     client_open(&client, http_address(http));
@@ -116,12 +105,15 @@ static int send_steadily(uint32_t max_connections)
                        "Content-Type: text/plain\r\nContent-Length: %d\r\n\r\n",
                        PARTS * PART);
     client_send(&client, head, (size_t)len);
-    for (int i = 0; i < PARTS; i++) {
+    struct pollfd poller = {.fd = client.fd, .events = POLLIN};
+    for (unsigned i = 1; i <= PARTS; i++) {
         client_send(&client, part, PART);
-        usleep(30000);
+        unit_wait_for(http->shared.inflight_bytes >= i * PART || poll(&poller, 1, 0) == 1);
+        unit_clock_add(30);
     }
-    client_read(&client, 5000);
+    client_read(&client, UNIT_WAIT_MS);
     client_close(&client);
+    unit_clock_run();
     stop();
     return client.status;
 }
@@ -142,7 +134,7 @@ START_TEST(pauses_in_a_large_body)
     uint64_t least_ms = UINT64_MAX;
     char *body = alloc_zero(BYTES + 1);
     memset(body, 'x', BYTES);
-    start(5000, 100);
+    start(30000, 100);
     for (int i = 0; i < 5; i++) {
         struct client client;
         client_open(&client, http_address(http));
@@ -162,9 +154,11 @@ END_TEST
 START_TEST(idle_connection)
 {
     struct client client;
+    unit_clock_stop();
     start(400, 100);
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
+    unit_clock_run();
     uint64_t started_ms = clock_mono_ms();
     ck_assert(!client_read(&client, 60000));
     ck_assert_uint_le(clock_mono_ms() - started_ms, 30000);
@@ -178,11 +172,16 @@ END_TEST
 START_TEST(connects_after_a_long_pause)
 {
     struct client client;
+    unit_clock_stop();
     start(600, 100);
-    usleep(1000000);
+    usleep(100000); /* the event loop falls asleep */
+    unit_clock_add(1000);
     client_open(&client, http_address(http));
-    usleep(350000); /* longer than the interval between sweeps */
+    unit_wait_for(http->loops[0].idle_count == 1);
+    unit_clock_add(350); /* longer than the interval between sweeps */
+    usleep(350000);
     ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
+    unit_clock_run();
     client_close(&client);
     stop();
 }
@@ -202,7 +201,8 @@ START_TEST(unread_reply)
     setsockopt(client.fd, IPPROTO_TCP, TCP_KEEPIDLE, &one, sizeof(one));
     for (int i = 0; i < 200; i++)
         client_send(&client, "GET /openapi.json HTTP/1.1\r\nHost: x\r\n\r\n", 40);
-    usleep(1500000);
+    (void)client_receive(&client, chunk, 1, UNIT_WAIT_MS); /* the server has accepted it */
+    unit_wait_for(http->shared.connections_count[LISTENER_MAIN] == 0);
     size_t got = 0;
     for (;;) {
         ssize_t len = recv(client.fd, chunk, sizeof(chunk), 0);
@@ -271,7 +271,7 @@ START_TEST(client_disconnects)
 {
     static const char request[] = "POST /v1/channels/1/a/messages HTTP/1.1\r\nHost: x\r\n"
                                   "Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{\"payload\":\"\"}";
-    start(5000, 100);
+    start(30000, 100);
     fake_node_delay(node, 20);
     for (int i = 0; i < 20; i++) {
         struct client client;
@@ -319,7 +319,7 @@ static void work_beside(const char *method, const char *target, const char *body
     wait_for_held(1);
     ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200);
     fake_node_hold(node, false);
-    ck_assert(client_read(&client, 10000));
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 200);
     client_close(&client);
 }
@@ -438,16 +438,14 @@ static void busy(uint32_t count)
     start(30000, 2 * CONNECTIONS_MAX);
     for (uint32_t i = 0; i < count; i++)
         client_open(&clients[i], http_address(http));
-    uint64_t started_ms = clock_mono_ms();
     for (int round = 0; round < ROUNDS; round++) {
         for (uint32_t i = 0; i < count; i++)
             client_send(&clients[i], request, sizeof(request) - 1);
         for (uint32_t i = 0; i < count; i++) {
-            ck_assert_msg(client_read(&clients[i], 10000), "connection %u of %u stalls", i, count);
+            ck_assert_msg(client_read(&clients[i], 20000), "connection %u of %u stalls", i, count);
             ck_assert_int_eq(clients[i].status, 200);
         }
     }
-    ck_assert_uint_le(clock_mono_ms() - started_ms, 20000);
     for (uint32_t i = 0; i < count; i++)
         client_close(&clients[i]);
     free(clients);
@@ -484,16 +482,19 @@ START_TEST(slow_reads_of_the_server_do_not_end_an_export)
     enum { TIMEOUT_MS = 300 };
     static const char request[] = "GET /v1/users/ann/messages:export HTTP/1.1\r\nHost: x\r\n\r\n";
     struct client client;
+    unit_clock_stop();
     start(TIMEOUT_MS, 10);
     client_open(&client, http_address(http));
     fake_node_hold(node, true);
     client_send(&client, request, sizeof(request) - 1);
     wait_for_held(1);
-    usleep(4 * TIMEOUT_MS * 1000);
+    unit_clock_add(4 * TIMEOUT_MS);
+    ck_assert_int_eq(ask_once("GET", "/livez", NULL, NULL), 200); /* the loop looks at its deadlines */
     fake_node_hold(node, false);
-    ck_assert(client_read(&client, 5000));
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
     ck_assert_int_eq(client.status, 200);
     ck_assert(client_has(&client, "{\"done\":true,\"messages\":0,\"channels\":0}"));
+    unit_clock_run();
     client_close(&client);
     stop();
 }

@@ -39,7 +39,7 @@ static void start_with(uint32_t timeout_ms)
 
 static void start(void)
 {
-    start_with(TIMEOUT_MS);
+    start_with(WAIT_MS);
 }
 
 static void stop(void)
@@ -109,7 +109,7 @@ START_TEST(streams_share_commands)
     enum { STREAMS = 40, ROUNDS = 20 };
     struct client *clients = alloc_array(STREAMS, sizeof(*clients));
     char line[100], seq[40];
-    start_with(WAIT_MS);
+    start();
     for (int i = 0; i < STREAMS; i++)
         open_stream(&clients[i]);
     for (int round = 0; round < ROUNDS; round++) {
@@ -139,7 +139,7 @@ START_TEST(many_streams_take_turns)
     enum { STREAMS = 40, LINES = 400 };
     struct client *clients = alloc_array(STREAMS, sizeof(*clients));
     struct buf lines = BUF_INIT;
-    start_with(WAIT_MS);
+    start();
     for (int i = 0; i < LINES; i++)
         buf_append_string(&lines, LINE);
     for (int i = 0; i < STREAMS; i++)
@@ -186,18 +186,30 @@ START_TEST(each_line_has_its_error)
 }
 END_TEST
 
+/* Returns when the only event loop has read what was sent before. */
+static void wait_for_loop(void)
+{
+    struct client other;
+    client_open(&other, http_address(http));
+    ck_assert_int_eq(client_ask(&other, "GET", "/livez", NULL, NULL), 200);
+    client_close(&other);
+}
+
 /* Blank lines keep a stream open. A quiet one ends, with its last line. */
 START_TEST(quiet_streams_end)
 {
     struct client client;
-    start();
+    unit_clock_stop();
+    start_with(TIMEOUT_MS);
     open_stream(&client);
     for (int i = 0; i < 8; i++) {
         send_text(&client, "\n");
-        usleep(TIMEOUT_MS * 1000 / 4);
+        wait_for_loop();
+        unit_clock_add(TIMEOUT_MS / 4);
     }
     send_text(&client, LINE);
     ck_assert_int_eq(read_lines(&client, 1), 1);
+    unit_clock_run();
     expect_last(&client, "{\"done\":true,\"ok\":1,\"failed\":0}\n");
     stop();
 }
@@ -206,9 +218,12 @@ END_TEST
 START_TEST(half_lines_have_a_deadline)
 {
     struct client client;
-    start();
+    unit_clock_stop();
+    start_with(TIMEOUT_MS);
     open_stream(&client);
     send_text(&client, "{\"channel_type\":2,");
+    wait_for_loop();
+    unit_clock_run();
     ck_assert_int_eq(read_lines(&client, 1), 0);
     client_close(&client);
     stop();
@@ -231,14 +246,12 @@ static void send_unread(struct client *client)
 START_TEST(unread_answers_have_a_deadline)
 {
     struct client client;
-    start();
+    unit_clock_stop();
+    start_with(TIMEOUT_MS);
     open_stream(&client);
+    unit_clock_run();
     send_unread(&client);
-    for (uint64_t end_ms = clock_mono_ms() + WAIT_MS;
-         clock_mono_ms() < end_ms && http->shared.connections_count[LISTENER_MAIN] > 0;)
-        usleep(10000);
-    ck_assert_uint_eq(http->shared.connections_count[LISTENER_MAIN], 0);
-    ck_assert_uint_eq(http->shared.inflight_bytes, 0);
+    unit_wait_for(http->shared.connections_count[LISTENER_MAIN] == 0 && http->shared.inflight_bytes == 0);
     client_close(&client);
     stop();
 }
@@ -249,7 +262,7 @@ START_TEST(streams_wait_for_memory)
 {
     struct client client, greedy;
     char head[200], *body = alloc_zero(BODY_BYTES);
-    start_with(WAIT_MS); /* a slow machine needs time for the body */
+    start();
     open_stream(&client);
     client_open(&greedy, http_address(http));
     snprintf(head, sizeof(head),
@@ -277,13 +290,13 @@ END_TEST
 START_TEST(the_server_stops_with_open_streams)
 {
     struct client quiet, unread;
-    start_with(WAIT_MS);
+    start();
     open_stream(&quiet);
     open_stream(&unread);
     send_unread(&unread);
     uint64_t started_ms = clock_mono_ms();
     http_stop(http, 100);
-    ck_assert_uint_lt(clock_mono_ms() - started_ms, 5000);
+    ck_assert_uint_lt(clock_mono_ms() - started_ms, WAIT_MS / 2);
     ck_assert_int_eq(read_lines(&quiet, 99), 1);
     ck_assert(client_has(&quiet, "{\"done\":true,\"ok\":0,\"failed\":0,"));
     ck_assert(client_has(&quiet, "\"code\":\"draining\""));

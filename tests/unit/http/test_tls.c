@@ -19,13 +19,14 @@
 static struct node *node;
 static struct http *http;
 static struct http_options options;
+static uint32_t header_timeout_ms = UNIT_WAIT_MS;
 
 static enum err start(struct why *why)
 {
     node = fake_node_new();
     http_options_init(&options);
     options.listen = "127.0.0.1:0";
-    options.header_timeout_ms = 700;
+    options.header_timeout_ms = header_timeout_ms;
     client_set_options(&options);
     return http_start(&options, node, &http, why);
 }
@@ -167,6 +168,7 @@ START_TEST(invalid_handshakes_are_disconnected)
 {
     static const uint8_t hello[] = {22, 3, 1, 1, 0, 1, 0, 0, 252, 3, 3, 7, 7, 7, 7, 7, 7, 7};
     struct why why = {0};
+    header_timeout_ms = 700;
     ck_assert_int_eq(start(&why), OK);
     for (int plain = 0; plain < 2; plain++) {
         struct client client = {0};

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The order in which a worker takes requests. */
-#include <unistd.h>
-
 #include "http/server/worker.h"
 #include "suites.h"
 
@@ -28,13 +26,15 @@ static void run(unsigned pause_ms)
     struct worker worker = {0};
     const size_t sizes[REQUESTS] = {0, 1000000, 10, 10};
     taken = 0;
+    unit_clock_stop();
     worker_init(&worker, note);
     for (uint32_t i = 0; i < REQUESTS; i++) {
         if (i == 2)
-            usleep(pause_ms * 1000);
+            unit_clock_add(pause_ms);
         requests[i] = (struct exchange){.req.body.len = sizes[i], .stream_more = i == 0 ? no_part : NULL};
         worker_push(&worker, &requests[i]);
     }
+    unit_clock_run();
     ck_assert_int_eq(worker_start(&worker, "work", 1), OK);
     worker_stop(&worker);
     ck_assert_uint_eq(taken, REQUESTS);

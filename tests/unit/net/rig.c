@@ -205,6 +205,7 @@ void rig_init(struct rig *rig, node_id id)
     mutex_init(&rig->lock);
     cond_init(&rig->changed);
     net_options_init(&rig->options);
+    rig->options.handshake_ms = rig->options.silent_ms = 4 * UNIT_WAIT_MS; /* longer than any test waits */
     rig->options.self = id;
     rig->options.cluster_id = "test-cluster";
     rig->options.identity = (struct cluster_identity){.id = {7}};
@@ -464,7 +465,7 @@ static void wait_readable(int fd, int timeout_ms)
 
 void raw_accept(int listen_fd, struct raw *raw)
 {
-    wait_readable(listen_fd, 10000);
+    wait_readable(listen_fd, UNIT_WAIT_MS);
     *raw = (struct raw){.is_ours = false};
     raw->fd = accept4(listen_fd, NULL, NULL, SOCK_CLOEXEC);
     ck_assert_int_ge(raw->fd, 0);
@@ -510,7 +511,7 @@ bool raw_frame(struct raw *raw, struct frame *ret)
         if (has_frame)
             return true;
         if (raw->session == NULL || SSL_pending(raw->session) == 0)
-            wait_readable(raw->fd, 10000);
+            wait_readable(raw->fd, UNIT_WAIT_MS);
         uint8_t bytes[65536];
         ssize_t got =
             raw->session != NULL ? SSL_read(raw->session, bytes, sizeof(bytes)) : read(raw->fd, bytes, sizeof(bytes));

@@ -99,7 +99,7 @@ void raw_accept(int listen_fd, struct raw *raw);
 void raw_connect(struct raw *raw, uint16_t port);
 void raw_close(struct raw *raw);
 void raw_send(struct raw *raw, struct bytes bytes);
-/* Returns false if the connection was closed. Fails the test after 10 s without data. */
+/* Returns false if the connection was closed. Fails the test after UNIT_WAIT_MS without data. */
 bool raw_frame(struct raw *raw, struct frame *ret);
 bool raw_is_closed_within(struct raw *raw, uint64_t ms);
 /* A valid HELLO of node `id`. */

@@ -130,7 +130,7 @@ START_TEST(handshakes_are_refused_with_a_reason)
         char text[256];
         snprintf(text, sizeof(text), "%.*s", (int)reply.text.len, (const char *)reply.text.data);
         ck_assert_msg(strstr(text, refusals[i].words) != NULL, "'%s'", text);
-        ck_assert(raw_is_closed_within(&bad, 3000));
+        ck_assert(raw_is_closed_within(&bad, UNIT_WAIT_MS));
         struct net_status status = rig_status(&rig);
         ck_assert_uint_eq(status.refused_here[refusals[i].reason], before + 1);
         raw_close(&bad);
@@ -167,7 +167,7 @@ START_TEST(an_empty_node_accepts_any_cluster)
     raw_reply(&other, &reply);
     ck_assert_int_eq(reply.err, OK);
     rig_identity(&rig, &(struct cluster_identity){.id = {7}});
-    ck_assert(raw_is_closed_within(&other, 3000));
+    ck_assert(raw_is_closed_within(&other, UNIT_WAIT_MS));
     raw_close(&raw);
     raw_close(&other);
     raw_connect(&raw, net_port(rig.net));
@@ -274,7 +274,7 @@ START_TEST(the_recorded_data_directory_replaces_the_one_that_was_met)
     ck_assert_int_eq(greet(&second, &rig, &hello), ERR_NEW_DIRECTORY);
     raw_close(&second);
     set_known_of(&rig, hello.incarnation);
-    ck_assert(raw_is_closed_within(&first, 3000));
+    ck_assert(raw_is_closed_within(&first, UNIT_WAIT_MS));
     raw_close(&first);
     ck_assert_int_eq(greet(&second, &rig, &hello), OK);
     set_known_of(&rig, hello.incarnation); /* the same again changes nothing */
@@ -298,7 +298,7 @@ START_TEST(an_accepted_peer_is_stored_before_the_reply)
     struct raw raw;
     raw_hello_fill(&hello, 2, 1);
     ck_assert_int_eq(greet(&raw, &rig, &hello), ERR_DISK_FAILED);
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     struct net_status status = rig_status(&rig);
     ck_assert_uint_eq(status.refused_here[NET_REFUSAL_UNSAVED], 1);
@@ -346,7 +346,7 @@ START_TEST(a_peer_that_replies_is_stored_too)
     raw_welcome(&raw, 2);
     raw_reply(&raw, &reply);
     ck_assert_int_eq(reply.err, ERR_DISK_FAILED);
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     ck_assert(!rig_status(&rig).peers[0].can_send);
     close(listen_fd);
@@ -432,7 +432,7 @@ START_TEST(the_connecting_side_checks_the_reply)
     struct hello_reply reply;
     raw_reply(&raw, &reply); /* and receives the reason why the link is closed */
     ck_assert_int_eq(reply.err, ERR_WRONG_IDENTITY);
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     ck_assert_uint_eq(rig_status(&rig).refused_here[NET_REFUSAL_WRONG_NODE], 1);
     ck_assert(!rig_status(&rig).peers[0].can_send);
@@ -447,7 +447,7 @@ START_TEST(a_node_does_not_connect_to_itself)
     rig_init(&rig, 1);
     rig_start(&rig);
     rig_member(&rig, 2, rig.address);
-    uint64_t deadline_ms = clock_mono_ms() + 5000;
+    uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
     while (rig_status(&rig).refused_here[NET_REFUSAL_SELF] == 0 || rig_status(&rig).refused_there == 0) {
         ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
         usleep(1000);
@@ -489,7 +489,7 @@ START_TEST(a_copied_data_directory_is_refused)
     rig_init(&copy, 2);
     rig_start(&copy);
     rig_member(&copy, 1, rigs[0].address);
-    uint64_t deadline_ms = clock_mono_ms() + 5000;
+    uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
     while (rig_status(&copy).refused_there == 0) {
         ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
         usleep(1000);
@@ -510,7 +510,7 @@ START_TEST(removed_members_are_disconnected)
     ck_assert_uint_eq(rig_seen(&rigs[0], 2).gones, 0);
     ck_assert_uint_eq(rig_status(&rigs[0]).peers_count, 0);
     rig_wait_up(&rigs[1], 1, false);
-    uint64_t deadline_ms = clock_mono_ms() + 8000;
+    uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
     while (rig_status(&rigs[0]).refused_here[NET_REFUSAL_REMOVED] == 0) {
         ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
         usleep(1000);
@@ -572,6 +572,7 @@ END_TEST
 struct probing {
     struct rig *rig;
     const char *address;
+    uint32_t timeout_ms;
     atomic_bool is_done;
     bool is_answered;
     struct net_answer answer;
@@ -592,16 +593,14 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
 static void begin_probe(void *arg)
 {
     struct probing *probing = arg;
-    net_probe(probing->rig->net, probing->address, 77, 1500, on_probed, probing);
+    net_probe(probing->rig->net, probing->address, 77, probing->timeout_ms, on_probed, probing);
 }
 
-static struct probing probe(struct rig *rig, const char *address)
+static struct probing probe(struct rig *rig, const char *address, uint32_t timeout_ms)
 {
-    struct probing probing = {.rig = rig, .address = address};
+    struct probing probing = {.rig = rig, .address = address, .timeout_ms = timeout_ms};
     rig_do(rig, begin_probe, &probing);
-    for (int i = 0; i < 1000 && !atomic_load(&probing.is_done); i++)
-        usleep(5000);
-    ck_assert(probing.is_done);
+    unit_wait_for(probing.is_done);
     return probing;
 }
 
@@ -614,20 +613,20 @@ START_TEST(a_probe_finds_out_who_listens)
             rigs[2].options.cluster_id = "another";
         rig_start(&rigs[id - 1]);
     }
-    struct probing found = probe(&rigs[0], rigs[1].address);
+    struct probing found = probe(&rigs[0], rigs[1].address, 15000);
     ck_assert(found.is_answered && found.answer.speaks && found.answer.identity.id[0] == 7);
     ck_assert_uint_eq(found.answer.node, 2);
     ck_assert_str_eq(found.answer.cluster_id, "test-cluster");
     ck_assert_uint_eq(found.answer.slot_count, RIG_SLOTS);
     ck_assert_uint_eq(found.answer.incarnation, rigs[1].options.incarnation);
-    found = probe(&rigs[0], rigs[2].address);
+    found = probe(&rigs[0], rigs[2].address, 15000);
     ck_assert(found.is_answered);
     ck_assert_str_eq(found.answer.cluster_id, "another");
     ck_assert_uint_eq(rig_status(&rigs[0]).peers_count, 0);
     rig_stop(&rigs[1]);
-    found = probe(&rigs[0], rigs[1].address);
+    found = probe(&rigs[0], rigs[1].address, 15000);
     ck_assert(!found.is_answered && found.why.text[0] != '\0');
-    found = probe(&rigs[0], "no-such-host.invalid:1");
+    found = probe(&rigs[0], "no-such-host.invalid:1", 1500);
     ck_assert(!found.is_answered && found.why.text[0] != '\0');
     rig_stop(&rigs[2]);
     rig_stop(&rigs[0]);

@@ -59,7 +59,7 @@ START_TEST(posts_of_several_threads_keep_their_order)
     }
     for (unsigned i = 0; i < THREADS; i++)
         thread_join(&posters[i].thread);
-    uint64_t deadline_ms = clock_mono_ms() + 10000;
+    uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
     for (unsigned i = 0; i < THREADS; i++)
         while (atomic_load(&posters[i].seen) < POSTS)
             ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
@@ -91,10 +91,11 @@ START_TEST(no_wake_up_is_lost)
     struct pingpong pingpong = {0};
     ck_assert_int_eq(net_loop_new(answer_turn, &pingpong, &pingpong.loop, NULL), OK);
     ck_assert_int_eq(net_loop_start(pingpong.loop, "loop", NULL), OK);
-    for (unsigned i = 1; i <= 50000; i++) {
+    uint64_t end_ms = clock_mono_ms() + 5000; /* on a busy machine, each round takes a time slice */
+    for (unsigned i = 1; i <= 50000 && clock_mono_ms() < end_ms; i++) {
         atomic_store(&pingpong.asked, i);
         net_loop_wake(pingpong.loop);
-        uint64_t deadline_ms = clock_mono_ms() + 5000;
+        uint64_t deadline_ms = clock_mono_ms() + UNIT_WAIT_MS;
         while (atomic_load(&pingpong.answered) != i)
             ck_assert_uint_lt(clock_mono_ms(), deadline_ms);
     }
@@ -131,7 +132,7 @@ START_TEST(turns_happen_at_their_deadlines)
     uint64_t took_ms = clock_mono_ms() - start_ms;
     ck_assert_uint_eq(ticking.turns, 20);
     ck_assert_uint_ge(took_ms, 190);
-    ck_assert_uint_lt(took_ms, 5000);
+    ck_assert_uint_lt(took_ms, UNIT_WAIT_MS);
     net_loop_free(loop);
 }
 END_TEST

@@ -39,7 +39,7 @@ static uint64_t refused(struct rig *rig)
 
 static void wait_refused(struct rig *rig, uint64_t count)
 {
-    uint64_t end_ms = clock_mono_ms() + 10000;
+    uint64_t end_ms = clock_mono_ms() + UNIT_WAIT_MS;
     while (refused(rig) < count && clock_mono_ms() < end_ms)
         usleep(5000);
     ck_assert_uint_ge(refused(rig), count);
@@ -87,7 +87,7 @@ START_TEST(strangers_are_refused)
         (void)raw_begin_tls(&raw, rows[i].dir, rows[i].id);
         raw_hello_fill(&hello, 2, 1);
         raw_hello(&raw, &hello);
-        ck_assert(raw_is_closed_within(&raw, 3000));
+        ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
         wait_refused(&rig, before + 1);
         raw_close(&raw);
     }
@@ -98,7 +98,7 @@ START_TEST(strangers_are_refused)
     struct raw plain;
     raw_connect(&plain, net_port(rig.net));
     ck_assert_int_eq(write(plain.fd, "GET / HTTP/1.1\r\n\r\n", 18), 18);
-    ck_assert(raw_is_closed_within(&plain, 3000));
+    ck_assert(raw_is_closed_within(&plain, UNIT_WAIT_MS));
     raw_close(&plain);
     wait_refused(&rig, ARRAY_LEN(rows) + 1);
     rig_stop(&rig);
@@ -124,7 +124,7 @@ START_TEST(a_certificate_is_valid_for_one_node)
     raw_reply(&raw, &reply);
     ck_assert_int_eq(reply.err, ERR_WRONG_IDENTITY);
     ck_assert_ptr_nonnull(strstr((const char *)reply.text.data, "has the certificate of node 3"));
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     ck_assert_uint_eq(refused(&rig), 1);
     raw_connect(&raw, net_port(rig.net));
@@ -150,7 +150,7 @@ START_TEST(the_connecting_side_checks_the_certificate)
     rig_member(&rig, 2, address);
     raw_accept(listen_fd, &raw);
     (void)raw_begin_tls(&raw, other, 2);
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     wait_refused(&rig, 1);
     /* The right authority, but another node. */
@@ -158,11 +158,11 @@ START_TEST(the_connecting_side_checks_the_certificate)
     ck_assert(raw_begin_tls(&raw, rig_certificates(), 3));
     raw_welcome(&raw, 2);
     wait_refused(&rig, 2);
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     raw_accept(listen_fd, &raw);
     raw_welcome(&raw, 2);
-    uint64_t end_ms = clock_mono_ms() + 5000;
+    uint64_t end_ms = clock_mono_ms() + UNIT_WAIT_MS;
     while (!rig_status(&rig).peers[0].can_send && clock_mono_ms() < end_ms)
         usleep(5000);
     ck_assert(rig_status(&rig).peers[0].can_send);
@@ -183,7 +183,7 @@ START_TEST(a_slow_tls_handshake_times_out)
     raw_connect(&raw, net_port(rig.net));
     static const uint8_t start[] = {22, 3, 1, 1, 0, 1, 0, 0, 252, 3, 3};
     bool is_closed = false;
-    for (size_t i = 0; i < 100 && !is_closed; i++) {
+    for (size_t i = 0; i < 600 && !is_closed; i++) {
         (void)!write(raw.fd, &start[i % sizeof(start)], i < sizeof(start));
         is_closed = raw_is_closed_within(&raw, 50);
     }

@@ -106,6 +106,7 @@ END_TEST
 START_TEST(idle_connections_stay_open)
 {
     static struct rig rigs[2];
+    unit_clock_stop();
     for (unsigned i = 0; i < 2; i++) {
         rig_init(&rigs[i], i + 1);
         rigs[i].options.ping_ms = 300;
@@ -115,18 +116,15 @@ START_TEST(idle_connections_stay_open)
     rig_join(rigs, 2);
     rig_wait_up(&rigs[0], 2, true);
     rig_wait_up(&rigs[1], 1, true);
-    uint64_t deadline_ms = clock_mono_ms() + 4000;
-    while (clock_mono_ms() < deadline_ms) {
-        ck_assert(rig_status(&rigs[0]).peers[0].is_up);
-        struct rig *rig = &rigs[0];
-        mutex_lock(&rig->lock);
-        (void)rig_wait_change(rig, clock_mono_ms() + 100);
-        mutex_unlock(&rig->lock);
+    for (int step = 0; step < 10; step++) {
+        unit_clock_add(400);
+        for (unsigned i = 0; i < 2; i++)
+            unit_wait_for(rig_status(&rigs[i]).peers[0].heard_ms == clock_mono_ms());
     }
-    struct net_status status = rig_status(&rigs[0]);
-    ck_assert_uint_gt(status.peers[0].round_trip_us, 0);
     ck_assert_uint_eq(rig_seen(&rigs[0], 2).downs, 0);
-    ck_assert_uint_eq(status.timeouts, 0);
+    ck_assert_uint_eq(rig_status(&rigs[0]).timeouts, 0);
+    unit_clock_run();
+    unit_wait_for(rig_status(&rigs[0]).peers[0].round_trip_us > 0);
     rig_stop_all(rigs, 2);
 }
 END_TEST

@@ -55,7 +55,6 @@ START_TEST(a_closed_connection_is_reported_at_once)
 {
     static struct duo duo;
     rig_init(&duo.rig, 1);
-    duo.rig.options.silent_ms = 60000;
     duo_start(&duo, 0);
     raw_close(&duo.in);
     rig_wait_up(&duo.rig, 2, false); /* for less than silent_ms */
@@ -102,7 +101,7 @@ START_TEST(a_new_connection_replaces_the_old_one)
     duo_start(&duo, 0);
     struct raw before = duo.in;
     duo_connect_in(&duo);
-    ck_assert(raw_is_closed_within(&before, 3000));
+    ck_assert(raw_is_closed_within(&before, UNIT_WAIT_MS));
     raw_close(&before);
     rig_wait_up(&duo.rig, 2, true);
     ck_assert(!raw_is_closed_within(&duo.in, 100));
@@ -117,11 +116,13 @@ START_TEST(a_silent_peer_times_out)
     rig_init(&duo.rig, 1);
     duo.rig.options.ping_ms = 200;
     duo.rig.options.silent_ms = 1000;
+    unit_clock_stop();
     uint64_t start_ms = clock_mono_ms(); /* the peer may have sent nothing since it connected */
     duo_start(&duo, 0);
+    unit_clock_run();
     /* Writing into the buffer of the socket must not count as a sign of life. */
     for (uint64_t i = 0; rig_status(&duo.rig).peers[0].is_up; i++) {
-        ck_assert_uint_lt(clock_mono_ms() - start_ms, 5000);
+        ck_assert_uint_lt(clock_mono_ms() - start_ms, UNIT_WAIT_MS);
         (void)rig_send(&duo.rig, 2, NET_URGENT, i, 1, 0, 0, 1);
         usleep(20000);
     }
@@ -147,8 +148,8 @@ START_TEST(half_open_connections)
     struct raw deaf, mute;
     raw_accept(listen_fd, &deaf);
     raw_connect(&mute, net_port(rig.net));
-    ck_assert(raw_is_closed_within(&deaf, 6000));
-    ck_assert(raw_is_closed_within(&mute, 6000));
+    ck_assert(raw_is_closed_within(&deaf, UNIT_WAIT_MS));
+    ck_assert(raw_is_closed_within(&mute, UNIT_WAIT_MS));
     ck_assert_uint_ge(rig_status(&rig).timeouts, 2);
     raw_close(&deaf);
     raw_accept(listen_fd, &deaf); /* node 1 tries again */
@@ -164,7 +165,7 @@ static void expect_garbage(struct duo *duo, struct bytes bytes)
 {
     uint64_t before = rig_status(&duo->rig).peers[0].garbage;
     raw_send(&duo->in, bytes);
-    ck_assert(raw_is_closed_within(&duo->in, 3000));
+    ck_assert(raw_is_closed_within(&duo->in, UNIT_WAIT_MS));
     rig_wait_up(&duo->rig, 2, false);
     ck_assert_uint_eq(rig_status(&duo->rig).peers[0].garbage, before + 1);
     raw_close(&duo->in);
@@ -243,7 +244,7 @@ START_TEST(connections_without_hello_get_few_resources)
         for (size_t k = 0; k < sizeof(noise); k++)
             noise[k] = (uint8_t)rng_next(&rng);
         raw_send(&raw, bytes_of(noise, sizeof(noise)));
-        ck_assert(raw_is_closed_within(&raw, 3000));
+        ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
         raw_close(&raw);
     }
     struct raw raw;
@@ -251,7 +252,7 @@ START_TEST(connections_without_hello_get_few_resources)
     struct buf buf = BUF_INIT;
     put_packet(&buf, 2, 1);
     raw_send(&raw, buf_bytes(&buf));
-    ck_assert(raw_is_closed_within(&raw, 3000));
+    ck_assert(raw_is_closed_within(&raw, UNIT_WAIT_MS));
     raw_close(&raw);
     buf_done(&buf);
     ck_assert_uint_eq(rig_status(&rig).garbage, 51);
@@ -266,11 +267,10 @@ START_TEST(idle_connections_do_not_keep_a_peer_out)
     static struct rig rigs[2];
     static struct raw many[COUNT];
     rig_init(&rigs[0], 1);
-    rigs[0].options.handshake_ms = 60000;
     rig_start(&rigs[0]);
     for (unsigned i = 0; i < COUNT; i++)
         raw_connect(&many[i], net_port(rigs[0].net));
-    ck_assert(raw_is_closed_within(&many[9], 3000)); /* the oldest */
+    ck_assert(raw_is_closed_within(&many[9], UNIT_WAIT_MS)); /* the oldest */
     rig_init(&rigs[1], 2);
     rig_start(&rigs[1]);
     rig_join(rigs, 2);
@@ -297,7 +297,6 @@ START_TEST(buffers_for_a_slow_reader_are_limited)
     static struct duo duo;
     rig_init(&duo.rig, 1);
     duo.rig.options.bulk_max_bytes = 8 << 20;
-    duo.rig.options.silent_ms = 60000;
     duo_start(&duo, 65536);
     uint64_t taken = rig_send(&duo.rig, 2, NET_BULK, 0, 600, 1, 65536, 1);
     ck_assert_uint_ge(taken, 100);
@@ -331,7 +330,6 @@ START_TEST(heartbeats_overtake_appends)
 {
     static struct duo duo;
     rig_init(&duo.rig, 1);
-    duo.rig.options.silent_ms = 60000;
     duo_start(&duo, 65536);
     ck_assert_uint_eq(rig_send(&duo.rig, 2, NET_BULK, 0, 512, 1, 65536, 1), 512);
     ck_assert_uint_eq(rig_send(&duo.rig, 2, NET_URGENT, 0, 64, 0, 0, 64), 64);
@@ -371,7 +369,6 @@ START_TEST(installs_to_a_slow_reader_count_as_being_sent)
 {
     static struct duo duo;
     rig_init(&duo.rig, 1);
-    duo.rig.options.silent_ms = 60000;
     duo_start(&duo, 65536);
     struct installing installing = {.net = duo.rig.net};
     rig_do(&duo.rig, look_at_install, &installing);
@@ -423,7 +420,7 @@ START_TEST(a_callback_may_remove_the_peer)
         put_packet(&buf, 2, 1);
     raw_send(&duo.in, buf_bytes(&buf));
     buf_done(&buf);
-    ck_assert(raw_is_closed_within(&duo.in, 3000));
+    ck_assert(raw_is_closed_within(&duo.in, UNIT_WAIT_MS));
     rig_wait_up(&duo.rig, 2, false);
     ck_assert_uint_eq(rig_seen(&duo.rig, 2).next[NET_URGENT], 1);
     ck_assert_uint_eq(rig_status(&duo.rig).peers_count, 0);

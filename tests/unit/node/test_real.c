@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/mount.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -220,7 +221,7 @@ START_TEST(a_node_drains_under_load)
         caller_init(&callers[i], node, i);
         ck_assert_int_eq(thread_start(&callers[i].thread, "flood", flood_run, &callers[i]), OK);
     }
-    nap(200);
+    unit_wait_for(count_of(node, "real-0") >= 20);
     node_drain(node);
     uint32_t answered = 0;
     for (int i = 0; i < THREADS; i++) {
@@ -258,8 +259,18 @@ static void trio_start(struct trio *trio, int i)
     trio->nodes[i] = start_with(&options);
 }
 
-static bool is_port_free(int port)
+/* Reserves the port against other tests until this process ends, like free_port in tests/cluster/lib/programs.py. */
+static bool claim_port(int port)
 {
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    int len = snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "lethe-test-port-%d", port);
+    int claim = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    ck_assert_int_ge(claim, 0);
+    if (bind(claim, (const struct sockaddr *)&name,
+             (socklen_t)offsetof(struct sockaddr_un, sun_path[1]) + (socklen_t)len) != 0) {
+        (void)close(claim);
+        return false;
+    }
     struct sockaddr_in address = {
         .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -273,7 +284,7 @@ static bool is_port_free(int port)
 static int next_free_port(int port)
 {
     for (int tries = 0; tries < 1000; tries++)
-        if (is_port_free(++port))
+        if (claim_port(++port))
             return port;
     ck_abort_msg("no port is free after %d", port);
 }
@@ -312,7 +323,7 @@ static uint32_t trio_append(struct trio *trio, int i, int number)
     uint32_t slot = caller_slot(&caller, name), doubts = 0;
     static unsigned count;
     (void)snprintf(no, sizeof(no), "no-%u", count++);
-    for (int attempt = 0; attempt < 200; attempt++) {
+    for (int attempt = 0; attempt < 1200; attempt++) {
         struct node_call call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = test_append(name, "x", no)};
         enum err err = call_sync(&caller, &call);
         msg_result_free(call.result);
@@ -336,7 +347,7 @@ static void trio_expect(struct trio *trio, int number, uint32_t count)
         char name[16];
         struct node_call read = {.kind = NODE_CALL_READ, .slot = caller_slot(&caller, name)};
         enum err err = ERR_NO_LEADER;
-        for (int attempt = 0; attempt < 200 && err != OK; attempt++) {
+        for (int attempt = 0; attempt < 1200 && err != OK; attempt++) {
             read.err = OK;
             err = call_sync(&caller, &read);
             nap(err == OK ? 0 : 50);
@@ -418,7 +429,7 @@ static void trio_delete(struct trio *trio, int i, int number, uint64_t start, ui
     char name[16];
     uint32_t slot = caller_slot(&caller, name);
     enum err err = ERR_NO_LEADER;
-    for (int attempt = 0; attempt < 200 && err != OK; attempt++) {
+    for (int attempt = 0; attempt < 1200 && err != OK; attempt++) {
         struct node_call call = {.kind = NODE_CALL_COMMAND, .slot = slot, .command = test_delete(name, start, end)};
         err = call_sync(&caller, &call);
         msg_result_free(call.result);
@@ -445,7 +456,7 @@ static struct node_admin *trio_order(struct trio *trio, int i, enum node_call_ki
 static void trio_expect_equal(struct trio *trio, uint32_t slot)
 {
     struct node_slot views[3];
-    for (int attempt = 0; attempt < 200; attempt++) {
+    for (int attempt = 0; attempt < 1200; attempt++) {
         bool is_equal = true;
         for (int i = 0; i < 3; i++) {
             ck_assert(node_get_slot(trio->nodes[i], slot, &views[i]));
@@ -480,7 +491,7 @@ START_TEST(a_node_catches_up_by_delta_and_by_full_install)
     trio_start(&trio, 1);
     trio_expect(&trio, 5, 110 - 51);
     trio_expect_equal(&trio, slot);
-    for (int attempt = 0; attempt < 100 && trio_catchups(&trio, NODE_BY_DELTA) == 0; attempt++)
+    for (int attempt = 0; attempt < 1200 && trio_catchups(&trio, NODE_BY_DELTA) == 0; attempt++)
         nap(50);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_DELTA), 1);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_FULL), 0);
@@ -495,7 +506,7 @@ START_TEST(a_node_catches_up_by_delta_and_by_full_install)
     trio_start(&trio, 1);
     trio_expect(&trio, 5, 140 - 61);
     trio_expect_equal(&trio, slot);
-    for (int attempt = 0; attempt < 100 && trio_catchups(&trio, NODE_BY_FULL) == 0; attempt++)
+    for (int attempt = 0; attempt < 1200 && trio_catchups(&trio, NODE_BY_FULL) == 0; attempt++)
         nap(50);
     ck_assert_uint_eq(trio_catchups(&trio, NODE_BY_FULL), 1);
     trio_done(&trio);

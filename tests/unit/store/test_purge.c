@@ -68,7 +68,7 @@ static int count_left(const struct fixture *f, const struct planted *planted)
 static const char *purge(struct fixture *f, struct store_purge *purge)
 {
     const char *kept;
-    for (int i = 0; i < 500; i++) {
+    for (int i = 0; i < 3000; i++) {
         assert_ok(store_purge(f->store, purge, &kept, &f->why));
         if (kept == NULL || (strcmp(kept, "write_ahead_log") != 0 && strcmp(kept, "manifest") != 0))
             break;

@@ -373,7 +373,7 @@ START_TEST(rows_are_flushed_near_a_thousand_range_tombstones)
     fixture_write(&f, false);
     store_stats(f.store, &stats);
     ck_assert_uint_eq(stats.range_tombstones_in_memtables, 0);
-    for (int wait = 0; stats.live_sst_bytes == 0 && wait < 500; wait++) {
+    for (int wait = 0; stats.live_sst_bytes == 0 && wait < 6000; wait++) {
         usleep(10000);
         store_stats(f.store, &stats);
     }

@@ -87,10 +87,10 @@ START_TEST(threads_share_a_store)
     assert_ok(thread_start(&writers[1], "apply", apply, &crew));
     for (int i = 0; i < 2; i++)
         thread_join(&writers[i]);
+    unit_wait_for(atomic_load(&crew.seen) > 0);
     atomic_store(&crew.is_over, true);
     for (int i = 0; i < 3; i++)
         thread_join(&others[i]);
-    ck_assert_uint_gt(atomic_load(&crew.seen), 0);
     struct row_applied applied;
     for (uint32_t slot = 17; slot <= 18; slot++) {
         assert_ok(store_get_applied(crew.f.store, NULL, slot, &applied));

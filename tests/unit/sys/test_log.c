@@ -11,7 +11,6 @@
 
 #include "base/rng.h"
 #include "base/utf8.h"
-#include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/log.h"
 #include "sys/thread.h"
@@ -308,13 +307,12 @@ START_TEST(random_fields_give_valid_json)
 }
 END_TEST
 
-/* A slow machine must manage 10 lines, or a pause and a line, in half of this time. */
 enum { INTERVAL_MS = 1000 };
 
 /* Longer than one interval, and shorter than two */
 static void wait_for_interval(void)
 {
-    usleep(INTERVAL_MS * 1500);
+    unit_clock_add(INTERVAL_MS * 3 / 2);
 }
 
 static void log_often(int times)
@@ -325,6 +323,7 @@ static void log_often(int times)
 
 START_TEST(repeats_are_counted)
 {
+    unit_clock_stop();
     start(LOG_FORMAT_TEXT);
     log_often(10);
     ck_assert_str_eq(after_time(written()), "warn net: often i=0\n");
@@ -337,33 +336,30 @@ START_TEST(repeats_are_counted)
     wait_for_interval();
     log_often(1);
     ck_assert_str_eq(after_time(written()), "warn net: often i=0 suppressed=1\n");
+    unit_clock_run();
     stop();
 }
 END_TEST
 
 START_TEST(suppressed_lines_are_reported)
 {
+    unit_clock_stop();
     start(LOG_FORMAT_TEXT);
     wait_for_interval(); /* the interval of the test before must end */
-    uint64_t began_ms = clock_mono_ms();
     log_often(10);
     ck_assert_str_eq(after_time(written()), "warn net: often i=0\n");
     log_report_repeats(false);
-    const char *report = written();
-    if (clock_mono_ms() - began_ms < INTERVAL_MS)
-        ck_assert_str_eq(report, ""); /* more lines may follow */
-    if (report[0] == '\0') {          /* on a slow machine the interval may have ended already */
-        wait_for_interval();
-        log_report_repeats(false);
-        report = written();
-    }
-    ck_assert_str_eq(after_time(report), "warn net: a line was repeated sentence=often times=9\n");
+    ck_assert_str_eq(written(), ""); /* more lines may follow */
+    wait_for_interval();
+    log_report_repeats(false);
+    ck_assert_str_eq(after_time(written()), "warn net: a line was repeated sentence=often times=9\n");
     log_report_repeats(true);
     ck_assert_str_eq(written(), "");
     log_often(3);
     (void)written();
     log_report_repeats(true);
     ck_assert_str_eq(after_time(written()), "warn net: a line was repeated sentence=often times=2\n");
+    unit_clock_run();
     stop();
 }
 END_TEST
