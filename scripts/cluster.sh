@@ -144,7 +144,7 @@ stop() {
 
 say_node() {
     if pid=$(pid_of "$1"); then
-        ready=$(curl -s -m 2 "http://$(http_of "$1")/readyz" || echo "no answer")
+        ready=$(curl -s -m 5 "http://$(http_of "$1")/readyz" || echo "no answer")
     else
         pid=- ready="not running"
     fi
@@ -192,6 +192,9 @@ status)
 kill)
     is_node "${1:-}"
     signal KILL "$1"
+    while kill -0 "$pid" 2>/dev/null; do
+        sleep 0.02 # until its ports and its data directory are free
+    done
     rm -f "$dir/$1.pid"
     ;;
 stop)
