@@ -8,7 +8,7 @@
     demo_data.py pick EXPORT              print channel, seq and a line of a message that its neighbours lack
     demo_data.py digests DUMP...          check that replicas with the same applied index have the same digest
     demo_data.py wait URL SECONDS         wait until the server is ready
-    demo_data.py port                     print a free port on loopback
+    demo_data.py ports COUNT              print the first of COUNT consecutive free ports on loopback
 
 There is one channel per package, and one message per changelog entry, oldest first. Systems without
 changelogs, such as most containers, use the file lists of the packages. Exits with 1 after an error.
@@ -30,7 +30,7 @@ LISTS = "/var/lib/dpkg/info/*.list"
 HEAD = re.compile(r"^(\S+) \(([^)\s]+)\)")
 SIGNED = re.compile(r"^ -- (.*?)  (.*)$")
 CHANNEL_TYPE = 2
-RETRY_S = 20
+RETRY_S = 60
 TEXT_MAX = 60000
 UID_MAX = 128
 
@@ -137,12 +137,16 @@ class Server:
 
     def __init__(self, url):
         self.connection = Connection(urllib.parse.urlsplit(url).port, 30)
+        self.was_in_doubt = False  # the last request may have been executed twice
 
     def call(self, method, path, body=None):
-        """Repeats a request after 503, for example during an election."""
+        """Repeats a request after 503 or 504, for example during an election."""
+        self.was_in_doubt = False
+
         def answer():
             reply = self.connection.ask(method, path, body)
-            return reply.status != 503 and reply
+            self.was_in_doubt |= reply.status == 504
+            return reply.status not in (503, 504) and reply
         reply = wait_until(answer, RETRY_S, f"{method} {path} is executed", pause=0.1)
         return reply.status, reply.json if reply.body else None
 
@@ -177,7 +181,7 @@ def delete(source, target, url):
             status, reply = server.call("POST", channel_path(channel) + "/deletes", json.dumps(
                 {"start_seq": start, "end_seq": end, "reason": "demo", "operator": "demo"}))
             fresh = {seq for seq in range(start, end + 1)} - gone
-            if status != 200 or reply["deleted_count"] != len(fresh):
+            if status != 200 or reply["deleted_count"] not in (len(fresh), 0 if server.was_in_doubt else None):
                 fail("delete of %s %d-%d answers %d %r, not %d deleted"
                      % (channel, start, end, status, reply, len(fresh)))
             gone |= fresh
@@ -286,13 +290,14 @@ def wait(url, seconds):
     print("  ready after %.2f s" % spent)
 
 
-def port():
-    print(free_port())
+def ports(count):
+    """Their reservation ends with this process, so they are below those that tests take."""
+    print(free_port(int(count), 12000, 17900))
 
 
 def main():
     commands = {"make": (make, 1), "delete": (delete, 3), "compare": (compare, 3),
-                "holes": (holes, 2), "wait": (wait, 2), "port": (port, 0),
+                "holes": (holes, 2), "wait": (wait, 2), "ports": (ports, 1),
                 "digests": (digests, None), "pick": (pick, 1)}
     name, args = (sys.argv[1] if len(sys.argv) > 1 else ""), sys.argv[2:]
     if name not in commands or commands[name][1] not in (None, len(args)):

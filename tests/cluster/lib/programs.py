@@ -22,11 +22,11 @@ LIBC = ctypes.CDLL(None)
 claims = []  # sockets that reserve ports until this process ends
 
 
-def free_port(count=1):
+def free_port(count=1, lowest=18000, highest=32000):
     """Returns the first of `count` consecutive ports that are not in use. They are below those that the kernel assigns
     to outgoing connections, so they are still free when a node restarts."""
     for _ in range(1000):
-        first = random.randint(18000, 32000)
+        first = random.randint(lowest, highest)
         with contextlib.suppress(OSError):
             for port in range(first, first + count):
                 claims.append(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
@@ -35,7 +35,7 @@ def free_port(count=1):
                     probe.bind(("127.0.0.1", port))
             return first
         claims.pop().close()
-    raise Failure("no free port between 18000 and 32000")
+    raise Failure(f"no free port between {lowest} and {highest}")
 
 
 def run(words, timeout=60, may_fail=False, cwd=None, **environment):
