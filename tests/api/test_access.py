@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import socket
 import ssl
 import subprocess
 import tempfile
@@ -79,7 +80,7 @@ def logged(daemon, room, *wanted):
     start are ignored."""
     def seen():
         return [line for line in daemon.log_text().splitlines() if f" {room}: " in line and "path=/readyz" not in line]
-    wait_until(lambda: len(seen()) >= len(wanted), 5, f"{room} lines with {wanted}", pause=0.02)
+    wait_until(lambda: len(seen()) >= len(wanted), 60, f"{room} lines with {wanted}", pause=0.02)
     time.sleep(0.1)
     lines = seen()
     equal(len(lines), len(wanted), lines)
@@ -257,16 +258,26 @@ def test_access_log(_daemon):
         for secret in [*it.tokens.values(), SECRET, PLAIN, "stray-token", "somebody", "redirect"]:
             check(secret not in log, secret)
     with Daemon("--log-access=true") as daemon:
-        seen = bench(daemon.address, "single", "-n", "8000", "-c", "32")
-        equal(seen.returncode, 0, seen.stderr)
-        seconds = json.loads(seen.stdout)["seconds"] + 2
-        time.sleep(1.1)
-        Client(daemon).get("/livez", expect=200)
-        time.sleep(0.1)
-        lines = [line for line in daemon.log_text().splitlines() if " access: " in line]
-        check(len(lines) <= 1000 * seconds + 100, len(lines), seconds)
-        left_out = sum(int(found) for found in re.findall(r" suppressed=(\d+)", "\n".join(lines)))
-        check(left_out > 0 and len(lines) + left_out >= 8000, len(lines), left_out)
+        client, began, sent = Client(daemon, record=False), time.monotonic(), 0
+        request = b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n"
+
+        def counts():
+            """Of requests with a line, and of those without. Only a later line reports the latter."""
+            lines = [line for line in daemon.log_text().splitlines() if " access: " in line]
+            return len(lines), sum(int(found) for found in re.findall(r" suppressed=(\d+)", "\n".join(lines)))
+
+        def is_limited():  # these requests need no disk and no round trip, so that even a busy machine is fast enough
+            nonlocal sent
+            with socket.create_connection(("127.0.0.1", daemon.port), timeout=60) as sock, sock.makefile("rb") as file:
+                for _ in range(16):
+                    sock.sendall(request * 500)
+                    for _ in range(500):
+                        check(b"HTTP/1.1 200 OK\r\n" in file)
+                    sent += 500
+            return counts()[1] > 0
+        wait_until(is_limited, 60, "lines are left out", pause=0.5)
+        wait_until(lambda: client.get("/livez", expect=200) and sum(counts()) >= sent, 60, "all are counted", pause=0.5)
+        check(counts()[0] <= 1000 * (time.monotonic() - began + 2) + 100, counts())
 
 
 def ctl(daemon, *words, **environment):
@@ -307,7 +318,7 @@ def test_tls(_daemon):
             before = ssl.get_server_certificate(("127.0.0.1", daemon.port))
             make("--days", "30")
             daemon.process.send_signal(signal.SIGHUP)
-            wait_until(lambda: ssl.get_server_certificate(("127.0.0.1", daemon.port)) != before, 10, "a new certificate")
+            wait_until(lambda: ssl.get_server_certificate(("127.0.0.1", daemon.port)) != before, 60, "a new certificate")
             client.get("/livez", expect=200)  # the existing connection
             Client(daemon).get("/livez", expect=200)
 

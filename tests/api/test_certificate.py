@@ -73,7 +73,7 @@ def test_certificate_of_a_job(daemon):
         reply = client.get(f"{job}/certificate")
         check(reply.status != 409 or reply.json["code"] == "conflict" and "node 1 (" in reply.json["detail"], reply)
         return reply.status != 409 and reply
-    reply = wait_until(certificate, 40, "a certificate", pause=0.1)
+    reply = wait_until(certificate, 60, "a certificate", pause=0.1)
     found = reply.json
     equal((reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["messages"]), (200, "o", "r", 20))
     equal([part["member"]["node"] for part in found["members"]], [1])
@@ -86,7 +86,7 @@ def test_certificate_of_a_job(daemon):
 
 def back_up(client, name):
     job = client.post("/v1/admin/backups", {"name": name}, expect=202).headers["location"]
-    wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 30, "a verified backup", pause=0.1)
+    wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "a verified backup", pause=0.1)
 
 
 def test_certificate_lists_backups(_daemon):

@@ -35,7 +35,7 @@ def certified(client, path):
     def issued():
         reply = client.get(f"{path}/certificate")
         return reply.status != 409 and reply.expect(200) and reply.json
-    found = wait_until(issued, 40, "a certificate", pause=0.1)
+    found = wait_until(issued, 60, "a certificate", pause=0.1)
     return {one["name"]: one["state"] for one in found["consumers"]}
 
 
@@ -88,7 +88,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
             before = applied(client)
             put(client, "search", cursor=cursor_now(daemon))
             return applied(client) == before
-        wait_until(is_quiet, 30, "a confirmation that writes nothing")
+        wait_until(is_quiet, 60, "a confirmation that writes nothing")
 
 
 def test_a_feed_that_began_now_confirms_nothing(_daemon):
@@ -112,7 +112,7 @@ def test_a_consumer_confirms_a_job(_daemon):
         put(client, "search", cursor=cursor_now(daemon))
         put(client, "groups", channel_type=3)
         job = client.delete("/v1/users/ann/messages?channel_type=2&erase=1", expect=202).headers["location"]
-        wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 40, "the end of the job")
+        wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "the end of the job")
         equal(states(client.get(f"{job}?wait=confirmed&timeout=120ms", expect=200).json), ({"search": "pending"}, False))
         equal(certified(client, job), {"search": "pending"})
         put(client, "search", cursor=cursor_now(daemon))

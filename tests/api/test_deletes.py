@@ -342,7 +342,7 @@ def test_metrics_of_unpurged_deletes(_daemon):
             found = re.findall(r"^lethe_erasure_pending_(\w+) (\d+)$", text, re.M)
             equal({name: int(value) for name, value in found}, wanted)
             return text
-        text = wait_until(shown, 30, "the metrics of the deletes", pause=0.1, ignore=Failure)
+        text = wait_until(shown, 60, "the metrics of the deletes", pause=0.1, ignore=Failure)
         return int(re.search(r"^lethe_erasure_oldest_pending_timestamp_seconds (\d+)$", text, re.M)[1])
     with Daemon() as daemon:
         client = Client(daemon)

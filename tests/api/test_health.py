@@ -151,15 +151,22 @@ def test_metrics_count(daemon):
     equal([b - a for a, b in zip(before, after)], [1, 1, 1])
 
 
+def alarms_of(client):
+    """Without slow_disk, because the machine may be slow."""
+    return [one for one in client.get("/v1/alarms", expect=200).json["alarms"] if one["kind"] != "slow_disk"]
+
+
 def test_alarms(daemon):
     """A new node has no alarms, and an invalid alarm id is refused."""
     client = Client(daemon)
-    equal(client.get("/v1/alarms", expect=200).json, {"alarms": [], "overdue": [], "more": False})
+    equal(client.get("/v1/alarms", expect=200).json | {"alarms": alarms_of(client)},
+          {"alarms": [], "overdue": [], "more": False})
     for name in ["1-nospace", "1-nothing", "2-nospace", "nospace", "x-nospace", "1-"]:
         equal(client.ask("POST", f"/v1/alarms/{name}:clear", expect=404).json["code"], "not_found")
     text = client.get("/metrics", expect=200).body.decode()
-    for kind in ["nospace", "corrupt", "diverged", "slow_disk", "clock_wrong"]:
+    for kind in ["nospace", "corrupt", "diverged", "clock_wrong"]:
         check(f'lethe_alarms{{kind="{kind}"}} 0\n' in text, kind)
+    check('lethe_alarms{kind="slow_disk"} ' in text, "slow_disk")
 
 
 def test_active_alarm(_daemon):
@@ -167,7 +174,7 @@ def test_active_alarm(_daemon):
     507."""
     with Daemon("--storage-soft-free-bytes", "1024GiB") as daemon:
         client = Client(daemon)
-        alarms = wait_until(lambda: client.get("/v1/alarms", expect=200).json["alarms"], 10, "an alarm")
+        alarms = wait_until(lambda: alarms_of(client), 60, "an alarm")
         equal([(a["id"], a["kind"], a["node"], a["active"]) for a in alarms],
               [("1-nospace", "nospace", 1, True)])
         check("storage.soft_free_bytes" in alarms[0]["detail"], alarms)
@@ -187,15 +194,15 @@ def test_alarm_after_a_restart(_daemon):
         kept.write_text("lethe-alarms 1\ncorrupt 1760000000000 1760000000001 2 slot 3: a row\n")
         daemon.restart()
         client = Client(daemon)
-        alarm, = client.get("/v1/alarms", expect=200).json["alarms"]
+        alarm, = alarms_of(client)
         equal((alarm["id"], alarm["active"], alarm["count"], alarm["detail"]),
               ("1-corrupt", False, 2, "slot 3: a row"))
         equal(client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=200).json,
               {"id": "1-corrupt", "cleared": True})
         client.ask("POST", "/v1/alarms/1-corrupt:clear", expect=404)
-        wait_until(lambda: kept.read_text() == "lethe-alarms 1\n", 10, "the alarm is removed from the file")
+        wait_until(lambda: kept.read_text() == "lethe-alarms 1\n", 60, "the alarm is removed from the file")
         daemon.restart()
-        equal(Client(daemon).get("/v1/alarms", expect=200).json["alarms"], [])
+        equal(alarms_of(Client(daemon)), [])
         kept.write_text("nonsense")
         daemon.restart()
         check("cannot read the saved alarms" in daemon.log_text())

@@ -61,7 +61,7 @@ def test_jobs_of_the_cluster(_daemon):
     """Operations on nodes are listed with the jobs."""
     with Daemon() as daemon:
         client = Client(daemon)
-        reply = wait_until(lambda: (got := client.post("/v1/admin/placement", {})).status != 503 and got, 10,
+        reply = wait_until(lambda: (got := client.post("/v1/admin/placement", {})).status != 503 and got, 60,
                            "slot 0 accepts changes")
         equal((reply.status, reply.headers["location"]), (202, "/v1/jobs/members-1"))
         equal([job["kind"] for job in client.get("/v1/jobs", expect=200).json["jobs"]], ["place_slots"])

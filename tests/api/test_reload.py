@@ -78,7 +78,7 @@ def test_reload_of_the_queue(_daemon):
 
         def wait_for(wanted):
             """The node's loop applies its new options shortly after they are logged."""
-            wait_until(lambda: codes() == wanted, 10, f"refused messages have the codes {wanted}", pause=0)
+            wait_until(lambda: codes() == wanted, 60, f"refused messages have the codes {wanted}", pause=0)
         wait_for(set())
         it.reload("node: {queue_max_commands: 1}\n")
         wait_for({"queue_full"})
@@ -98,10 +98,10 @@ def test_reload_of_retention(_daemon):
 
         def log_count():  # updated now and then
             return it.client.get("/v1/slots/0/local", expect=200).json["log_count"]
-        wait_until(lambda: log_count() > 1000, 10, "the log has more than 1000 entries", pause=0.1)
+        wait_until(lambda: log_count() > 1000, 60, "the log has more than 1000 entries", pause=0.1)
         it.reload("cluster: {slot_count: 1, raft_log_retention: {keep_applied_logs: 10, keep_hours: 0, "
                   "min_keep_logs: 10}}\n")
-        wait_until(lambda: log_count() <= 200, 20, "the log has at most 200 entries", pause=0.2)
+        wait_until(lambda: log_count() <= 200, 60, "the log has at most 200 entries", pause=0.2)
         equal(it.client.get("/v1/channels/2/a", expect=200).json["message_count"], 4100)
 
 
@@ -114,7 +114,7 @@ def test_reload_of_marks_and_rates(_daemon):
                   "check_interval: 1h, replica_lag_threshold: 5}\n")
 
         def wait_for(status):
-            return wait_until(lambda: it.client.post(path, {"payload": "hi"}, expect=status), 10,
+            return wait_until(lambda: it.client.post(path, {"payload": "hi"}, expect=status), 60,
                               "the limit applies", pause=0.1, ignore=Failure)
         equal(wait_for(507).json["code"], "disk_full")
         check("\nlethe_disk_soft_free_bytes 1099511627776\n" in it.client.get("/metrics").body.decode())
@@ -160,7 +160,7 @@ def test_invalid_file_changes_nothing(_daemon):
         os.unlink(it.file)
         it.daemon.process.send_signal(signal.SIGHUP)
         wait_until(lambda: (log := it.daemon.log_text()).count(wrong) >= 6 and "lethe.yaml" in log.rpartition(wrong)[2],
-                   10, "the sixth refusal names the file")
+                   60, "the sixth refusal names the file")
         it.client.post("/v1/channels/2/a/messages", {"payload": "a" * 3000}, expect=413)
 
 

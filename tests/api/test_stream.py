@@ -25,10 +25,10 @@ def message(channel, payload="hi", **more):
 class Stream:
     """Sends lines and reads their answers."""
 
-    def __init__(self, daemon, headers=None, timeout=20):
+    def __init__(self, daemon, headers=None):
         made = http.client.HTTPSConnection if daemon.trust else http.client.HTTPConnection
         options = {"context": daemon.trust} if daemon.trust else {}
-        self.connection = made("127.0.0.1", daemon.port, timeout=timeout, **options)
+        self.connection = made("127.0.0.1", daemon.port, timeout=40, **options)
         self.connection.request("POST", "/v1/messages:stream", headers={**ASKS, **(headers or {})})
         reply = self.connection.getresponse()
         Client.replies.append(Reply("POST", "/v1/messages:stream", reply.status,
@@ -161,7 +161,8 @@ def test_clients_that_disappear(daemon):
 def test_slow_reader(daemon):
     """A client that does not read its answers is not read either. Others are served."""
     lines = "".join(json.dumps(message((2, "stream-slow"))) + "\n" for _ in range(1000)).encode()
-    with Stream(daemon, timeout=1) as stream:
+    with Stream(daemon) as stream:
+        stream.sock.settimeout(1)
         sent, end = 0, time.monotonic() + 60
         try:
             while time.monotonic() < end:
@@ -255,7 +256,7 @@ def test_server_stops(_daemon):
             thread.join(20)
         for stream in streams:
             stream.connection.close()
-        equal(daemon.process.wait(20), 0)
+        equal(daemon.process.wait(60), 0)
         daemon.restart()
         client, stored = Client(daemon), set()
         after, last = 0, client.get(path_of(channel)).json["last_seq"]
@@ -277,7 +278,7 @@ def test_tls(_daemon):
                 equal([a["status"] for a in stream.ask(message((2, "s"), "a" * 900000), "?")], [201, 400])
             # A client that is gone frees its place soon.
             ended = b'lethe_http_requests_total{route="send_stream",code="1xx"} 2'
-            wait_until(lambda: ended in Client(daemon).get("/metrics").body, 10, "the stream has ended", pause=0.1)
+            wait_until(lambda: ended in Client(daemon).get("/metrics").body, 60, "the stream has ended", pause=0.1)
             with Stream(daemon) as stream:
                 daemon.process.send_signal(signal.SIGTERM)
                 stream.expect_end("draining", ok=0, failed=0)

@@ -3,7 +3,7 @@
 import time
 import urllib.parse
 
-from ..cluster.lib import TemporaryCluster, check, equal, retry, wait_job, wait_until
+from ..cluster.lib import STEADY, TemporaryCluster, check, equal, retry, wait_job, wait_until
 from .lib import Client, seqs
 from .test_access import Guarded, logged, make_token
 
@@ -37,7 +37,7 @@ def begin(client, name, query=""):
 
 
 def wait_for(client, job, state="done"):
-    found = wait_job(client, job, 30)
+    found = wait_job(client, job)
     equal((found["state"], found["items"], found["cancellable"]), (state, [], False))
     return found
 
@@ -181,7 +181,7 @@ def test_bad_requests(daemon):
 
 def test_cancel(_daemon):
     """A job cannot end while a node is down, so it can be cancelled. Jobs survive a restart."""
-    with TemporaryCluster() as cluster:
+    with TemporaryCluster(*STEADY) as cluster:
         first, _, third = cluster.nodes
         client = Client(first)
         write(client, "ann", channels=40)
@@ -221,7 +221,7 @@ def test_tokens_and_logs(_daemon):
                 ("app", "DELETE", path + "/block", 403)]:
             it.ask(who, method, target, expect=status)
         job = it.ask("gdpr", "DELETE", path + "/messages?reason=Winston", expect=202).json["id"]
-        wait_until(lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 30, "the job ends")
+        wait_until(lambda: it.ask("gdpr", "GET", "/v1/jobs/" + job, expect=200).json["state"] == "done", 60, "the job ends")
         deletes = it.ask("app", "GET", "/v1/deletes", expect=200).json["deletes"]
         equal([one["operator"] for one in deletes], ["gdpr"])
         users = "path=/v1/users/{from_uid}/messages"

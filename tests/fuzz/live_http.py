@@ -273,14 +273,14 @@ def stamp(client):
     ret = []
     for channel in NEIGHBOURS:
         for target in ("", "/messages:export", "/retention"):
-            reply = retry(lambda: client.get(path_of(channel) + target, expect=200), 10, "the channel is readable")
+            reply = retry(lambda: client.get(path_of(channel) + target, expect=200), 60, "the channel is readable")
             ret.append((channel, target, reply.status, reply.body))
     return ret
 
 
 def check_sound(client):
     """Runs a consistency check of all data at the end."""
-    started = retry(lambda: client.post("/v1/admin/checks", {}, expect=202), 10, "a check starts")
+    started = retry(lambda: client.post("/v1/admin/checks", {}, expect=202), 60, "a check starts")
     job = wait_job(client, f"/v1/jobs/{started.json['id']}")
     bad = [item for item in job["items"] if item["result"] != "ok"]
     check(job["state"] == "done" and not bad, "the check found faults:", job["state"], bad)

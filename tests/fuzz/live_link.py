@@ -15,13 +15,12 @@ import threading
 import time
 import zlib
 
-from ..cluster.lib import NO_REPLY, Cluster, Failure, check, equal, free_port, wait_until
+from ..cluster.lib import NO_REPLY, PATIENCE, Cluster, Failure, check, equal, free_port, wait_until
 from .live_lib import Tester
 from .live_peer import DIGESTS, HEARTBEATS, HELLO, INSTALL, PACKETS, PING, REQUEST, RESPONSE, bodies, crc32c, frame
 
 HEAD_BYTES, MAIN_LANE, LANE_AT = 16, 1, 2
 SLOTS = 6
-TIMEOUT_S = 15
 WORD = b"once more"
 QUIET_S = 1.1  # the loss of a link is logged at most once per second
 
@@ -130,7 +129,7 @@ class Relay:
 
 
 def wait_for(what, words):
-    return wait_until(what, TIMEOUT_S, words, pause=0.02)
+    return wait_until(what, PATIENCE, words, pause=0.02)
 
 
 # ---- damage --------------------------------------------------------------------------------------
@@ -190,15 +189,12 @@ class Trial:
             reply = node.ask(method, path, body, timeout=10)
             check(reply.status in (200, 201, 503, 504), f"node {node.id}:", reply)
             return reply.status < 300 and reply
-        return wait_until(executed, TIMEOUT_S, f"node {node.id} executes {method} {path}", ignore=NO_REPLY).json
+        return wait_until(executed, PATIENCE, f"node {node.id} executes {method} {path}", ignore=NO_REPLY).json
 
     def channel_of_node(self):
         """A channel whose slot is led by node 1."""
-        def led():
-            states = [self.cluster.slot(self.node, slot) for slot in range(SLOTS)]
-            return [slot for slot, state in enumerate(states) if state and state["leader"] == 1]
-        slots = wait_for(led, "node 1 leads a slot")
-        name = next(f"c{i}" for i in range(1000) if zlib.crc32(f"c{i}".encode()) % SLOTS == slots[0])
+        self.cluster.admin("/v1/admin/slots/0/transfer-leader", {"to": 1})
+        name = next(f"c{i}" for i in range(1000) if zlib.crc32(f"c{i}".encode()) % SLOTS == 0)
         return f"/v1/channels/2/{name}"
 
     def count(self, channel):
@@ -242,7 +238,7 @@ class Trial:
         equal(seq, before + 2, f"{name}: seq of the next message, without the request after the damage")
         lines = wait_for(lambda: self.log_since(log_at), f"{name}: a log message")
         check(words in lines[0], f"{name}: the log should say '{words}':", lines)
-        equal(self.cluster.metric(self.node, "peer_garbage_total"), garbage + 1, f"{name}: garbage")
+        wait_for(lambda: self.cluster.metric(self.node, "peer_garbage_total") == garbage + 1, f"{name}: counted once")
         self.relay.link()
         for i, node in enumerate(self.cluster.nodes):
             equal(self.send_through(node, channel), before + 3 + i, f"{name}: next seq through node {node.id}")
@@ -262,7 +258,7 @@ class Trial:
 
 def start(directory):
     """Starts the cluster. Node 2 connects to node 1 through the relay."""
-    cluster = Cluster(directory, 3, slot_count=SLOTS)
+    cluster = Cluster(directory, 3, slot_count=SLOTS, settings={"cluster": {"balance": "false", "tick": "200ms"}})
     relay = Relay(int(cluster.node(1).settings["cluster"]["listen"].split(":")[1]))
     first, second = cluster.node(1), cluster.node(2)
     first.settings["log"] = {"modules": ["net=debug"]}  # repeated warnings are left out

@@ -87,11 +87,14 @@ def run(rng, seconds):
                 "--cluster-listen", f"127.0.0.1:{port}", "--cluster-members",
                 f"1@127.0.0.1:{port},2@127.0.0.1:9,3@127.0.0.1:10", probe="/livez") as daemon:
         tester, samples = Tester(daemon, rng, seconds), bodies()
-        welcome, _ = tester.talk(port, [hello(rng)], 5)
+        welcome, _ = tester.talk(port, [hello(rng)], 60)
         check(welcome and welcome.startswith(b"LETH\x01\x02"), "no reply to a valid HELLO")
         while tester.goes_on():
             parts, must_end = peer_parts(rng, samples)
-            _, is_closed = tester.talk(port, parts, 0.02, until_closed=END_S if must_end else 0)
+            for _ in range(3 if must_end else 1):  # the node may pause for END_S, but not each time
+                _, is_closed = tester.talk(port, parts, 0.02, until_closed=END_S if must_end else 0)
+                if is_closed:
+                    break
             check(is_closed or not must_end, f"connection not closed within {END_S} s after", parts)
             tester.look()
         check(garbage_of(daemon) > 0, "no damaged frame was counted")

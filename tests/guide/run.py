@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 
-from ..cluster.lib import BIN, ROOT, Failure, Runner, check, equal
+from ..cluster.lib import BIN, ROOT, STEADY, Failure, Runner, check, equal
 from ..ops.script_cluster import ScriptCluster
 
 PAGES = ["README.md", "docs/api-guide.md", "docs/erasure.md"]
@@ -112,7 +112,7 @@ def faults_by_section(page, results):
 
 def run_page(runner, page, text):
     for nodes, steps in read_page(text):
-        with ScriptCluster(nodes) as cluster, tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder:
+        with ScriptCluster(nodes, STEADY if nodes > 1 else ()) as cluster, tempfile.TemporaryDirectory(prefix="lethe-guide-") as folder:
             os.mkdir(os.path.join(folder, "tmp"))
 
             def replace(commands, cluster=cluster, folder=folder):

@@ -24,6 +24,11 @@ def good(cluster, *words, **more):
     return out
 
 
+def transfer(cluster, slot, node):
+    """Returns the output. A transfer is given up if the node is slow to take over."""
+    return retry(lambda: good(cluster, "leader", "transfer", str(slot), "--to", str(node)), 60, f"node {node} leads")
+
+
 def test_replicas(cluster):
     """each of 64 slots has a leader and two followers, which catch up"""
     def level():
@@ -32,7 +37,7 @@ def test_replicas(cluster):
         check(sum(r["role"] == "leader" for r in replicas) == 64, "leaders")
         return good(cluster, "replicas", "--lagging") == "none of 192 replicas is lagging\n"
 
-    retry(level, 20, "all replicas are up to date")
+    retry(level, 60, "all replicas are up to date")
     # With one server given, the other nodes are found.
     out = good(cluster, "replicas", "--slot", "7", nodes=[2])
     check(len(out.splitlines()) == 4, out)
@@ -88,13 +93,13 @@ def test_full_sync(cluster):
         check(code == 0 or "this node leads the slot" in err, f"{code} {out} {err}")
         return code == 0
 
-    retry(is_taken, 20, "a follower is asked for a full copy")
+    retry(is_taken, 60, "a follower is asked for a full copy")
 
     def level():
         rows = json.loads(good(cluster, "replicas", "--slot", "3", "-o", "json"))["replicas"]
         return all(r["state"] == "replicate" and r["lag"] == 0 for r in rows) and len(rows) == 3
 
-    retry(level, 20, "all replicas are up to date after the full copy")
+    retry(level, 60, "all replicas are up to date after the full copy")
 
 
 def test_check(cluster):
@@ -118,7 +123,7 @@ def test_jobs_of_other_nodes(cluster):
 
     job = good(cluster, "store", "compact", "dedup", "--node", "3", "--no-wait", nodes=[1]).strip()
     check(job.startswith("3-"), job)
-    retry(lambda: job_at(2, job)["state"] == "done", 30, "the compaction at node 3 ends")
+    retry(lambda: job_at(2, job)["state"] == "done", 60, "the compaction at node 3 ends")
     shown = job_at(2, job)
     check((shown["node"], [item["family"] for item in shown["items"]]) == (3, ["dedup"]), str(shown))
     out = good(cluster, "backup", "create", "from-afar", "--node", "2", nodes=[1])
@@ -146,7 +151,7 @@ def test_commands_in_documents(cluster):
 
 def test_leader(cluster):
     for node in (1, 2, 3):
-        out = good(cluster, "leader", "transfer", "5", "--to", str(node))
+        out = transfer(cluster, 5, node)
         check(out == f"slot 5: node {node} leads\n", out)
 
 
@@ -155,13 +160,17 @@ def test_status(cluster):
     check(json.loads(shown) == {"healthy": True}, shown)
     servers = json.loads(good(cluster, "health", "--ready", "-o", "json"))["servers"]
     check([one["ok"] for one in servers] == [True] * 3, str(servers))
-    out = good(cluster, "status", nodes=[3])
-    for line in ("healthy", "nodes     3: 3 ready", "slots     64: 64 with a leader, 0 degraded",
-                 "replicas  192: "):
-        check(line in out, out)
-    shown = json.loads(good(cluster, "status", "-o", "json"))
-    check(shown["healthy"] and [n["id"] for n in shown["nodes"]] == [1, 2, 3], str(shown))
-    out = good(cluster, "status", "--watch=200ms", "--count", "2")
+
+    def is_healthy():  # a node that pauses counts as down for a moment
+        out = good(cluster, "status", nodes=[3])
+        for line in ("healthy", "nodes     3: 3 ready", "slots     64: 64 with a leader, 0 degraded",
+                     "replicas  192: "):
+            check(line in out, out)
+        shown = json.loads(good(cluster, "status", "-o", "json"))
+        check(shown["healthy"] and [n["id"] for n in shown["nodes"]] == [1, 2, 3], str(shown))
+        return good(cluster, "status", "--watch=200ms", "--count", "2")
+
+    out = retry(is_healthy, 60, "the status is healthy")
     check(out.count("cluster   lethe") == 2 and "\x1b" not in out, out)
     out = good(cluster, "top", "300ms")
     check(len(out.splitlines()) == 4 and "DISK FREE" in out, out)
@@ -200,23 +209,23 @@ def test_tail(cluster):
         return [[line["start_seq"], line["end_seq"]] for line in lines if "start_seq" in line]
 
     try:
-        retry(lambda: seen() == ["0"], 10, "the first message is shown")
+        retry(lambda: seen() == ["0"], 60, "the first message is shown")
         for number in range(1, 6):
             good(cluster, "send", "2/tail", str(number))
-        retry(lambda: len(seen()) == 6, 10, "five more messages are shown")
+        retry(lambda: len(seen()) == 6, 60, "five more messages are shown")
         asked = asked_by(cluster, process)
         check(len(asked) == 1, f"it reads from {asked}")
         others = [node for node in (1, 2, 3) if node != asked[0]]
         cluster.node(asked[0]).kill()
         for number in range(6, 11):
             retry(lambda n=number: ctl(
-                cluster, "send", "2/tail", str(n), "--client-msg-no", f"t{n}")[0] == 0, 20,
+                cluster, "send", "2/tail", str(n), "--client-msg-no", f"t{n}")[0] == 0, 60,
                   "a send succeeds with a node down")
-        retry(lambda: len(seen()) == 11, 20, "all messages are shown")
+        retry(lambda: len(seen()) == 11, 60, "all messages are shown")
         check(seen() == [str(n) for n in range(11)], str(seen()))
         good(cluster, "delete", "2/tail", "3-4", "--yes", "--reason", "while one is down")
-        retry(lambda: deleted() == [[3, 4]], 20, "the delete is shown")
-        retry(lambda: asked_by(cluster, process)[0] in others, 5, "another node is read")
+        retry(lambda: deleted() == [[3, 4]], 60, "the delete is shown")
+        retry(lambda: set(asked_by(cluster, process)) & set(others), 60, "another node is read")
         code, out, err = ctl(cluster, "status", nodes=[others[0]])
         check(code == 1 and "NOT HEALTHY" in out and f"node {asked[0]}: no answer" in out, f"{code} {out} {err}")
         code, _, err = ctl(cluster, "health", "--exit-when-healthy", "--timeout", "1s")
@@ -224,7 +233,7 @@ def test_tail(cluster):
     finally:
         process.terminate()
         process.wait()
-    cluster.node(asked[0]).start().wait_ready(30)
+    cluster.node(asked[0]).start().wait_ready()
     good(cluster, "health", "--exit-when-healthy", "--timeout", "30s")
 
 
@@ -250,11 +259,14 @@ def test_user(cluster):
     check(process.returncode == 0, f"export: {process.returncode}")
     check(sorted(int(json.loads(line)["payload"]) for line in lines) == list(range(count)), f"{len(lines)} lines")
 
-    code, out, err = ctl(cluster, "user", "delete", "ann/1", "--yes", "--erase", "--wait=5s", "--reason", "gdpr")
-    check(code == 7 and f"waits for node {asked[0]} (node_down)" in err, f"{code} {out} {err}")
+    retry(lambda: good(cluster, "user", "show", "ann/1"), 60, "all slots have a leader")
+    code, out, err = ctl(cluster, "user", "delete", "ann/1", "--yes", "--erase", "--wait=1s", "--reason", "gdpr")
+    check(code == 7, f"{code} {out} {err}")
     job = re.search(r"lethectl job wait (user-\w+)", err)[1]
-    check(ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), "messages are left")
-    cluster.node(asked[0]).start().wait_ready(30)
+    retry(lambda: ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), 60, "no messages are left")
+    retry(lambda: f"waits for node {asked[0]} (node_down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2], 60,
+          "the job waits for the node")
+    cluster.node(asked[0]).start().wait_ready()
     good(cluster, "job", "wait", job)
     retry(lambda: ctl(cluster, "certificate", "get", job)[0] == 0, 60, "there is a certificate")
     out = good(cluster, "user", "delete", "ann/1", "--yes", "--block")
@@ -274,10 +286,10 @@ def is_even(cluster):
 
 def test_leader_balance(cluster):
     for slot in range(12):
-        good(cluster, "leader", "transfer", str(slot), "--to", "1")
+        transfer(cluster, slot, 1)
     plan = json.loads(good(cluster, "leader", "balance", "--dry-run", "-o", "json"))
     check(plan["dry_run"], str(plan))
-    retry(lambda: ctl(cluster, "leader", "balance")[0] == 0 and is_even(cluster), 30, "even")
+    retry(lambda: ctl(cluster, "leader", "balance")[0] == 0 and is_even(cluster), 60, "even")
 
 
 def certificate(cluster):
@@ -345,7 +357,7 @@ def test_node_order(cluster):
         return code == 0
 
     for words in (("node", "drain", "3", "--yes"), ("node", "undrain", "3", "--yes")):
-        retry(lambda words=words: taken(*words), 10, f"{' '.join(words)} is accepted")
+        retry(lambda words=words: taken(*words), 60, f"{' '.join(words)} is accepted")
     ids = [one["id"] for one in json.loads(good(cluster, "job", "list", "-o", "json"))["jobs"]]
     check(len(ids) == len(set(ids)) and any(one.startswith("members-") for one in ids), str(ids))
 
@@ -358,7 +370,7 @@ def new_node(cluster, stack, node_id):
     node = Node(os.path.join(cluster.directory, f"new-{node_id}"), node_id,
                 {"cluster": dict(own, listen=address, members=[*own["members"], member])}, defaults={})
     stack.callback(node.start().kill)
-    retry(lambda: ctl(cluster, "node", "add", member, "--dry-run")[0] == 0, 20, f"{member} listens")
+    retry(lambda: ctl(cluster, "node", "add", member, "--dry-run")[0] == 0, 60, f"{member} listens")
     return node, member
 
 
@@ -368,7 +380,7 @@ def test_new_nodes(cluster):
         return [one["id"] for one in json.loads(good(cluster, "node", "list", "-o", "json"))["nodes"]]
 
     def become(*wanted):  # the other nodes learn of the change a moment after the job is done
-        retry(lambda: nodes() == list(wanted), 5, f"the nodes are {wanted}")
+        retry(lambda: nodes() == list(wanted), 60, f"the nodes are {wanted}")
 
     def changed(*words):
         out = good(cluster, "node", *words, "--yes", seconds=120)

@@ -65,14 +65,14 @@ def test_cut_download():
                     client.kill()
 
         def wait_logged(count):
-            wait_until(lambda: node.log_text().count("a download is incomplete") == count, 30, "the node logs it")
+            wait_until(lambda: node.log_text().count("a download is incomplete") == count, 60, "the node logs it")
 
         with stalled():
             node.ask("POST", "/v1/channels/2/small/messages", {"payload": "meanwhile"}, expect=201)
         wait_logged(1)
         with stalled() as client:
             node.ask("DELETE", "/v1/admin/backups/large", expect=200)
-            wait_until(lambda: not os.path.exists(folder), 30, "the folder is removed")
+            wait_until(lambda: not os.path.exists(folder), 60, "the folder is removed")
             err = client.communicate(timeout=60)[1].decode()
         check(client.returncode == 3 and "the download is incomplete" in err, f"{client.returncode} {err}")
         wait_logged(2)
@@ -148,12 +148,12 @@ def round_trip(site, channel, *nodes):
     node, path = site.cluster.node(1), f"/v1/channels/2/{channel}"
     for text in ("kept-in-backup", "deleted-later"):
         body = {"payload": text, "client_msg_no": text}
-        retry(lambda body=body: node.ask("POST", path + "/messages", body).status in (200, 201), 30, "a send")
+        retry(lambda body=body: node.ask("POST", path + "/messages", body).status in (200, 201), 60, "a send")
     for one in site.cluster.nodes:  # each has applied both
-        retry(lambda one=one: one.ask("GET", path + "/messages/2").status == 200, 30, "a read")
+        retry(lambda one=one: one.ask("GET", path + "/messages/2").status == 200, 60, "a read")
     site.run("backup", *nodes)
     names = site.names()
-    retry(lambda: node.ask("POST", path + "/deletes", {"seqs": [2]}).status == 200, 30, "the delete")
+    retry(lambda: node.ask("POST", path + "/deletes", {"seqs": [2]}).status == 200, 60, "the delete")
     site.run("journal")
     site.restore(*names)
     restored = Node(str(site.folder / "node"), settings={
@@ -260,5 +260,5 @@ def test_s3(cluster):
     # With the low cutoff, even a small backup is sent as a large one is. rclone 1.60 fails if AWS_CA_BUNDLE is set.
     with Site(cluster, "fake:", RCLONE_STREAMING_UPLOAD_CUTOFF="1k", AWS_CA_BUNDLE="", **environment) as site, \
             background([build_s3_server(), "-backend", "memory", "-host", f"127.0.0.1:{port}"]):
-        wait_until(lambda: ask(port, "GET", "/").status == 200, 30, "the S3 server answers", ignore=NO_REPLY)
+        wait_until(lambda: ask(port, "GET", "/").status == 200, 60, "the S3 server answers", ignore=NO_REPLY)
         round_trip(site, "s3", "2")

@@ -12,8 +12,8 @@ import subprocess
 import sys
 import threading
 
-from ..cluster.lib import (LETHE_BENCH, LETHED, NEXT, NO_REPLY, ROOT, Failure, Runner, TemporaryCluster, ask, check,
-                           run, tests_in, wait_until)
+from ..cluster.lib import (LETHED, LETHE_BENCH, NEXT, NO_REPLY, ROOT, STEADY, Failure, Runner, TemporaryCluster, ask,
+                           check, run, tests_in, wait_until)
 from . import ctl, offsite
 from .script_cluster import SCRIPT, ScriptCluster
 
@@ -28,7 +28,9 @@ def ops(name, *words, server="", token="", **environment):
 
 
 def get(cluster, node, path):
-    return ask(cluster.port(node), "GET", path, expect=200).json
+    """Asks again after 503: a slot may be between two leaders."""
+    reply = wait_until(lambda: (got := ask(cluster.port(node), "GET", path)).status != 503 and got, 60, path)
+    return reply.expect(200).json
 
 
 def pid_file(cluster, node):
@@ -170,6 +172,7 @@ def test_a_pid_that_another_process_has():
 def test_rolling_restart_waits_for_the_missing(cluster):
     """while a node is down, no other node is stopped"""
     cluster.sh("kill", "3")
+    wait_until(lambda: ask(cluster.port(1), "GET", "/readyz?maintenance=1").status != 200, 60, "node 1 notices it")
     before = get(cluster, 1, "/version")
     code, out, err = ops("rolling-restart", "--wait", "3", "--command", "echo ran >&2", "1",
                          server=cluster.servers())
@@ -204,7 +207,7 @@ class Writer(threading.Thread):
             reply = ask(self.cluster.port(random.choice(NODES)), "POST", f"/v1/channels/2/ops-{number % 8}/messages", body)
             check(reply.status in (200, 201, 503, 504), f"message {number}:", reply)
             return reply.status < 300 and reply.json["message_seq"]
-        seq = wait_until(accepted, 30, f"message {number} is accepted", ignore=NO_REPLY)
+        seq = wait_until(accepted, 60, f"message {number} is accepted", ignore=NO_REPLY)
         self.acknowledged.append((number % 8, seq, str(number)))
 
     def run(self):
@@ -236,13 +239,13 @@ def test_rolling_restart_under_load(cluster):
     writer.start()
     try:
         out = roll(cluster, LETHED)
+        wait_until(lambda: writer.fault or len(writer.acknowledged) > 50, 60, "more than 50 messages")
     finally:
         writer.finish()
     after = {node: pid_file(cluster, node).read_text() for node in NODES}
     check(all(after[node] != before[node] for node in NODES), f"pids {before}, then {after}")
     for node in NODES:
         check(f"node {node} at {cluster.server(node)}: ready, level with the others\n" in out, out)
-    check(len(writer.acknowledged) > 50, f"only {len(writer.acknowledged)} messages")
     for channel in range(8):
         wanted = sorted((seq, text) for at, seq, text in writer.acknowledged if at == channel)
         for node in NODES:
@@ -305,8 +308,7 @@ def test_rolling_upgrade_under_load(cluster):
 
 
 def steady_cluster():
-    """Its leaders stay where the tests find or put them."""
-    return TemporaryCluster("--cluster-balance=false")
+    return TemporaryCluster(*STEADY)
 
 
 if __name__ == "__main__":

@@ -12,10 +12,10 @@ SCRIPT = os.path.join(ROOT, "scripts", "cluster.sh")
 class ScriptCluster:
     """A folder and ports for cluster.sh during a `with` block, which begins with `count` running nodes."""
 
-    def __init__(self, count=3):
+    def __init__(self, count=3, flags=()):
         self.count, self.directory, self.first_port = count, tempfile.mkdtemp(prefix="lethe-ops-"), free_port(6)
         self.environment = {"CLUSTER_DIR": self.directory, "LETHED": LETHED, "HTTP_PORT": str(self.first_port),
-                            "PEER_PORT": str(self.first_port + 3)}
+                            "PEER_PORT": str(self.first_port + 3), "FLAGS": " ".join(flags)}
 
     def __enter__(self):
         if self.count:

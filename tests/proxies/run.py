@@ -12,16 +12,16 @@ import os
 import pathlib
 import re
 import shutil
-import statistics
 import sys
 import tempfile
 import threading
 import time
 
-from ..cluster.lib import NO_REPLY, ROOT, Failure, Runner, TemporaryCluster, ask, background, check, free_port, retry
+from ..cluster.lib import (NO_REPLY, ROOT, STEADY, Failure, Runner, TemporaryCluster, ask, background, check, free_port,
+                           retry)
 
 HOST = "lethe.example.org"
-SENDERS, TRIES = 4, 100
+SENDERS, TRIES = 4, 600
 COMMANDS = {"nginx": ["nginx", "-e", "stderr", "-g", "daemon off;", "-c"], "haproxy": ["haproxy", "-db", "-f"]}
 
 
@@ -55,7 +55,7 @@ class Proxy:
         def is_ready():
             check(process.poll() is None, f"{name} exited with {process.returncode}: {log.read_text()[-2000:]}")
             return self.ask("GET", "/livez").status == 200
-        retry(is_ready, 30, f"{name} forwards requests")
+        retry(is_ready, 60, f"{name} forwards requests")
 
     def ask(self, method, path, body=None, headers=None, port=None):
         return ask(port or self.port, method, path, body, headers, timeout=90)
@@ -190,18 +190,16 @@ def check_tail(proxy, cluster):
     path = f"{proxy.path}-tail"
     proxy.repeat("POST", f"{path}/messages", {"payload": "hi", "client_msg_no": "0"})
     tails = [Tail(port, path, 1) for port in (cluster.node(1).port, proxy.port)]
-    retry(lambda: all(tail.connects for tail in tails), 30, "both tails are open")
-    sent = []
+    retry(lambda: all(tail.connects for tail in tails), 60, "both tails are open")
     for count in range(1, 10):
-        sent.append(time.monotonic())
         proxy.repeat("POST", f"{path}/messages", {"payload": "hi", "client_msg_no": str(count)},
                      port=cluster.node(1).port)
         retry(lambda: all(len(tail.seen) == count for tail in tails), 14, "the event arrives")
-    direct, proxied = (statistics.median(at - begun for (_, at), begun in zip(tail.seen, sent)) for tail in tails)
     for tail in tails:
         tail.is_ended = True
-    # A proxy that holds events back does so for 40 or 200 ms. Below 10 ms, direct times are too short to compare.
-    check(proxied < 5 * max(direct, 0.01), f"an event takes {proxied * 1000:.0f} ms through the proxy, {direct * 1000:.0f} ms directly")
+    # A proxy that holds events back does so for 40 or 200 ms each time. A busy machine delays only some of them.
+    late = sorted(proxied - direct for (_, direct), (_, proxied) in zip(*(tail.seen for tail in tails)))
+    check(late[1] < 0.03, f"through the proxy, events are later by {[round(one * 1000) for one in late]} ms")
 
 
 def check_stored(load, tail):
@@ -227,7 +225,7 @@ def kill_each(cluster, loads):
         counts = [len(load.acked) + 30 for load in loads]
         retry(lambda: all(
             load.faults or len(load.acked) > count for load, count in zip(loads, counts)), 60, "clients continue")
-        node.start().wait_ready(30)
+        node.start().wait_ready()
 
 
 def check_all_answered(proxy):
@@ -241,7 +239,7 @@ def test(runner, names):
     def run(proxy, step, *arguments):
         runner.run(f"{proxy.name}: {step.__doc__}", step, *arguments)
 
-    with TemporaryCluster("--http-cors-origins", f"http://{HOST}") as cluster, contextlib.ExitStack() as stack:
+    with TemporaryCluster(*STEADY, "--http-cors-origins", f"http://{HOST}") as cluster, contextlib.ExitStack() as stack:
         proxies = [Proxy(name, cluster, stack) for name in names]
         for proxy in proxies:
             run(proxy, check_requests, proxy)

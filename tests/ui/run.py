@@ -11,7 +11,7 @@ import sys
 import tempfile
 import urllib.parse
 
-from ..cluster.lib import Runner, Skip, TemporaryCluster, ask, background, check, free_port, retry
+from ..cluster.lib import STEADY, Runner, Skip, TemporaryCluster, ask, background, check, free_port, retry, wait_until
 
 SHOTS = os.environ.get("SHOTS", "")
 
@@ -27,7 +27,7 @@ class Browser:
                  f"--user-data-dir={folder}", f"--window-size={width},{height}"]
         if dark:
             flags.append("--force-dark-mode")
-        retry(lambda: self.ask("GET", "/status")["ready"], 30, "chromedriver")
+        retry(lambda: self.ask("GET", "/status")["ready"], 60, "chromedriver")
         made = self.ask("POST", "/session", {"capabilities": {"alwaysMatch": {
             "browserName": "chrome", "goog:loggingPrefs": {"browser": "ALL"},
             "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}}}})
@@ -59,15 +59,19 @@ class Browser:
     def text(self, selector):
         return self.run("const n = document.querySelector(arguments[0]); return n ? n.innerText : ''", selector)
 
-    def find(self, selector):
-        found = self.call("POST", "/element", {"using": "css selector", "value": selector})
-        return next(iter(found.values()))
+    def act(self, selector, action, body):
+        """The page may replace the element between the two calls. Then nothing was done."""
+        def done():
+            found, = self.call("POST", "/element", {"using": "css selector", "value": selector}).values()
+            reply = ask(self.port, "POST", f"{self.session}/element/{found}/{action}", body, timeout=60)
+            return b"stale element reference" not in reply.body and reply.expect(200)
+        wait_until(done, 60, f"{action} at {selector}")
 
     def click(self, selector):
-        self.call("POST", f"/element/{self.find(selector)}/click", {})
+        self.act(selector, "click", {})
 
     def type(self, selector, text):
-        self.call("POST", f"/element/{self.find(selector)}/value", {"text": text})
+        self.act(selector, "value", {"text": text})
 
     def keys(self, text):
         actions = []
@@ -96,7 +100,7 @@ def nodes_and_browser():
     for program in ("chromium", "chromedriver"):
         if shutil.which(program) is None:
             raise Skip(f"no {program}: scripts/install-deps ui")
-    with TemporaryCluster() as nodes, contextlib.ExitStack() as stack:
+    with TemporaryCluster(*STEADY) as nodes, contextlib.ExitStack() as stack:
         for name, number in (("room-1", 300), ("room-2", 40), ("a/b c\u00e9", 5)):
             call(nodes, "POST", f"/v1/channels/2/{urllib.parse.quote(name, safe='')}/messages:batch", {"messages": [
                 {"payload": f"hello {i} <b>&amp;</b>", "from_uid": "ann"}
@@ -114,9 +118,24 @@ def call(nodes, method, path, body=None):
     return reply.json
 
 
-def soon(browser, what, script, *args, seconds=30):
+def soon(browser, what, script, *args):
     """Waits until the script returns a true value."""
-    return retry(lambda: browser.run(script, *args), seconds, what)
+    return retry(lambda: browser.run(script, *args), 60, what)
+
+
+def shows(browser, selector, *texts):
+    """Waits until the element has all these texts at once."""
+    def has_all():
+        shown = browser.text(selector)
+        check(all(text in shown for text in texts), shown)
+        return True
+    retry(has_all, 60, f"{selector} shows {texts}")
+
+
+def kill_third(nodes):
+    """Waits for other leaders, because a command that is sent to the killed node gets 504."""
+    nodes.node(3).kill()
+    retry(lambda: all(s["leader"] in (1, 2) for s in call(nodes, "GET", "/v1/slots")["slots"]), 60, "other leaders")
 
 
 HAS = "return document.querySelector(arguments[0]).innerText.includes(arguments[1])"
@@ -126,10 +145,9 @@ def test_overview(nodes, browser):
     """Nodes, metrics and small charts appear without a reload."""
     browser.go(nodes.node(1), "/")
     soon(browser, "healthy", HAS, "#health", "healthy")
-    check(browser.run("return document.querySelectorAll('#nodes .card.ok').length") == 3, "three nodes up")
-    facts = browser.text("#facts")
-    check("64 of 64" in facts and "3 of 3" in facts, facts)
-    check("All replicas are up to date" in browser.text("#replicas"), browser.text("#replicas"))
+    soon(browser, "three nodes up", "return document.querySelectorAll('#nodes .card.ok').length === 3")
+    shows(browser, "#facts", "64 of 64", "3 of 3")
+    shows(browser, "#replicas", "All replicas are up to date")
     soon(browser, "free disk space, errors and durations", """
         const facts = document.querySelector('#service').innerText;
         return ['free disk space of', 'errors in', 'for 99 % of them'].every((text) => facts.includes(text))""")
@@ -144,8 +162,7 @@ def test_slots(nodes, browser):
     browser.run("document.querySelector('.tile').focus()")
     browser.keys("\ue014\ue014\ue007")  # right, right, Enter
     soon(browser, "slot 2", HAS, "#slot-detail", "Slot 2")
-    rows = browser.run("return document.querySelectorAll('#slot-detail tbody tr').length")
-    check(rows == 3, f"{rows} replicas")
+    soon(browser, "three replicas", "return document.querySelectorAll('#slot-detail tbody tr').length === 3")
     check(browser.run("return document.activeElement.dataset.key") == "slot-2", "the selection is lost")
     browser.shot("slots")
 
@@ -196,27 +213,26 @@ def test_strip(nodes, browser):
 def test_growth(nodes, browser):
     """While a slot lacks replicas, no part of the page calls it healthy."""
     browser.go(nodes.node(1), "/")
-    soon(browser, "healthy", HAS, "#health", "healthy")
-    browser.run("""
-        state.paused = true;
-        clearTimeout(state.timer);
+    # In one script, so that no reply of the node replaces the state meanwhile.
+    health, replicas, facts, tiles, silent = soon(browser, "healthy", """
+        const text = (id) => document.getElementById(id).innerText;
+        if (!text("health").includes("healthy") || !text("facts").includes("192 of 192")) return null;
         state.cluster.slots.degraded = 2;
         for (const slot of state.slots.slice(0, 2)) {
           slot.degraded = true;
           slot.replicas = slot.replicas.slice(0, 1);
         }
-        drawHealth(); drawOverview(); drawSlots();""")
-    shown = [browser.text(place) for place in ("#health", "#replicas", "#facts")]
-    check(shown[0] == "2 slots degraded" and "2 slots with a missing replica: 0, 1" in shown[1] and
-          "188 of 192" in shown[2], str(shown))
-    tiles = browser.run("return document.querySelectorAll('.tile.warn').length")
-    check(tiles == 2, f"{tiles} tiles show it")
-    browser.run("""
+        drawHealth(); drawOverview(); drawSlots();
+        const shown = [...["health", "replicas", "facts"].map(text), document.querySelectorAll(".tile.warn").length];
         state.cluster.slots.degraded = 0;
         for (const slot of state.slots) slot.degraded = false;
         state.slots[5].replicas[1].state = "down";  // its node is up, or being drained
-        drawOverview();""")
-    check("does not answer the leaders of 1 slot" in browser.text("#replicas"), browser.text("#replicas"))
+        drawOverview();
+        return [...shown, text("replicas")];""")
+    check(health == "2 slots degraded" and "2 slots with a missing replica: 0, 1" in replicas and
+          "188 of 192" in facts, health, replicas, facts)
+    check(tiles == 2, f"{tiles} tiles show it")
+    check("does not answer the leaders of 1 slot" in silent, silent)
 
 
 def test_matrix(nodes, browser):
@@ -227,14 +243,13 @@ def test_matrix(nodes, browser):
     call(nodes, "PUT", "/v1/consumers/search", {"channel_type": 2, "channel_prefix": "room-"})
     soon(browser, "a consumer that has not confirmed them", HAS, "#consumers", "pending for")
     call(nodes, "DELETE", "/v1/consumers/search")
-    nodes.node(3).kill()
+    kill_third(nodes)
     call(nodes, "POST", "/v1/channels/2/room-1/deletes", {"start_seq": 1, "end_seq": 10, "operator": "eve"})
     soon(browser, "a cell that is pending", """
          return document.querySelectorAll('#matrix tbody tr').length === 3 &&
          document.querySelectorAll('#matrix tbody tr:first-child td.pending').length === 1""")
     soon(browser, "the node is shown as down", HAS, "#matrix", "down")
-    check("pending: not all nodes have confirmed" in browser.text("#deletes-note"), browser.text("#deletes-note"))
-    check("still have 113 deleted messages" in browser.text("#deletes-note"), browser.text("#deletes-note"))
+    shows(browser, "#deletes-note", "pending: not all nodes have confirmed", "still have 113 deleted messages")
     browser.shot("deletes")
     soon(browser, "the health label shows it", HAS, "#health", "1 node down")
     browser.run("location.hash = '#slots'")
@@ -242,11 +257,10 @@ def test_matrix(nodes, browser):
     browser.shot("slots-one-down")
     browser.run("location.hash = '#overview'")
     soon(browser, "the overview counts what is down", HAS, "#replicas", "Node 3 is down: its 64 replicas")
-    check("2 of 3" in browser.text("#facts") and "128 of 192" in browser.text("#facts"), browser.text("#facts"))
+    shows(browser, "#facts", "2 of 3", "128 of 192")
     browser.run("location.hash = '#deletes'")
-    nodes.node(3).start().wait_ready(30)
-    soon(browser, "all applied again", "return document.querySelectorAll('#matrix td.applied').length === 9",
-         seconds=60)
+    nodes.node(3).start().wait_ready()
+    soon(browser, "all applied again", "return document.querySelectorAll('#matrix td.applied').length === 9")
 
 
 def test_channels(nodes, browser):
@@ -283,17 +297,15 @@ def test_user_job(nodes, browser):
     """A job that deletes a user's messages names the node it waits for. Its deletes are one row, without the user's name."""
     for number in range(5):
         call(nodes, "POST", f"/v1/channels/2/team-{number}/messages", {"payload": "hi", "from_uid": "zoe-smith"})
-    nodes.node(3).kill()
-    # A command that is sent to the killed node gets 504.
-    retry(lambda: all(s["leader"] in (1, 2) for s in call(nodes, "GET", "/v1/slots")["slots"]), 30, "other leaders")
+    kill_third(nodes)
     job = call(nodes, "DELETE", "/v1/users/zoe-smith/messages?reason=forget&operator=carol")["id"]
     browser.go(nodes.node(1), "/ui/#jobs")
     soon(browser, "what it waits for", HAS, "#jobs", "5 messages deleted; waits for node 3 (node_down)")
-    check(job in browser.text("#jobs") and "running" in browser.text("#jobs"), browser.text("#jobs"))
+    shows(browser, "#jobs", job, "running")
     check("zoe" not in browser.run("return document.documentElement.innerHTML"), "the name is shown")
     browser.shot("jobs")
-    nodes.node(3).start().wait_ready(30)
-    soon(browser, "its end", HAS, "#jobs", "done", seconds=60)
+    nodes.node(3).start().wait_ready()
+    soon(browser, "its end", HAS, "#jobs", "done")
     browser.run("document.querySelector('#audit-operator').value = 'carol'; location.hash = '#audit'")
     soon(browser, "one row", "return document.querySelectorAll('#audit tbody tr').length === 1")
     row = browser.text("#audit tbody tr")
@@ -345,13 +357,11 @@ def test_unreachable(nodes, browser):
     soon(browser, "healthy", HAS, "#health", "healthy")
     nodes.node(3).kill()
     soon(browser, "the page reports the node as unreachable", HAS, "#health", "unreachable")
-    banner = browser.text("#banner")
-    check("Node 3 does not respond" in banner and "The figures below are from" in banner, banner)
-    opacity = browser.run("return Number(getComputedStyle(document.querySelector('main')).opacity)")
-    check(opacity < 1, "old figures look current")
-    nodes.node(3).start().wait_ready(30)
-    soon(browser, "the page reports the node as healthy", HAS, "#health", "healthy", seconds=60)
-    check(browser.run("return document.querySelector('#banner').hidden"), "the banner is still shown")
+    shows(browser, "#banner", "Node 3 does not respond", "The figures below are from")
+    soon(browser, "old figures look old", "return getComputedStyle(document.querySelector('main')).opacity < 1")
+    nodes.node(3).start().wait_ready()
+    soon(browser, "the page reports the node as healthy", HAS, "#health", "healthy")
+    soon(browser, "no banner", "return document.querySelector('#banner').hidden")
 
 
 def test_no_leader(nodes, browser):
@@ -361,7 +371,7 @@ def test_no_leader(nodes, browser):
     nodes.node(3).kill()
     soon(browser, "no leaders", HAS, "#facts", "0 of 64")
     soon(browser, "the slots are counted", HAS, "#replicas", "64 slots without a leader")
-    check("0 of 192" in browser.text("#facts"), browser.text("#facts"))
+    shows(browser, "#facts", "0 of 192")
     browser.shot("no-leader")
     browser.run("location.hash = '#channels/2/room-1'")
     soon(browser, "the messages of this node", HAS, "#channel", "#300")

@@ -2,13 +2,13 @@
 """The package of all Python suites and benchmarks. These are the names that they share; the other modules are for the
 cluster tests. See tests/README.md."""
 from .checks import NO_REPLY, PATIENCE, Failure, Skip, check, equal, happens, retry, seconds_until, wait_until
-from .cluster import Cluster, TemporaryCluster
+from .cluster import STEADY, Cluster, TemporaryCluster
 from .daemon import Daemon, Node
 from .programs import BIN, BUILD, LETHE_BENCH, LETHECTL, LETHED, NEXT, ROOT, background, free_port, run
 from .request import JSON, Connection, Reply, ask, wait_job
 from .runner import Runner, tests_in
 
 __all__ = ["BIN", "BUILD", "JSON", "LETHECTL", "LETHED", "LETHE_BENCH", "NEXT", "NO_REPLY", "PATIENCE", "ROOT",
-           "Cluster", "Connection", "Daemon", "Failure", "Node", "Reply", "Runner", "Skip", "TemporaryCluster", "ask",
-           "background", "check", "equal", "free_port", "happens", "retry", "run", "seconds_until", "tests_in",
-           "wait_job", "wait_until"]
+           "STEADY", "Cluster", "Connection", "Daemon", "Failure", "Node", "Reply", "Runner", "Skip",
+           "TemporaryCluster", "ask", "background", "check", "equal", "free_port", "happens", "retry", "run",
+           "seconds_until", "tests_in", "wait_job", "wait_until"]

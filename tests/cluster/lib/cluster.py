@@ -14,6 +14,8 @@ from .proxy import Proxy
 from .request import wait_job
 
 ABSENT = ("none", "leaving", "left")  # replica_state of a node that holds no replica
+# Flags for tests that are not about leaders. They stay where they are, also if a node pauses for up to 3 seconds.
+STEADY = ("--cluster-balance=false", "--cluster-tick=200ms")
 
 
 class Cluster:
