@@ -103,26 +103,26 @@ def test_wait_is_checked(daemon):
 
 
 def test_long_polls_are_limited_and_end_on_a_stop(_daemon):
-    """At most half of the connections can be long polls. A stop ends all of them at once."""
+    """At most half of the connections can be long polls, and one address has 8 of these 10. A stop ends them at once."""
     answers, path = [], path_of((4, "stop")) + "/messages?after_seq=0&wait=45s"
 
     def read():
         reader = Client(daemon, record=False)
-        while (reply := reader.get(path)).json["code"] == "busy":  # the eleventh had its place
+        while (reply := reader.get(path)).json["code"] == "busy":  # the ninth had its place
             time.sleep(0.02)
         Client.replies.append(reply)
         answers.append(reply.status)
-    threads = [threading.Thread(target=read) for _ in range(10)]
+    threads = [threading.Thread(target=read) for _ in range(8)]
     with Daemon("--http-max-connections", "20", "--node-stop-timeout", "60s") as daemon:
         for thread in threads:
             thread.start()
         client = Client(daemon)
 
         def refusal():
-            time.sleep(0.1)  # the ten others come first
+            time.sleep(0.1)  # the others come first
             reply = client.get(path.replace("45s", "50ms"))
             return reply.status == 503 and reply
-        refused = wait_until(refusal, 60, "the eleventh long poll is refused", pause=0)
+        refused = wait_until(refusal, 60, "the ninth long poll is refused", pause=0)
         equal(refused.json["code"], "busy")
         check(int(refused.headers["retry-after"]) >= 1)
         client.send((5, "other channel"))
@@ -130,7 +130,7 @@ def test_long_polls_are_limited_and_end_on_a_stop(_daemon):
     for thread in threads:
         thread.join(30)
     check(time.monotonic() - started < 30, "the stop took long")
-    equal(answers, [503] * 10)
+    equal(answers, [503] * 8)
 
 
 # ---- tail ------------------------------------------------------------------------------------------

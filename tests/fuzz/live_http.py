@@ -300,11 +300,12 @@ def fuzz(daemon, rng, seconds):
         client = Client(daemon, record=False)
         contract = Contract(client.get("/openapi.json", expect=200).json)
         prepare(client)
-        before, tester, passed = stamp(client), Tester(daemon, rng, seconds), 0
+        before, passed = stamp(client), 0
         for kind in KINDS:
             for form in kind(rng):
                 parts = [form.wire(rng)]
                 ask_sound(client, contract, form)
+        tester = Tester(daemon, rng, seconds)
         while tester.goes_on():
             if rng.randrange(4) == 0:
                 form = draw(rng)

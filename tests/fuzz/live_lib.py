@@ -46,7 +46,8 @@ class Tester:
         self.words = ""  # additional text for the last line
 
     def goes_on(self):
-        return time.monotonic() < self.end
+        """Even on a slow machine, at least one damaged input is tested."""
+        return time.monotonic() < self.end or self.first_rss is None
 
     def look(self):
         check(self.daemon.process.poll() is None,

@@ -11,6 +11,7 @@ from .live_lib import Tester, mutate
 
 HELLO, PACKETS, HEARTBEATS, REQUEST, RESPONSE, INSTALL, DIGESTS, PING = 1, 3, 4, 5, 6, 7, 8, 9
 CLUSTER = b"fuzzed"
+INPUTS_LEAST = 30  # also on a slow machine, so that some are counted as garbage
 END_S = 2  # shorter than the 3 s for a handshake and the 5 s for a silent link
 
 # ---- frames --------------------------------------------------------------------------------------
@@ -89,7 +90,7 @@ def run(rng, seconds):
         tester, samples = Tester(daemon, rng, seconds), bodies()
         welcome, _ = tester.talk(port, [hello(rng)], 60)
         check(welcome and welcome.startswith(b"LETH\x01\x02"), "no reply to a valid HELLO")
-        while tester.goes_on():
+        while tester.goes_on() or tester.sent < INPUTS_LEAST:
             parts, must_end = peer_parts(rng, samples)
             for _ in range(3 if must_end else 1):  # the node may pause for END_S, but not each time
                 _, is_closed = tester.talk(port, parts, 0.02, until_closed=END_S if must_end else 0)

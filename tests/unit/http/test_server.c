@@ -853,16 +853,15 @@ END_TEST
 /* Stops right after a reply, when the end of the call may still be running. */
 START_TEST(stops_at_once)
 {
-    enum { STOPS = 150, TIMEOUT_MS = 1000 /* of stop() */ };
-    uint64_t stopping_ms = 0;
-    for (int i = 0; i < STOPS; i++) {
+    for (int i = 0; i < 150; i++) {
         start();
         ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
+        client_close(&client);
         uint64_t before_ms = clock_mono_ms();
-        stop();
-        stopping_ms += clock_mono_ms() - before_ms;
+        http_stop(http, UNIT_WAIT_MS);
+        ck_assert_uint_lt(clock_mono_ms() - before_ms, UNIT_WAIT_MS / 2);
+        fake_node_free(node);
     }
-    ck_assert_uint_lt(stopping_ms, STOPS * TIMEOUT_MS / 2);
 }
 END_TEST
 

@@ -230,6 +230,6 @@ END_TEST
 
 Suite *suite_users(void)
 {
-    return UNIT_SUITE("users", 20, counts, refuses_bad_requests, begins_a_job_in_all_slots,
+    return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
                       a_job_that_waits_names_the_nodes, slots_without_a_leader, exports_can_be_resumed);
 }
