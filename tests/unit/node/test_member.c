@@ -262,7 +262,7 @@ END_TEST
 
 /* A node was removed while it was down, and returns with all its data. It must neither vote nor
  * serve. Fails with LETHE_MUTANT=any_incarnation. */
-/* Node 4 is told nothing, except by the node at arg. */
+/* Node 4 receives only responses, except from the node at arg. */
 static bool is_news_for_4(const struct parcel *parcel, void *arg)
 {
     return parcel->to == 4 && parcel->kind != PARCEL_RESPONSE && parcel->from != *(node_id *)arg;
