@@ -407,7 +407,7 @@ static enum err boot_again(struct group *group, struct why *why)
     group->tail = (struct tail){0};
     group->config_rows_count = 0;
     raft_log_reset(group);
-    group->may_lead = true;
+    group->may_lead = RAFT_LEAD_YES;
     group->free_mb = 0;
     atomic_store(&group->is_diverged, false);
     struct store_batch *batch = store_batch_new(node->store);

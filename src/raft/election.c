@@ -25,13 +25,21 @@ static bool is_needed(const struct raft *raft)
     return raft->refusals >= REFUSALS && !MUTANT(quarantined_never_leads);
 }
 
+/* The last choice waits until the election timers of all other nodes have run out. */
+static bool is_willing(const struct raft *raft)
+{
+    if (raft->may_lead != RAFT_LEAD_LAST)
+        return raft->may_lead == RAFT_LEAD_YES;
+    return raft->tick - raft->leader_tick > 2 * (uint64_t)raft->options.election_ticks || MUTANT(last_choice_is_first);
+}
+
 bool election_is_fit(const struct raft *raft)
 {
     if (raft->self == 0 || !is_eligible(raft))
         return false;
     if (MUTANT(R3))
         return true;
-    return raft->may_lead && !raft->installing && !raft->amnesia && !raft->suspect &&
+    return is_willing(raft) && !raft->installing && !raft->amnesia && !raft->suspect &&
            (!raft->quarantined || is_needed(raft)) && raft->log.durable == raft->log.last;
 }
 

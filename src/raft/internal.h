@@ -77,7 +77,8 @@ struct raft {
     raft_index applied, durable_applied, handed;
 
     /* time, in ticks; 0: never */
-    uint64_t tick, leader_tick;
+    uint64_t tick;
+    uint64_t leader_tick; /* when it last heard a leader, or was one */
     /* state.c: when the applied state was last known to be current, and the tick at which it will have been when
      * awaited_index is applied. The leader computes current_tick when it is needed. */
     uint64_t current_tick, awaited_tick;
@@ -110,7 +111,8 @@ struct raft {
     struct reads reads;
 
     /* unfit states */
-    bool may_lead, quarantined, amnesia, suspect;
+    enum raft_may_lead may_lead;
+    bool quarantined, amnesia, suspect;
     struct raft_pos promised; /* amnesia ends when this entry is durable again */
     uint32_t disk_free_mb;
     bool installing;

@@ -55,7 +55,7 @@ struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
 uint16_t out_unfit_flags(const struct raft *raft)
 {
     return (uint16_t)((raft->amnesia ? RAFT_AMNESIA : 0) | (raft->quarantined ? RAFT_DAMAGED : 0) |
-                      (raft->may_lead || MUTANT(unable_is_successor) ? 0 : RAFT_UNABLE));
+                      (raft->may_lead == RAFT_LEAD_YES || MUTANT(unable_is_successor) ? 0 : RAFT_UNABLE));
 }
 
 struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft_packet *request)

@@ -68,7 +68,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->self = options->self;
     raft->rng = rng_of(options->seed);
     raft->tick = 1;
-    raft->may_lead = true;
+    raft->may_lead = RAFT_LEAD_YES;
     raft->disk_free_mb = UINT32_MAX;
     raft->term = boot->term;
     raft->vote = boot->vote;

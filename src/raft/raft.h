@@ -16,6 +16,12 @@ struct raft;
 
 enum raft_role { RAFT_FOLLOWER, RAFT_CANDIDATE_PRE, RAFT_CANDIDATE, RAFT_LEADER };
 
+enum raft_may_lead {
+    RAFT_LEAD_NO,
+    RAFT_LEAD_YES,
+    RAFT_LEAD_LAST, /* it campaigns after the others had time to, and leads only until one of them can */
+};
+
 struct raft_options {
     slot_id slot;
     node_id self;
@@ -224,7 +230,7 @@ void raft_tell_commit(struct raft *raft);
  * index, whose sizes are unknown here: until then the peer gets no more entries. count 0: the entries after `last` could
  * not be read. */
 void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count, uint32_t bytes);
-void raft_may_lead(struct raft *raft, bool yes, uint32_t disk_free_mb);
+void raft_may_lead(struct raft *raft, enum raft_may_lead may_lead, uint32_t disk_free_mb);
 /* Changes disk_low_mb of the options. */
 void raft_set_disk_low(struct raft *raft, uint32_t disk_low_mb);
 void raft_quarantine(struct raft *raft, bool yes);

@@ -60,6 +60,7 @@ static void drop_leadership(struct raft *raft)
     raft->transfer_to = 0;
     raft->take_over_sent = raft->leaving = false;
     raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->tells_commit = false;
+    raft->leader_tick = raft->tick;
     read_refuse_all(raft);
     state_reset_timer(raft);
 }

@@ -107,7 +107,7 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     ret->amnesia = raft->amnesia;
     ret->installing = raft->installing;
     ret->quarantined = raft->quarantined;
-    ret->may_lead = raft->may_lead;
+    ret->may_lead = raft->may_lead == RAFT_LEAD_YES;
     ret->commit = raft->commit;
     ret->applied = raft->applied;
     ret->durable_applied = raft->durable_applied;

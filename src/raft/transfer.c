@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Transfer of leadership (thesis 3.10). The leader accepts no proposals, waits until the target has the whole log, and sends
  * TAKE_OVER, after which the target starts an election. It gives up after an election timeout. A leader that must not lead any
- * more (raft_may_lead, quarantine, removal) then steps down. */
+ * more (raft_may_lead, quarantine, removal) then steps down. One that is only the last choice continues to lead. */
 #include "raft/internal.h"
 
 void transfer_end(struct raft *raft)
@@ -31,10 +31,35 @@ void transfer_advance(struct raft *raft)
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
+/* The active voter with the highest match, which is at least min_match; 0: none. */
+static node_id find_heir(const struct raft *raft, raft_index min_match)
+{
+    const struct progress *best = NULL;
+    for (uint32_t i = 0; i < raft->peers_count; i++) {
+        const struct progress *p = &raft->peers[i];
+        bool fit = transfer_may_lead(p) && p->state == RAFT_REPLICATE && p->match >= min_match &&
+                   raft->tick - p->heard_tick < raft->options.election_ticks;
+        if (fit && (best == NULL || p->match > best->match))
+            best = p;
+    }
+    return best == NULL ? 0 : best->peer;
+}
+
+/* Proposals are refused during a transfer, so the last choice does not begin one to a voter that is behind. */
+static void make_way(struct raft *raft)
+{
+    node_id heir = find_heir(raft, raft->commit);
+    if (heir != 0 && !MUTANT(last_choice_stays))
+        begin(raft, heir);
+}
+
 void transfer_tick(struct raft *raft)
 {
-    if (raft->transfer_to == 0)
+    if (raft->transfer_to == 0) {
+        if (raft->may_lead == RAFT_LEAD_LAST)
+            make_way(raft);
         return;
+    }
     if (++raft->transfer_elapsed >= raft->options.election_ticks) {
         transfer_end(raft);
         if (raft->leaving)
@@ -65,20 +90,6 @@ enum err raft_transfer(struct raft *raft, node_id to)
     return OK;
 }
 
-/* The active voter with the highest match; 0: none. */
-static node_id find_heir(const struct raft *raft)
-{
-    const struct progress *best = NULL;
-    for (uint32_t i = 0; i < raft->peers_count; i++) {
-        const struct progress *p = &raft->peers[i];
-        bool fit = transfer_may_lead(p) && p->state == RAFT_REPLICATE &&
-                   raft->tick - p->heard_tick < raft->options.election_ticks;
-        if (fit && (best == NULL || p->match > best->match))
-            best = p;
-    }
-    return best == NULL ? 0 : best->peer;
-}
-
 void transfer_leave(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || raft->leaving)
@@ -86,7 +97,7 @@ void transfer_leave(struct raft *raft)
     raft->leaving = true;
     if (raft->transfer_to != 0)
         return;
-    node_id heir = find_heir(raft);
+    node_id heir = find_heir(raft, 0);
     if (heir == 0)
         state_become_follower(raft, raft->term, 0);
     else
@@ -101,15 +112,15 @@ void transfer_leave_to(struct raft *raft, node_id heir)
 
 static void leave_when_unfit(struct raft *raft)
 {
-    if (raft->role == RAFT_LEADER && (!raft->may_lead || raft->quarantined))
+    if (raft->role == RAFT_LEADER && (raft->may_lead == RAFT_LEAD_NO || raft->quarantined))
         transfer_leave(raft);
     else if (raft->role != RAFT_LEADER && raft->role != RAFT_FOLLOWER && !election_is_fit(raft))
         state_become_follower(raft, raft->term, 0);
 }
 
-void raft_may_lead(struct raft *raft, bool yes, uint32_t disk_free_mb)
+void raft_may_lead(struct raft *raft, enum raft_may_lead may_lead, uint32_t disk_free_mb)
 {
-    raft->may_lead = yes;
+    raft->may_lead = may_lead;
     raft->disk_free_mb = disk_free_mb;
     leave_when_unfit(raft);
 }

@@ -76,7 +76,7 @@ enum raft_packet_flag {
     RAFT_ORDERED = 32,     /* INSTALL: accept it although your log has the target */
     RAFT_UNCONFIRMED = 64, /* HEARTBEAT: no majority has replied lately: another node may lead */
     RAFT_DAMAGED = 128,    /* the sender is quarantined: it cannot lead */
-    RAFT_UNABLE = 256,     /* the sender may not lead (raft_may_lead) */
+    RAFT_UNABLE = 256,     /* the sender is no successor (raft_may_lead) */
     RAFT_FLAGS_ALL = 511
 };
 

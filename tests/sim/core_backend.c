@@ -234,7 +234,10 @@ static enum step do_config(struct model *model, const struct words *words)
 static enum step do_may_lead(struct model *model, const struct words *words)
 {
     LIVE(node)
-    raft_may_lead(node->raft, words_number(words, "yes", 1) != 0, 1000);
+    enum raft_may_lead may_lead = words_number(words, "yes", 1) != 0 ? RAFT_LEAD_YES : RAFT_LEAD_NO;
+    if (may_lead == RAFT_LEAD_YES && words_number(words, "last", 0) != 0)
+        may_lead = RAFT_LEAD_LAST;
+    raft_may_lead(node->raft, may_lead, 1000);
     after(model, node);
     return STEP_OK;
 }
@@ -618,7 +621,7 @@ static void heal_all(struct model *model, node_id but)
             model_restart(model, node);
         node->pinned_timeout = 0;
         raft_pin_timeout(node->raft, 0);
-        raft_may_lead(node->raft, true, 1000);
+        raft_may_lead(node->raft, RAFT_LEAD_YES, 1000);
     }
 }
 

@@ -303,7 +303,7 @@ static void draw_odd(struct rng *rng, struct buf *line, void *state)
     unsigned node = any_node(rng, d), peer = any_node(rng, d);
     switch (rng_below(rng, 7)) {
     case 0:
-        buf_printf(line, "may-lead %u yes=%u\n", node, (unsigned)rng_below(rng, 2));
+        buf_printf(line, "may-lead %u %s\n", node, (const char *[]){"yes=0", "yes=1", "last=1"}[rng_below(rng, 3)]);
         break;
     case 1:
         buf_printf(line, "forget-leader %u\n", node);

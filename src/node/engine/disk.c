@@ -442,14 +442,22 @@ bool disk_is_slow(const struct node *node)
     return node->disk->is_slow;
 }
 
-/* A group with this node as its only member cannot hand over, so a slow disk does not stop it. A
- * node that is stopping must not be elected. */
+/* A node that is stopping must not be elected. One whose disk was slow may be: all disks can be slow at once. */
+static enum raft_may_lead may_lead_now(const struct node *node)
+{
+    if (node->was_drained || node->disk->is_hanging)
+        return RAFT_LEAD_NO;
+    if (node->disk->is_slow)
+        return MUTANT(slow_never_leads) ? RAFT_LEAD_NO : RAFT_LEAD_LAST;
+    return RAFT_LEAD_YES;
+}
+
+/* A group with this node as its only member cannot hand over, so a slow disk does not stop it. */
 void disk_report(struct node *node)
 {
-    bool is_able = !node->disk->is_slow && !node->was_drained;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        bool may_lead = group_is_alone(group) || is_able;
+        enum raft_may_lead may_lead = group_is_alone(group) ? RAFT_LEAD_YES : may_lead_now(node);
         uint32_t free_mb = group_is_alone(group) ? UINT32_MAX : space_free_mb(node);
         if (group_is_alone(group) && may_lead == group->may_lead && free_mb == group->free_mb)
             continue;
@@ -505,22 +513,24 @@ void disk_watch(struct node *node)
     /* Not the time that an entry is parked: many reads delay it on all replicas at once, and then none would lead. */
     struct background_reads reads = background_tick_reads(node);
     bool is_write = age_ms > NODE_DISK_SLOW_MS;
-    if (is_write || (reads.hung_ms > NODE_READ_HUNG_MS && !MUTANT(no_read_watch))) {
+    enum raft_may_lead before = may_lead_now(node);
+    node->disk->is_hanging = is_write || (reads.hung_ms > NODE_READ_HUNG_MS && !MUTANT(no_read_watch));
+    if (node->disk->is_hanging) {
         node->disk->slow_seen_ms = node->now_ms;
         if (!node->disk->is_slow) {
             node->disk->is_slow = true;
             log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
                      is_write ? age_ms : reads.hung_ms);
             alarm_raise(node, NODE_ALARM_SLOW_DISK,
-                        "%s has taken more than %d ms: other nodes lead the slots of this node",
+                        "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
                         is_write ? "a write" : "a read", is_write ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
-            disk_report(node);
         }
     } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {
         node->disk->is_slow = false;
-        log_info("node", "the disk is fast again, this node may lead");
+        log_info("node", "the disk is fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);
-        disk_report(node);
     }
+    if (may_lead_now(node) != before)
+        disk_report(node);
     watch_late_reads(node, reads.oldest_ms);
 }

@@ -116,7 +116,9 @@ struct disk {
     struct node_disk_job *flying; /* with the disk thread; NULL: none */
     struct disk_apply *parked;    /* owned array, by slot: entries that wait for reads */
     uint64_t flying_since_ms, slow_seen_ms, late_seen_ms;
-    bool is_slow, care_due;
+    bool is_hanging; /* a write or a read is overdue now */
+    bool is_slow;    /* or was within NODE_DISK_CALM_MS */
+    bool care_due;
     bool is_late; /* work has lately waited long for the read threads */
 };
 

@@ -8,7 +8,7 @@
 
 void group_init(struct group *group, struct node *node, slot_id slot)
 {
-    *group = (struct group){.node = node, .slot = slot, .may_lead = true, .reliance = RELIANCE_SHARED};
+    *group = (struct group){.node = node, .slot = slot, .may_lead = RAFT_LEAD_YES, .reliance = RELIANCE_SHARED};
     list_init(&group->dirty);
     list_init(&group->touched);
     list_init(&group->undurable);

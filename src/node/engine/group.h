@@ -72,7 +72,7 @@ struct group {
     node_id reported_leader;
 
     /* disk.c: the last arguments of raft_may_lead */
-    bool may_lead;
+    enum raft_may_lead may_lead;
     uint32_t free_mb;
     /* space.c: the first append that was refused for lack of space; 0: none */
     raft_index refused;

@@ -20,7 +20,7 @@ enum {
     NODE_APPLY_SOFT_BYTES = 64 << 20, /* entries to be applied; likewise */
     NODE_LAZY_SYNC_MS = 1000,         /* a write that nothing waits for is synced after this time */
     NODE_DISK_SLOW_MS = 1500,         /* a job takes longer: the node hands over all leaderships */
-    NODE_DISK_CALM_MS = 10000,        /* no slow job for this long: the node may lead again */
+    NODE_DISK_CALM_MS = 10000,        /* no slow job for this long: the node is no longer the last choice to lead */
     NODE_SPACE_WAIT_MS = 2000,   /* a follower with a full disk refuses appends while none commits for this long, */
     NODE_SPACE_NEEDED_MS = 5000, /* and then accepts them for this long */
 

@@ -244,7 +244,7 @@ START_TEST(a_leader_that_may_not_lead_transfers)
     struct group group;
     group_init(&group, 3, 3);
     ck_assert_uint_eq(group_elect(&group, 1), 1);
-    raft_may_lead(group.nodes[1].raft, false, 100);
+    raft_may_lead(group.nodes[1].raft, RAFT_LEAD_NO, 100);
     group_settle(&group);
     node_id leader = group_leader(&group);
     ck_assert_uint_ne(leader, 1);
@@ -253,6 +253,31 @@ START_TEST(a_leader_that_may_not_lead_transfers)
     group_tick(&group, 100); /* it does not start an election, and the other node cannot win without it */
     ck_assert_int_eq(raft_role(group.nodes[1].raft), RAFT_FOLLOWER);
     ck_assert_uint_eq(group_leader(&group), 5 - leader);
+    group_done(&group);
+}
+END_TEST
+
+START_TEST(the_last_choice_campaigns_after_the_others)
+{
+    struct group group;
+    group_init(&group, 3, 3);
+    ck_assert_uint_eq(group_elect(&group, 1), 1);
+    raft_may_lead(group.nodes[2].raft, RAFT_LEAD_LAST, 100);
+    raft_pin_timeout(group.nodes[2].raft, 15);
+    raft_pin_timeout(group.nodes[3].raft, 29);
+    group_stop(&group, 1);
+    for (unsigned i = 0; i < 40; i++) {
+        group_tick(&group, 1);
+        ck_assert_int_eq(raft_role(group.nodes[2].raft), RAFT_FOLLOWER);
+    }
+    ck_assert_uint_eq(group_leader(&group), 3);
+
+    raft_may_lead(group.nodes[3].raft, RAFT_LEAD_NO, 100);
+    group_tick(&group, 40);
+    for (unsigned i = 0; i < 50; i++) { /* and leads on, as no other node can */
+        group_tick(&group, 1);
+        ck_assert_uint_eq(group_leader(&group), 2);
+    }
     group_done(&group);
 }
 END_TEST
@@ -588,9 +613,9 @@ Suite *suite_group(void)
     return UNIT_SUITE("group", 60, first_election_after_a_timeout, replication_and_an_idle_group, limits_of_a_proposal,
                       backlog_of_a_leader, a_leader_that_was_cut_off_returns, forgotten_leader_is_replaced_soon,
                       pinned_timeouts, reads_on_leader_and_follower, transfer, a_leader_that_may_not_lead_transfers,
-                      simple_changes, a_joint_configuration_ends_once, a_leader_that_is_replaced_steps_down,
-                      a_single_voter_changes_the_configuration, an_install_catches_up_a_follower,
-                      full_install_of_a_quarantined_node, the_leader_detects_a_peer_that_lost_entries,
-                      a_removed_leader_can_still_win_an_election, a_follower_gets_many_applied_entries, restarts,
-                      speed);
+                      the_last_choice_campaigns_after_the_others, simple_changes, a_joint_configuration_ends_once,
+                      a_leader_that_is_replaced_steps_down, a_single_voter_changes_the_configuration,
+                      an_install_catches_up_a_follower, full_install_of_a_quarantined_node,
+                      the_leader_detects_a_peer_that_lost_entries, a_removed_leader_can_still_win_an_election,
+                      a_follower_gets_many_applied_entries, restarts, speed);
 }
