@@ -1221,7 +1221,9 @@ paths:
         no slot moves back. The request can be repeated. It needs the role `read` for the filter, and the token that created
         the consumer (403). The reply is 409 if the consumer has another filter, if the cursor is from before a restore, or
         if there are 64 other consumers, or 8 of a token for some channels. A cursor of a feed that began now can create a
-        consumer, but cannot move it (409). The reply is 400 if the cursor has another filter or lies in the future.
+        consumer, but cannot move it (409). The reply is 400 if the cursor has another filter or lies in the future. In each
+        slot in which the consumer has confirmed nothing, the feed from its stored cursor begins with a `lost` event for all
+        messages, so that a copy from an earlier consumer keeps nothing that is gone.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'
@@ -6574,8 +6576,8 @@ components:
       - after_message_id
       - slot
       description: >-
-        The cluster was restored from a backup. Drop the messages of this slot that have a higher `message_id`, as a
-        number. Those that still exist are sent again.
+        The cluster was restored from a backup, or a consumer begins at the start. Drop the messages of this slot that
+        have a higher `message_id`, as a number. Those that still exist are sent again.
       properties:
         after_message_id:
           type: string

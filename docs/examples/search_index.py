@@ -43,14 +43,12 @@ def ask(method, path, body=None, accept="application/json"):
     return urlopen(Request(next(SERVERS) + path, data, headers, method=method), timeout=60)
 
 
-def exists(method):
+def remove_consumer():
     try:
-        ask(method, CONSUMER).close()
+        ask("DELETE", CONSUMER).close()
     except HTTPError as error:
         if error.code != 404:
             raise
-        return False
-    return True
 
 
 def scrub(db):
@@ -63,11 +61,8 @@ def scrub(db):
 def start(db):
     """Returns the cursor at which to continue. Lethe keeps it, so the index needs no state of its own."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages'").fetchone():
-        exists("DELETE")  # a new file does not have what an earlier one has confirmed
+        remove_consumer()  # a new file does not have what an earlier one has confirmed
         db.executescript(SCHEMA)
-    elif not exists("GET"):  # it was removed, or lost in a restore: begin again
-        db.execute("DELETE FROM messages")
-        scrub(db)
     with ask("PUT", CONSUMER, FILTER) as reply:
         return json.load(reply)["cursor"]
 
@@ -85,7 +80,7 @@ def apply(db, event, data):
     elif event == "forget":  # the names of these channels are gone
         db.executemany("DELETE FROM messages WHERE slot = ? AND channel_number BETWEEN ? AND ?",
                        [(data["slot"], *numbers) for numbers in data["channel_numbers"]])
-    elif event == "lost":  # in a restore. Those that still exist follow again
+    elif event == "lost":  # in a restore, or the consumer is new. Those that still exist follow again
         db.execute("DELETE FROM messages WHERE slot = ? AND message_id > ?", (data["slot"], int(data["after_message_id"])))
     else:
         raise ValueError(f"unknown event '{event}': to skip it could keep deleted messages")

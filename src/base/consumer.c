@@ -50,7 +50,7 @@ void consumer_state_fields(struct codec *codec, struct consumer_state *state)
 {
     consumer_fields(codec, &state->stated);
     codec_bool(codec, &state->is_restored);
-    CODEC_NUMBERS(codec, &state->created_ms, &state->updated_ms);
+    CODEC_NUMBERS(codec, &state->since_index, &state->created_ms, &state->updated_ms);
 }
 
 struct selection consumer_filter(const struct consumer *consumer)
@@ -68,10 +68,21 @@ enum err consumer_check_same(const struct consumer *stored, const struct consume
     return has_same_filter || MUTANT(consumer_any_filter) ? OK : ERR_CONFLICT;
 }
 
+static bool reads_selection(const struct consumer *consumer, const struct selection *selection)
+{
+    struct bytes prefix = consumer->channel_prefix;
+    if (consumer->channel_types != 0 && selection->channel_types != 0 &&
+        consumer->channel_types != selection->channel_types)
+        return false;
+    if (selection->channel_id.len > 0)
+        return bytes_has_prefix(selection->channel_id, prefix);
+    return bytes_has_prefix(selection->channel_prefix, prefix) || bytes_has_prefix(prefix, selection->channel_prefix);
+}
+
 bool consumer_reads_channel(const struct consumer *consumer, struct channel channel)
 {
     struct selection selection = selection_of_channel(channel);
-    return consumer_reads_selection(consumer, &selection);
+    return reads_selection(consumer, &selection);
 }
 
 static bool is_noted(struct bytes note, struct bytes name)
@@ -86,17 +97,15 @@ static bool is_noted(struct bytes note, struct bytes name)
     return false;
 }
 
-bool consumer_reads_selection(const struct consumer *consumer, const struct selection *selection)
+bool consumer_is_concerned(const struct consumer_state *state, const struct selection *selection, uint64_t index)
 {
-    struct bytes prefix = consumer->channel_prefix;
-    if (consumer->channel_types != 0 && selection->channel_types != 0 &&
-        consumer->channel_types != selection->channel_types)
+    const struct consumer *consumer = &state->stated;
+    if (!reads_selection(consumer, selection))
         return false;
-    if (selection->consumers.len > 0 && prefix.len > 0)
-        return is_noted(selection->consumers, consumer->name);
-    if (selection->channel_id.len > 0)
-        return bytes_has_prefix(selection->channel_id, prefix);
-    return bytes_has_prefix(selection->channel_prefix, prefix) || bytes_has_prefix(prefix, selection->channel_prefix);
+    if (selection->consumers.len == 0 || consumer->channel_prefix.len == 0 ||
+        is_noted(selection->consumers, consumer->name))
+        return true;
+    return state->since_index >= index && consumer_confirmed(state) < index && !MUTANT(later_consumer_has_no_copy);
 }
 
 void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
@@ -106,7 +115,7 @@ void consumers_note_readers(const struct consumer_state *items, uint32_t count, 
     buf_put_u8(&note, ' ');
     for (uint32_t i = 0; i < count; i++) {
         const struct consumer *consumer = &items[i].stated;
-        if (consumer->channel_prefix.len > 0 && consumer_reads_selection(consumer, selection)) {
+        if (consumer->channel_prefix.len > 0 && reads_selection(consumer, selection)) {
             buf_append_bytes(&note, consumer->name);
             buf_put_u8(&note, ' ');
         }

@@ -22,7 +22,8 @@ struct consumer {
 /* A consumer as a slot stores it. */
 struct consumer_state {
     struct consumer stated;
-    bool is_restored; /* its index is from before a restore, and confirms nothing */
+    bool is_restored;     /* its index is from before a restore, and confirms nothing */
+    uint64_t since_index; /* of the entry that created it, or of the last restore */
     uint64_t created_ms, updated_ms;
 };
 
@@ -40,8 +41,10 @@ struct selection consumer_filter(const struct consumer *consumer);
 MUST_USE enum err consumer_check_same(const struct consumer *stored, const struct consumer *stated);
 /* Whether the consumer may have messages of the channel. One without an id, which was forgotten, may be any of its type. */
 bool consumer_reads_channel(const struct consumer *consumer, struct channel channel);
-/* Likewise for any channel of a selection. Conditions that are withheld count as met, unless they were noted. */
-bool consumer_reads_selection(const struct consumer *consumer, const struct selection *selection);
+/* Whether it may have messages of a selection, whose deletes end at index. Conditions that are withheld count as met,
+ * unless they were noted. A note says nothing about a consumer that came later, and that can have brought an old copy:
+ * that one is concerned until it has confirmed the deletes. */
+bool consumer_is_concerned(const struct consumer_state *state, const struct selection *selection, uint64_t index);
 /* Before the name of its channel or its prefix is withheld, notes in a selection which consumers with a prefix read it.
  * The note is in arena. It has a space, and then each name with a space after it. */
 void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,

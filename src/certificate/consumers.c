@@ -30,8 +30,8 @@ void certificate_add_slot_consumers(struct certificate_consumers *list, const st
 {
     for (uint32_t i = 0; i < of_slot->count; i++) {
         const struct consumer_state *state = &of_slot->items[i].state;
-        bool is_concerned = consumer_reads_selection(&state->stated, selection);
-        /* One that was created while the job ran is noted only in the slots that ended later. */
+        bool is_concerned = consumer_is_concerned(state, selection, index);
+        /* With a note, a consumer can be concerned in only some slots. */
         if (!is_concerned && selection->consumers.len == 0)
             continue;
         struct certificate_consumer *item = item_of(list, state->stated.name, arena);

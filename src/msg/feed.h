@@ -18,7 +18,7 @@ enum { FEED_ITEMS_MAX = 1024, FEED_EVENTS_MAX = 4 * FEED_ITEMS_MAX };
 /* Where a reader is in a slot. A cursor has the first three fields. The others only save work, and may be zero. */
 struct feed_place {
     uint64_t index;
-    uint64_t ancestor; /* the earlier history that index belongs to; 0: the present one */
+    uint64_t ancestor; /* the history that index belongs to, if FEED_LOST is due; otherwise 0 */
     struct feed_scan scan;
     uint64_t sent_id;  /* the messages of the entry after index were sent up to this message id */
     struct channel at; /* the name of the channel scan.number */
@@ -39,7 +39,7 @@ enum feed_event_kind {
     FEED_MESSAGE, /* channel, number, message */
     FEED_DELETE,  /* channel, ranges of seqs. From the delete log: number is its log index, and deleted_at_ms is set */
     FEED_FORGET,  /* ranges of channel numbers: drop the messages that were sent with one of them */
-    FEED_LOST /* number: a restore may have lost the slot's messages with a higher id. Those that exist come again */
+    FEED_LOST /* number: drop the slot's messages with a higher id, which may be lost. Those that exist come again */
 };
 
 struct msg_message;

@@ -19,7 +19,7 @@ struct feed_filter {
 struct feed_slot {
     uint64_t index;   /* the reader has all changes up to this log index */
     bool is_included; /* false: the feed does not read this slot */
-    bool is_restored; /* the index is from before a restore, and the reader has not been told what was lost */
+    bool is_restored; /* the event 'lost' is due, as after a restore. At index 0, it drops all messages */
 };
 
 enum feed_phase {
@@ -41,7 +41,7 @@ struct feed_scan {
 
 struct feed_cursor {
     uint64_t cluster;  /* the 16 hex digits of the cluster's identity, which changes with a restore */
-    uint64_t ancestor; /* the cluster of the indexes that are from before a restore; 0: none */
+    uint64_t ancestor; /* the cluster of the indexes with is_restored, which can be the present one; 0: none */
     uint64_t filter;   /* feed_filter_hash */
     bool began_now;    /* its reader was not sent the deletes before some moment */
     uint32_t slot_count;

@@ -83,12 +83,18 @@ MUST_USE enum err msg_restore_consumers(struct msg *msg, uint32_t slot, uint64_t
 MUST_USE enum err msg_set_ancestors(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
                                     const struct msg_ancestors *ancestors, struct why *why);
 
+struct msg_replayed_delete {
+    uint64_t known_seq;
+    bool has_counts; /* for its record: only the other store knew which seqs had messages */
+    uint64_t deleted_count, already_deleted;
+};
 struct command;
 /* Applies a DELETE that another store has applied. Its seqs were used there, even if this store lacks them: they are
  * deleted here, and the last seq becomes at least their end. Seqs above known_seq that are in no delete are skipped, as
  * by msg_skip_seqs. Like it, only for a store without other replicas. */
 MUST_USE enum err msg_replay_delete(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                    const struct command *command, uint64_t known_seq, struct why *why);
+                                    const struct command *command, const struct msg_replayed_delete *replayed,
+                                    struct why *why);
 
 /* The jobs of a slot as another store had them. */
 struct msg_replayed_jobs {

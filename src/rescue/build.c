@@ -394,14 +394,14 @@ static enum err check_previous(struct build *build, struct command_delete *delet
     return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a delete of slot %u", build->slot);
 }
 
-static enum err replay_delete(struct build *build, struct command command, struct why *why)
+static enum err replay_delete(struct build *build, struct command command, struct msg_replayed_delete replayed,
+                              struct why *why)
 {
-    uint64_t known_seq = 0;
-    enum err err = read_known_seq(build, command.delete_.channel, &known_seq, why);
+    enum err err = read_known_seq(build, command.delete_.channel, &replayed.known_seq, why);
     if (err == OK)
         err = check_previous(build, &command.delete_, why);
     return err != OK ? err
-                     : msg_replay_delete(build->msg, build->slot, build->index, build->term, &command, known_seq, why);
+                     : msg_replay_delete(build->msg, build->slot, build->index, build->term, &command, &replayed, why);
 }
 
 static enum err delete_in(struct build *build, struct channel channel, const struct journal_record *record,
@@ -419,7 +419,9 @@ static enum err delete_in(struct build *build, struct channel channel, const str
     if (err != OK || MUTANT(restore_no_journal))
         return err;
     build->report->slots[build->slot].deletes++;
-    return replay_delete(build, command, why);
+    const struct msg_replayed_delete replayed = {
+        .has_counts = true, .deleted_count = record->deleted_count, .already_deleted = record->already_deleted};
+    return replay_delete(build, command, replayed, why);
 }
 
 static enum err apply_delete(struct build *build, const struct journal_record *record, struct why *why)
@@ -533,7 +535,7 @@ static enum err apply_intact(struct build *build, uint64_t index, const struct c
         return apply_command(build, command, why);
     struct command again = *command; /* without the sends, the channel is smaller than the delete was planned for */
     again.delete_.planned_for.messages = again.delete_.planned_for.bytes = 0;
-    return replay_delete(build, again, why);
+    return replay_delete(build, again, (struct msg_replayed_delete){.has_counts = false}, why);
 }
 
 /* ---- jobs and limits of the journal -------------------------------------------------------------------- */

@@ -188,10 +188,10 @@ enum err forgotten_repeat(struct forgotten *forgotten, const struct journal_reco
                                         .channel = record->channel,
                                         .ranges = record->ranges,
                                         .ranges_count = record->ranges_count,
+                                        .deleted_count = record->deleted_count,
+                                        .already_deleted = record->already_deleted,
                                         .origin = record->origin,
                                         .trace = record->trace};
-        for (uint32_t i = 0; i < row.ranges_count && !row.trace.is_last; i++)
-            row.deleted_count += row.ranges[i].end - row.ranges[i].start + 1;
         err = msg_replay_trace(forgotten->msg, forgotten->slot, term, &row, why);
     }
     if (err != OK || !record->trace.is_last)

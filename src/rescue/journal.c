@@ -86,6 +86,17 @@ static bool read_ranges(struct journal *journal, const struct jvalue *object, st
     return true;
 }
 
+/* A line without them counts all its seqs as deleted. */
+static bool read_counts(const struct jvalue *object, struct journal_record *record)
+{
+    uint64_t seqs = 0;
+    for (uint32_t i = 0; i < record->ranges_count; i++)
+        seqs += record->ranges[i].end - record->ranges[i].start + 1;
+    record->deleted_count = record->trace.is_last ? 0 : seqs;
+    return read_optional(object, "deleted_count", seqs, &record->deleted_count) &&
+           read_optional(object, "already_deleted", seqs - record->deleted_count, &record->already_deleted);
+}
+
 /* Log indexes of two clusters have nothing to do with each other, even if one was restored from the other. */
 static enum err read_cluster(struct journal *journal, const struct jvalue *object, struct why *why)
 {
@@ -395,6 +406,8 @@ static enum err read_record(struct journal *journal, const struct jvalue *object
         return bad(why, "'previous_index' and 'first_index' must be before 'log_index'");
     if (!read_ranges(journal, object, ret))
         return bad(why, "'ranges' must be 1 to 10000 ascending ranges");
+    if (!read_counts(object, ret))
+        return bad(why, "'deleted_count' and 'already_deleted' must be numbers of seqs in 'ranges'");
     ret->slot = (uint32_t)slot;
     return OK;
 }

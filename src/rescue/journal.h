@@ -43,6 +43,7 @@ struct journal_record {
     struct channel_trace trace; /* if the channel was forgotten; its id is then empty */
     const struct range *ranges; /* ascending */
     uint32_t ranges_count;
+    uint64_t deleted_count, already_deleted;
     struct delete_origin origin;
     const struct journal_state *state; /* of a mark */
 };

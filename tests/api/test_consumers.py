@@ -132,7 +132,12 @@ def test_a_job_without_names_concerns_no_other_tenant(_daemon):
             job = it.ask("part", "POST", "/v1/messages:delete", {"channel_type": 2, "erase": True, **selector},
                          expect=202).headers["location"]
             wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
-            it.ask("app", "PUT", f"/v1/consumers/later-{number}", {"channel_prefix": "yard-"}, expect=200)
+            later = f"/v1/consumers/later-{number}", {"channel_prefix": "yard-"}  # it can have brought an old copy
+            stored = it.ask("app", "PUT", *later, expect=200).json["cursor"]
+            found = wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
+            equal(found, [{"name": f"later-{number}", "state": "pending"}, {"name": "mine", "state": "pending"}])
+            cursor = cursor_now(it.daemon, "channel_prefix=yard-", it.tokens["app"], cursor=stored)
+            it.ask("app", "PUT", later[0], {**later[1], "cursor": cursor}, expect=200)
             equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "pending"}, False))
             cursor = cursor_now(it.daemon, "channel_type=2&channel_prefix=room-", it.tokens["part"])
             it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)

@@ -136,7 +136,9 @@ static void put_deletes(struct buf *lines, slot_id slot, const struct msg_delete
         for (uint32_t k = 0; k < record->ranges_count; k++)
             buf_printf(lines, "%s[%llu,%llu]", k > 0 ? "," : "", LLU(record->ranges[k].start),
                        LLU(record->ranges[k].end));
-        buf_printf(lines, "],\"channel_number\":%llu,\"channel_hash\":%u,\"forgets\":%s}\n", LLU(record->trace.number),
+        buf_printf(lines, "],\"deleted_count\":%llu,\"already_deleted\":%llu", LLU(record->deleted_count),
+                   LLU(record->already_deleted));
+        buf_printf(lines, ",\"channel_number\":%llu,\"channel_hash\":%u,\"forgets\":%s}\n", LLU(record->trace.number),
                    record->trace.hash, record->trace.is_last ? "true" : "false");
     }
     for (uint32_t i = 0; i < found->retries_count; i++) {

@@ -27,7 +27,7 @@ struct consumers {
     struct summary *items; /* in the arena; those that the caller may see. With a name: only that one */
     uint32_t count, capacity;
     struct feed_slot *slots; /* in the arena, with a name: its stored cursor */
-    struct consumer oldest;  /* of the parts from before a restore, the one with the lowest index; history 0: none */
+    uint64_t ancestor;       /* the history of its first part from before a restore; 0: none */
     /* Plans the command of a slot. stored NULL: the slot does not have the consumer. NULL: the request only reads */
     enum err (*plan)(struct request *req, const struct msg_consumers *all, const struct consumer_state *stored,
                      struct why *why);
@@ -80,6 +80,22 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     *ret = (struct msg_query){.kind = MSG_QUERY_CONSUMERS, .slot = slot, .number = finds_lags};
 }
 
+/* Where a consumer has confirmed nothing, its copy can have anything: it may have existed before, and a restore or a
+ * request has removed it. So its feed begins with 'lost' for the whole slot. A cursor has room for only one earlier
+ * history, so a part from another one begins again in the same way. */
+static struct feed_slot place_of(struct consumers *state, const struct consumer_state *stored)
+{
+    const struct feed_slot from_nothing = {.is_included = true, .is_restored = !MUTANT(new_consumer_has_no_copy)};
+    if (stored == NULL)
+        return from_nothing;
+    if (stored->is_restored && state->ancestor == 0)
+        state->ancestor = stored->stated.history;
+    bool is_of_other = stored->is_restored && stored->stated.history != state->ancestor;
+    if (stored->stated.index == 0 || (is_of_other && !MUTANT(consumer_mixes_histories)))
+        return from_nothing;
+    return (struct feed_slot){.index = stored->stated.index, .is_included = true, .is_restored = stored->is_restored};
+}
+
 static enum err take_slot(struct request *req, const struct msg_consumers *all, struct why *why)
 {
     struct consumers *state = req->state;
@@ -91,12 +107,7 @@ static enum err take_slot(struct request *req, const struct msg_consumers *all, 
             add(req, state, &all->items[i]);
         stored = is_named ? item : stored;
     }
-    /* Also at index 0: a consumer stores messages before it confirms them. */
-    bool is_restored = stored != NULL && stored->is_restored;
-    if (is_restored && (state->oldest.history == 0 || stored->stated.index < state->oldest.index))
-        state->oldest = (struct consumer){.index = stored->stated.index, .history = stored->stated.history};
-    state->slots[state->scan.at] = (struct feed_slot){
-        .index = stored == NULL ? 0 : stored->stated.index, .is_included = true, .is_restored = is_restored};
+    state->slots[state->scan.at] = place_of(state, stored);
     return state->plan == NULL ? OK : state->plan(req, all, stored, why);
 }
 
@@ -161,8 +172,9 @@ static void write_summary(struct request *req, const struct summary *item)
 static void write_cursor(struct request *req, const struct consumers *state)
 {
     struct buf encoded = BUF_INIT;
-    const struct feed_cursor cursor = {.cluster = node_history(http_node(req->http)),
-                                       .ancestor = state->oldest.history,
+    uint64_t cluster = node_history(http_node(req->http));
+    const struct feed_cursor cursor = {.cluster = cluster,
+                                       .ancestor = state->ancestor != 0 ? state->ancestor : cluster,
                                        .filter = feed_filter_hash(feed_filter_of(&state->items[0].state.stated)),
                                        .slot_count = state->scan.end,
                                        .slots = state->slots};
@@ -189,9 +201,6 @@ static void show(struct request *req)
     struct consumers *state = req->state;
     if (is_missing(req, state))
         return;
-    /* The backup can have had the consumer in only some slots. Its copy needs the event 'lost' in the others too. */
-    for (uint32_t i = 0; state->oldest.history != 0 && i < state->scan.end; i++)
-        state->slots[i].is_restored |= state->slots[i].index == 0;
     write_summary(req, &state->items[0]);
     write_cursor(req, state);
     buf_put_u8(&req->out, '}');
@@ -321,9 +330,9 @@ static void put_planned(struct request *req)
     struct consumers *state = req->state;
     bool completes = false;
     for (uint32_t i = 0; i < state->scan.end; i++)
-        completes |= state->lacks[i] && state->oldest.history != 0;
+        completes |= state->lacks[i] && state->ancestor != 0;
     struct command_consumer restored = {.stated = state->stated, .is_restored = true};
-    restored.stated.history = state->oldest.history;
+    restored.stated.history = state->ancestor;
     for (uint32_t i = 0; completes && i < state->scan.end; i++)
         state->wanted[i] = state->lacks[i] ? restored : (struct command_consumer){.removes = false};
     slot_commands_send_each(req, make_command, check_result, completes ? consumer_put_run : put_done);

@@ -29,7 +29,7 @@ void confirmations_add(struct request *req, struct confirmations *sum, const str
     for (uint32_t i = 0; i < consumers->count; i++) {
         const struct consumer_state *state = &consumers->items[i].state;
         struct selection filter = consumer_filter(&state->stated);
-        bool is_concerned = consumer_reads_selection(&state->stated, selection);
+        bool is_concerned = consumer_is_concerned(state, selection, index);
         bool is_pending = is_concerned && consumer_confirmed(state) < index;
         bool is_visible = access_check_selection(req, &filter, NULL) == OK;
         struct confirmation *item = is_visible ? item_of(sum, state->stated.name) : NULL;

@@ -96,8 +96,11 @@ static enum err change(struct consumers *consumers, const struct entry *entry)
     if (!exists) {
         uint64_t time_ms = entry->command->time_ms;
         memmove(item + 1, item, (consumers->count++ - at) * sizeof(*item));
-        *item = (struct consumer_state){
-            .stated = *stated, .is_restored = command->is_restored, .created_ms = time_ms, .updated_ms = time_ms};
+        *item = (struct consumer_state){.stated = *stated,
+                                        .is_restored = command->is_restored,
+                                        .since_index = entry->index,
+                                        .created_ms = time_ms,
+                                        .updated_ms = time_ms};
     }
     if (item->stated.owner.len == 0)
         item->stated.owner = stated->owner;
@@ -133,14 +136,16 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     return OK;
 }
 
-enum err consumers_restore(struct msg *msg, struct slot *slot, struct why *why)
+enum err consumers_restore(struct msg *msg, struct slot *slot, uint64_t index, struct why *why)
 {
     struct consumers consumers;
     enum err err = load(msg, slot, &consumers, why);
     if (err != OK || consumers.count == 0)
         return err;
-    for (uint32_t i = 0; i < consumers.count; i++)
+    for (uint32_t i = 0; i < consumers.count; i++) {
         consumers.items[i].is_restored = true;
+        consumers.items[i].since_index = index; /* it may have been removed before a job of the journal ended */
+    }
     save(msg, slot, &consumers);
     return OK;
 }

@@ -259,6 +259,10 @@ static void put_record(struct msg *msg, struct slot *slot, const struct head *he
                                        .deleted_count = removal->deleted_count,
                                        .already_deleted = removal->already_deleted,
                                        .origin = delete_->origin};
+    if (entry->replayed != NULL && entry->replayed->has_counts && !MUTANT(restore_counts_again)) {
+        record.deleted_count = entry->replayed->deleted_count;
+        record.already_deleted = entry->replayed->already_deleted;
+    }
     store_put_delete_record(msg->batch, slot->id, &record);
     recent_add_delete(msg->recent, slot->id, entry->index, head->channel);
     slot_add(slot, row_delete_record_hash(slot->id, &record));

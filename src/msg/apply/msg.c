@@ -230,12 +230,12 @@ enum err msg_restore_consumers(struct msg *msg, uint32_t slot_id, uint64_t index
         return err;
     assert(index > slot->applied.index);
     arena_clear(&msg->arena);
-    err = consumers_restore(msg, slot, why);
+    err = consumers_restore(msg, slot, index, why);
     return err == OK ? finish_entry(msg, slot, index, term, why) : err;
 }
 
 enum err msg_replay_delete(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
-                           const struct command *command, uint64_t known_seq, struct why *why)
+                           const struct command *command, const struct msg_replayed_delete *replayed, struct why *why)
 {
     struct slot *slot;
     const struct command_delete *delete_ = &command->delete_;
@@ -250,7 +250,8 @@ enum err msg_replay_delete(struct msg *msg, uint32_t slot_id, uint64_t index, ui
     if (err != OK)
         return err;
     slot_touch(msg, slot); /* the delete reads rows that were just changed */
-    struct entry entry = {.index = index, .term = term, .command = command, .used_from = known_seq + 1};
+    struct entry entry = {
+        .index = index, .term = term, .command = command, .used_from = replayed->known_seq + 1, .replayed = replayed};
     return apply_decoded(msg, slot, &entry, NULL, why);
 }
 

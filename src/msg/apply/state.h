@@ -126,6 +126,7 @@ struct entry {
     struct msg_result *result; /* NULL: the caller does not need it */
     uint64_t used_from; /* of a replayed delete: from this seq on, its ranges were used even if they are listed as
                          * skipped; 0: not replayed */
+    const struct msg_replayed_delete *replayed; /* NULL: not a replayed delete */
 };
 
 /* slot.c */

@@ -440,8 +440,7 @@ static void withhold_names(struct row_user_deletion *row)
         row->selection.from_uid = from_uid;
 }
 
-/* Without the names of its channels, a job would concern the consumers of all others, too. One that is created later
- * cannot read its messages any more. */
+/* Without the names of its channels, a job would concern the consumers of all others, too. */
 static enum err note_consumers(struct msg *msg, uint32_t slot, struct selection *selection, struct why *why)
 {
     struct consumers consumers;

@@ -349,13 +349,18 @@ static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
+/* A reader at index 0 is sent all messages, so it drops all that it has, from whichever history they are. */
 static enum err go_back(struct walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
-    uint64_t shared;
-    enum err err = ancestor_find(view->store, view->snapshot, view->slot, walk->at.ancestor, &shared, why);
+    uint64_t shared = 0;
+    enum err err = OK;
+    if (walk->at.index > 0 || walk->at.ancestor != walk->query->history)
+        err = ancestor_find(view->store, view->snapshot, view->slot, walk->at.ancestor, &shared, why);
     if (err != OK || walk->query->max_items == 0)
         return err;
+    if (walk->at.index == 0 && !MUTANT(feed_start_keeps_copy))
+        shared = 0;
     if (!MUTANT(feed_keeps_lost))
         add_event(walk, (struct feed_event){.kind = FEED_LOST,
                                             .number = message_id_of(view->slot, shared, ENTRY_MESSAGES_MAX - 1)});

@@ -495,7 +495,8 @@ START_TEST(replayed_deletes_leave_a_short_list)
         const struct range range = {i * 10, i * 10};
         const struct command command = {
             .kind = COMMAND_DELETE, .time_ms = 9000, .delete_ = {.channel = room, .ranges = &range, .ranges_count = 1}};
-        ck_assert_ok(msg_replay_delete(rig.msg, slot, ++rig.index[slot], 1, &command, 5, why));
+        const struct msg_replayed_delete replayed = {.known_seq = 5};
+        ck_assert_ok(msg_replay_delete(rig.msg, slot, ++rig.index[slot], 1, &command, &replayed, why));
     }
     rig_flush(&rig);
     (void)rig_check(&rig, slot);
@@ -643,6 +644,45 @@ START_TEST(a_job_covers_the_deletes_of_others)
 }
 END_TEST
 
+static void confirm(struct rig *rig, const char *name, uint64_t index)
+{
+    const struct consumer stated = {
+        .name = bytes_of_string(name), .channel_prefix = bytes_of_string("a"), .index = index};
+    msg_result_free(rig_apply(rig, 0, &(struct command){.kind = COMMAND_CONSUMER, .consumer.stated = stated}));
+}
+
+/* For a job that has withheld its channel, and has noted no consumer. */
+static bool is_concerned(struct rig *rig, uint32_t at, uint64_t job_index)
+{
+    const struct selection selection = {.withheld = SELECTION_CHANNEL_ID, .consumers = bytes_of_string(" ")};
+    struct msg_consumers found;
+    rig_flush(rig);
+    ck_assert_ok(msg_list_consumers(rig->msg, 0, false, &rig->arena, &found, why));
+    ck_assert_uint_lt(at, found.count);
+    return consumer_is_concerned(&found.items[at].state, &selection, job_index);
+}
+
+START_TEST(a_job_concerns_later_consumers_until_they_confirm)
+{
+    enum { EARLIER, LATER };
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    confirm(&rig, "earlier", 0);
+    uint64_t job = ++rig.index[0];
+    ck_assert_ok(msg_apply_nothing(rig.msg, 0, job, 1, why));
+    confirm(&rig, "later", job - 1);
+    ck_assert(!is_concerned(&rig, EARLIER, job) && is_concerned(&rig, LATER, job));
+    confirm(&rig, "later", job);
+    ck_assert(!is_concerned(&rig, LATER, job));
+
+    /* The note can be from a time when a consumer of the backup was removed. */
+    ck_assert_ok(msg_restore_consumers(rig.msg, 0, ++rig.index[0], 1, why));
+    confirm(&rig, "earlier", job - 1);
+    ck_assert(is_concerned(&rig, EARLIER, job));
+    rig_close(&rig);
+}
+END_TEST
+
 START_TEST(a_job_counts_its_collected_deletes)
 {
     struct rig rig = {0};
@@ -678,12 +718,13 @@ END_TEST
 
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE(
-        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
-        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
-        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
-        the_delete_log_lists_and_filters, each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
-        replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted, retention_is_kept_in_the_row,
-        a_job_knows_the_index_of_a_deleted_message, a_job_covers_its_collected_deletes,
-        a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
+    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
+                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
+                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
+                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
+                      each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
+                      replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted,
+                      retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message,
+                      a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
+                      a_job_covers_the_deletes_of_others, a_job_concerns_later_consumers_until_they_confirm);
 }

@@ -398,8 +398,28 @@ START_TEST(cursors_tell_filters_apart)
 }
 END_TEST
 
+START_TEST(a_reader_at_the_start_drops_all)
+{
+    enum { EARLIER = 1, PRESENT, FOREIGN };
+    struct rig rig = {0};
+    struct feed_step step;
+    const struct msg_ancestors ancestors = {.items = {{EARLIER, 5, 9}}, .count = 1};
+    struct feed_query query = {.history = PRESENT, .filter.type = -1, .max_items = 1, .max_bytes = 1};
+    rig_open_memory(&rig);
+    ck_assert_ok(msg_set_ancestors(rig.msg, 0, rig.index[0] = 10, 1, &ancestors, why));
+    rig_flush(&rig);
+    for (query.place.ancestor = EARLIER; query.place.ancestor < FOREIGN; query.place.ancestor++) {
+        ck_assert_ok(msg_get_feed(rig.msg, &query, &rig.arena, &step, why));
+        ck_assert(step.count == 1 && step.events[0].kind == FEED_LOST && step.next.ancestor == 0);
+        ck_assert_uint_lt(step.events[0].number, message_id_of(0, 1, 0));
+    }
+    ck_assert_int_eq(msg_get_feed(rig.msg, &query, &rig.arena, &step, NULL), ERR_UNKNOWN_HISTORY);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_feed(void)
 {
     return UNIT_SUITE("feed", 120, a_copy_is_what_its_cursor_says, cursors_have_any_slots_and_notice_damage,
-                      cursors_tell_filters_apart);
+                      cursors_tell_filters_apart, a_reader_at_the_start_drops_all);
 }

@@ -309,6 +309,52 @@ static void assert_deletes(struct msg *msg, const char *channel, const char *exp
     arena_done(&arena);
 }
 
+/* Adds members to the last line. */
+static void add_members(struct buf *lines, const char *members)
+{
+    lines->len -= strlen("}\n");
+    buf_printf(lines, ",%s}\n", members);
+}
+
+/* Most seqs of these channels never had a message: they began above those of a forgotten one. */
+START_TEST(deletes_keep_their_counts)
+{
+    struct case_of c;
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    old_close(&c.old);
+    line_delete(&c.lines, A, 40, 0, 1, 1005, 5000);
+    add_members(&c.lines, "\"deleted_count\":2,\"already_deleted\":3");
+    buf_printf(&c.lines,
+               "{\"slot\":%u,\"channel_type\":2,\"channel_id\":\"\",\"channel_number\":77,\"channel_hash\":1,"
+               "\"forgets\":false,\"ranges\":[[1,1005]],\"deleted_count\":1,\"already_deleted\":4,\"deleted_at\":5010,"
+               "\"log_index\":41,\"after_index\":40,\"operator\":\"\",\"reason\":\"\",\"request_id\":\"\"}\n",
+               old_slot(A));
+    for (uint32_t i = 0; i < OLD_SLOTS; i++)
+        line_mark(&c.lines, i, i == old_slot(A) ? 41 : 0, 60);
+    assert_built(&c);
+    struct store_options options;
+    struct store *store = NULL;
+    struct msg_delete_record found;
+    struct arena arena;
+    arena_init(&arena);
+    store_options_init(&options);
+    options.dir = c.into;
+    options.read_only = true;
+    ck_assert_ok(store_open(&options, &store, why));
+    struct msg *msg = msg_new(&(struct msg_options){.store = store, .slot_count = OLD_SLOTS});
+    for (uint64_t i = 0; i < 2; i++) {
+        ck_assert_ok(msg_get_delete(msg, old_slot(A), 40 + i, &arena, &found, why));
+        ck_assert_uint_eq(found.deleted_count, 2 - i);
+        ck_assert_uint_eq(found.already_deleted, 3 + i);
+    }
+    arena_done(&arena);
+    msg_free(msg);
+    store_close(store);
+    case_done(&c);
+}
+END_TEST
+
 START_TEST(deletes_of_messages_that_the_backup_lacks_are_kept)
 {
     struct case_of c;
@@ -319,6 +365,7 @@ START_TEST(deletes_of_messages_that_the_backup_lacks_are_kept)
     line_delete(&c.lines, A, 40, 0, 30, 40, 5000);
     line_delete(&c.lines, A, 41, 40, 60, 60, 5010);
     line_delete(&c.lines, A, 43, 41, 1, 35, 5020);
+    add_members(&c.lines, "\"deleted_count\":29,\"already_deleted\":6");
     line_delete(&c.lines, "only-there", 44, other, 1, 9, 5030);
     for (uint32_t i = 0; i < OLD_SLOTS; i++)
         line_mark(&c.lines, i, i == old_slot("only-there") ? 44 : 43, 60);
@@ -1188,9 +1235,9 @@ Suite *suite_build(void)
 {
     return UNIT_SUITE("build", 60, state_comes_back_under_another_identity, seqs_that_were_given_out_do_not_return,
                       journal_is_replayed_before_the_first_read, deletes_of_messages_that_the_backup_lacks_are_kept,
-                      delete_of_another_leader_is_not_lost, gaps_are_refused, cut_journals_are_refused,
-                      foreign_files_are_not_removed, directories_may_be_named_in_any_way, wrong_words_change_nothing,
-                      damaged_journal_changes_nothing, half_a_slot_is_no_source,
+                      deletes_keep_their_counts, delete_of_another_leader_is_not_lost, gaps_are_refused,
+                      cut_journals_are_refused, foreign_files_are_not_removed, directories_may_be_named_in_any_way,
+                      wrong_words_change_nothing, damaged_journal_changes_nothing, half_a_slot_is_no_source,
                       a_slot_that_moved_away_comes_from_another_node, slots_without_a_source_are_refused,
                       a_journal_of_another_cluster_is_refused, table_names_the_new_node_alone, the_last_time_is_kept,
                       backup_is_a_source, unknown_channels_begin_above_used_seqs, a_volume_is_filled_in_place,
