@@ -166,7 +166,8 @@ PARTS = {  # function, title, name of x, key and name of y
 NOTES = {  # of the parts that count costs
     "messages": f"Batches of 1,000 fill one node with `storage.memory_bytes: {MEMORY_MIB}MiB`. CPU time, bytes written and reads are for one message, on\n"
                 "average since the row above, with flushes and compactions. At each size, 16 clients then read pages of up to 50 messages. Peak\n"
-                "memory is that of the process since the row above.",
+                "memory is that of the process since the row above. All tables fit into the cache of the operating system.\n"
+                "[performance.md](performance.md#a-chat) shows what the time, the memory and the bytes are used for.",
     "nodes": "Three nodes store 500,000 messages, and others join. Each row has the cost of the change from the row above, and then the CPU time\n"
              "for one message, in batches of 1,000 and in single sends of 64 clients. Clients ask any node, so with more nodes more requests are\n"
              "forwarded. The same clients also give each node fewer writes that can share a sync.",
