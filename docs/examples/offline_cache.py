@@ -17,6 +17,8 @@ import urllib.request
 
 SERVER = os.environ.get("LETHE_SERVER", "http://localhost:5001").split(",")[0]
 NEWEST = 50  # older messages that the cache lacks can be read as pages
+# A payload can have a number of any length, and int() refuses long ones. They become strings.
+JSON = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 100 else digits)
 SCHEMA = """
 PRAGMA secure_delete = ON;
 CREATE TABLE IF NOT EXISTS channels (type, id, position, read_seq DEFAULT 0, unread DEFAULT 0, PRIMARY KEY (type, id));
@@ -30,7 +32,7 @@ def post(path, body):
         headers["Authorization"] = "Bearer " + os.environ["LETHE_TOKEN"]
     with urllib.request.urlopen(urllib.request.Request(SERVER + path, json.dumps(body).encode(), headers),
                                 timeout=60) as reply:
-        return json.load(reply)
+        return JSON.decode(reply.read().decode())
 
 
 def channel_of(name):
@@ -97,6 +99,7 @@ def read(db, key):
 def main(path=None, command=None, *names):
     if command not in ("sync", "watch", "inbox", "read") or (command == "read" and len(names) != 1):
         sys.exit(__doc__)
+    sys.stdout.reconfigure(errors="backslashreplace")  # a message can have characters that the terminal lacks
     db = sqlite3.connect(path)
     db.executescript(SCHEMA)
     if command == "read":

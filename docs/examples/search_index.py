@@ -22,6 +22,8 @@ SERVERS = itertools.cycle(os.environ.get("LETHE_SERVER", "http://localhost:5001"
 CONSUMER = "/v1/consumers/" + os.environ.get("CONSUMER", "search")
 FILTER = {name: kind(os.environ[name.upper()]) for name, kind in (("channel_type", int), ("channel_prefix", str))
           if name.upper() in os.environ}
+# A payload can have a number of any length, and int() refuses long ones. They become strings.
+JSON = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 100 else digits)
 SCHEMA = """
 BEGIN;
 CREATE TABLE messages (id INTEGER PRIMARY KEY, channel_type, channel_id, seq, slot, channel_number,
@@ -91,7 +93,7 @@ def read(db, cursor):
     has_drops, until = False, time.monotonic() + 5
     path = "/v1/changes?" + urlencode({**FILTER, "cursor": cursor})
     with db, ask("GET", path, accept="application/x-ndjson") as feed:  # one transaction
-        for event in (json.loads(line) for line in feed if line.endswith(b"\n")):
+        for event in (JSON.decode(line.decode()) for line in feed if line.endswith(b"\n")):
             if event["event"] != "cursor":
                 apply(db, event["event"], event["data"])
                 has_drops |= event["event"] != "message"  # even if no row was left: the last scrub may have been killed
@@ -134,6 +136,7 @@ def main(path=None, command=None, *words):
     db.execute("PRAGMA temp_store = MEMORY")
     if command != "search":
         sys.exit(follow(db, command == "follow"))
+    sys.stdout.reconfigure(errors="backslashreplace")  # a message can have characters that the terminal lacks
     for row in db.execute("SELECT channel_type, channel_id, seq, snippet(words, 0, '[', ']', '...', 12) FROM words "
                           "JOIN messages ON id = words.rowid WHERE words MATCH ? ORDER BY rank LIMIT 20",
                           ('"' + " ".join(words).replace('"', '""') + '"',)):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The programs in docs/examples keep copies while they and the nodes are killed, and across a restore that loses
 messages. Each time, the search index then equals an export, the cache has no deleted message, and no file of the index has
-the bytes of one. A restore withdraws what the index has confirmed."""
+the bytes of one. A restore withdraws what the index has confirmed. No payload stops a program."""
 import contextlib
 import glob
 import json
@@ -19,6 +19,11 @@ TITLE = "the example index and cache equal an export after kills and a restore"
 CI_SECONDS = 2
 SECONDS = 20
 ROOMS = [f"room-{number}" for number in range(6)]
+ODD_PAYLOADS = [
+    '{"n":%s}' % ("1" * 5000), '{"text":-%s}' % ("1" * 5000), '[1e99999,-0,0.%s]' % ("1" * 5000), '{"text":null}',
+    '{"text":%s}' % ("[" * 63 + "]" * 63), 'null,"payload_encoding":"json"', '"/wCA7aCA","payload_encoding":"base64"',
+    '""', r'"odd \u0000 \n\r\u2028\uffff"', r'"odd \ud83d\ude00 %s"']
+REFUSED_PAYLOADS = [r'"\ud800"', r'{"text":"\udc00"}', r'{"\ud800":1}', "[" * 65 + "]" * 65]
 
 
 def insist(node, method, path, body=None):
@@ -108,9 +113,31 @@ def with_kills(context, cluster, copies):
     return gone
 
 
+def with_odd_payloads(node, copies):
+    """Both programs store and show them, also on a terminal that has only ASCII. Then they drop them."""
+    def post(payload):
+        return node.get("/v1/channels/2/odd/messages", method="POST", body='{"payload":%s}' % payload,
+                        headers={"Content-Type": "application/json"})[0]
+
+    def example(*words):
+        return retry(lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers(),
+                                         PYTHONIOENCODING="ascii"), 60, words[0])[1]
+
+    for payload in ODD_PAYLOADS:
+        retry(lambda one=payload: post(one) == 201, 90, f"{payload[:40]} is stored")
+    for payload in REFUSED_PAYLOADS:  # Python could not store these
+        retry(lambda one=payload: post(one) in (400, 413), 90, f"{payload[:40]} is refused")
+    example("search_index.py", copies.index, "update")
+    expect(r"\U0001f600" in example("search_index.py", copies.index, "search", "odd"), "the index finds the last one")
+    expect(r"\U0001f600" in example("offline_cache.py", copies.cache, "sync", "2/odd"), "the cache shows the last one")
+    last = insist(node, "GET", "/v1/channels/2/odd")["last_seq"]
+    insist(node, "DELETE", f"/v1/channels/2/odd/messages?start_seq=1&end_seq={last}")
+
+
 def run(context):
     cluster = context.cluster(3).start()
     copies = Copies(context, cluster.nodes)
+    with_odd_payloads(cluster.node(1), copies)
     copies.send(ROOMS[0])
     copies.change()
     copies.compare()
