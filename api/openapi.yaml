@@ -1223,7 +1223,8 @@ paths:
         if there are 64 other consumers, or 8 of a token for some channels. A cursor of a feed that began now can create a
         consumer, but cannot move it (409). The reply is 400 if the cursor has another filter or lies in the future. In each
         slot in which the consumer has confirmed nothing, the feed from its stored cursor begins with a `lost` event for all
-        messages, so that a copy from an earlier consumer keeps nothing that is gone.
+        messages, so that a copy from an earlier consumer keeps nothing that is gone. A restore moves every stored cursor
+        back to the start.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'

@@ -42,7 +42,7 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
     codec_block(codec, &consumer->owner, CONSUMER_OWNER_MAX_BYTES);
     codec_u32(codec, &consumer->channel_types, UINT8_MAX + 1);
     codec_block(codec, &consumer->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &consumer->index, &consumer->history);
+    CODEC_NUMBERS(codec, &consumer->index);
     codec_check(codec, consumer_check(consumer, NULL) == OK);
 }
 
@@ -105,7 +105,7 @@ bool consumer_is_concerned(const struct consumer_state *state, const struct sele
     if (selection->consumers.len == 0 || consumer->channel_prefix.len == 0 ||
         is_noted(selection->consumers, consumer->name))
         return true;
-    return state->since_index >= index && consumer_confirmed(state) < index && !MUTANT(later_consumer_has_no_copy);
+    return state->since_index >= index && state->stated.index < index && !MUTANT(later_consumer_has_no_copy);
 }
 
 void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
@@ -122,9 +122,4 @@ void consumers_note_readers(const struct consumer_state *items, uint32_t count, 
     }
     selection->consumers = arena_copy(arena, buf_bytes(&note));
     buf_done(&note);
-}
-
-uint64_t consumer_confirmed(const struct consumer_state *state)
-{
-    return state->is_restored ? 0 : state->stated.index;
 }

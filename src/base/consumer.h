@@ -16,13 +16,12 @@ struct consumer {
     uint32_t channel_types;      /* its filter, as in struct selection */
     struct bytes channel_prefix; /* likewise */
     uint64_t index;              /* it has applied all entries of the slot up to here; 0: none */
-    uint64_t history;            /* the cluster whose index that is, as in struct feed_cursor */
 };
 
 /* A consumer as a slot stores it. */
 struct consumer_state {
     struct consumer stated;
-    bool is_restored;     /* its index is from before a restore, and confirms nothing */
+    bool is_restored;     /* a restore has set its index to 0, and it has confirmed nothing since */
     uint64_t since_index; /* of the entry that created it, or of the last restore */
     uint64_t created_ms, updated_ms;
 };
@@ -49,7 +48,5 @@ bool consumer_is_concerned(const struct consumer_state *state, const struct sele
  * The note is in arena. It has a space, and then each name with a space after it. */
 void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
                             struct arena *arena);
-/* The log index up to which it has confirmed the deletes of the slot. */
-uint64_t consumer_confirmed(const struct consumer_state *state);
 
 #endif

@@ -35,7 +35,7 @@ void certificate_add_slot_consumers(struct certificate_consumers *list, const st
         if (!is_concerned && selection->consumers.len == 0)
             continue;
         struct certificate_consumer *item = item_of(list, state->stated.name, arena);
-        item->confirmations += !is_concerned || consumer_confirmed(state) >= index;
+        item->confirmations += !is_concerned || state->stated.index >= index;
         item->is_concerned |= is_concerned;
     }
     list->sources++;

@@ -289,7 +289,6 @@ static void body_fields(struct codec *codec, struct command *command)
     case COMMAND_CONSUMER:
         consumer_fields(codec, &command->consumer.stated);
         codec_bool(codec, &command->consumer.removes);
-        codec_bool(codec, &command->consumer.is_restored);
         break;
     default:
         assert(!"a command kind without a body");

@@ -132,7 +132,6 @@ struct command_forget {
 struct command_consumer {
     struct consumer stated;
     bool removes;
-    bool is_restored; /* a consumer that it creates is from before a restore, as it is in other slots */
 };
 
 struct command {

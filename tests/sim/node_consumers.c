@@ -100,7 +100,7 @@ void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id s
         struct bytes name = at->consumed[i].command.stated.name;
         const struct consumer_state *state = find(&found, name);
         struct consumer want = model_of(at, name, found.applied_index);
-        uint64_t confirmed = state == NULL ? 0 : consumer_confirmed(state);
+        uint64_t confirmed = state == NULL ? 0 : state->stated.index;
         if ((state == NULL) != (want.name.len == 0) || confirmed < want.index ||
             !has_only_consumed(at, want.index, confirmed))
             world_fail(witness->world, "I70: consumer %.*s has confirmed %llu of slot %u, but has stated %llu",
@@ -118,7 +118,7 @@ void witness_check_restored_consumers(struct witness *witness, struct msg *msg, 
     enum err err = msg_list_consumers(msg, slot, true, &arena, &found, NULL);
     assert(err == OK);
     for (uint32_t i = 0; i < found.count; i++)
-        if (consumer_confirmed(&found.items[i].state) != 0)
+        if (found.items[i].state.stated.index != 0)
             world_fail(witness->world, "I71: after a restore, a consumer has confirmed deletes of slot %u", slot);
     for (uint32_t i = 0; i < at->consumed_count; i++) {
         struct bytes name = at->consumed[i].command.stated.name;

@@ -27,13 +27,11 @@ struct consumers {
     struct summary *items; /* in the arena; those that the caller may see. With a name: only that one */
     uint32_t count, capacity;
     struct feed_slot *slots; /* in the arena, with a name: its stored cursor */
-    uint64_t ancestor;       /* the history of its first part from before a restore; 0: none */
     /* Plans the command of a slot. stored NULL: the slot does not have the consumer. NULL: the request only reads */
     enum err (*plan)(struct request *req, const struct msg_consumers *all, const struct consumer_state *stored,
                      struct why *why);
     struct consumer stated;          /* PUT: from the body, without an index */
     struct feed_cursor cursor;       /* PUT: from the body */
-    bool *lacks;                     /* PUT: in the arena, for each slot: it does not have the consumer */
     struct command_consumer *wanted; /* in the arena, for each slot; without a name: no command */
 };
 
@@ -81,19 +79,12 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
 }
 
 /* Where a consumer has confirmed nothing, its copy can have anything: it may have existed before, and a restore or a
- * request has removed it. So its feed begins with 'lost' for the whole slot. A cursor has room for only one earlier
- * history, so a part from another one begins again in the same way. */
-static struct feed_slot place_of(struct consumers *state, const struct consumer_state *stored)
+ * request has removed it, or a restore has taken its cursor. So its feed begins with 'lost' for the whole slot. */
+static struct feed_slot place_of(const struct consumer_state *stored)
 {
-    const struct feed_slot from_nothing = {.is_included = true, .is_restored = !MUTANT(new_consumer_has_no_copy)};
-    if (stored == NULL)
-        return from_nothing;
-    if (stored->is_restored && state->ancestor == 0)
-        state->ancestor = stored->stated.history;
-    bool is_of_other = stored->is_restored && stored->stated.history != state->ancestor;
-    if (stored->stated.index == 0 || (is_of_other && !MUTANT(consumer_mixes_histories)))
-        return from_nothing;
-    return (struct feed_slot){.index = stored->stated.index, .is_included = true, .is_restored = stored->is_restored};
+    uint64_t index = stored == NULL ? 0 : stored->stated.index;
+    return (struct feed_slot){
+        .index = index, .is_included = true, .is_restored = index == 0 && !MUTANT(new_consumer_has_no_copy)};
 }
 
 static enum err take_slot(struct request *req, const struct msg_consumers *all, struct why *why)
@@ -107,7 +98,7 @@ static enum err take_slot(struct request *req, const struct msg_consumers *all, 
             add(req, state, &all->items[i]);
         stored = is_named ? item : stored;
     }
-    state->slots[state->scan.at] = place_of(state, stored);
+    state->slots[state->scan.at] = place_of(stored);
     return state->plan == NULL ? OK : state->plan(req, all, stored, why);
 }
 
@@ -174,7 +165,7 @@ static void write_cursor(struct request *req, const struct consumers *state)
     struct buf encoded = BUF_INIT;
     uint64_t cluster = node_history(http_node(req->http));
     const struct feed_cursor cursor = {.cluster = cluster,
-                                       .ancestor = state->ancestor != 0 ? state->ancestor : cluster,
+                                       .ancestor = cluster,
                                        .filter = feed_filter_hash(feed_filter_of(&state->items[0].state.stated)),
                                        .slot_count = state->scan.end,
                                        .slots = state->slots};
@@ -297,7 +288,7 @@ static enum err plan_put(struct request *req, const struct msg_consumers *all, c
                                                  : OK;
     if (err == OK && index > all->applied_index)
         err = ERR_BAD_PARAMETER;
-    if (err != OK || (stored != NULL && index <= consumer_confirmed(stored)))
+    if (err != OK || (stored != NULL && index <= stored->stated.index))
         return explain(req, err, why);
     if (stored == NULL && owns_too_many(req, all, state->stated.owner))
         return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d consumers: remove one",
@@ -310,7 +301,6 @@ static enum err plan_put(struct request *req, const struct msg_consumers *all, c
         return why_set(why, ERR_CONFLICT,
                        "'cursor' is of a feed that began after a restore, which has not sent what was lost: read the "
                        "feed from the stored cursor of the consumer");
-    state->lacks[state->scan.at] = stored == NULL;
     state->wanted[state->scan.at].stated = state->stated;
     state->wanted[state->scan.at].stated.index = index;
     return OK;
@@ -323,19 +313,9 @@ static void put_done(struct request *req)
     consumer_get_run(req);
 }
 
-/* A backup can have the consumer in only some slots. Only these know that its copy is from before the restore, and they
- * forget it with their next confirmation. So the other slots learn it first, and the request then begins again. */
 static void put_planned(struct request *req)
 {
-    struct consumers *state = req->state;
-    bool completes = false;
-    for (uint32_t i = 0; i < state->scan.end; i++)
-        completes |= state->lacks[i] && state->ancestor != 0;
-    struct command_consumer restored = {.stated = state->stated, .is_restored = true};
-    restored.stated.history = state->ancestor;
-    for (uint32_t i = 0; completes && i < state->scan.end; i++)
-        state->wanted[i] = state->lacks[i] ? restored : (struct command_consumer){.removes = false};
-    slot_commands_send_each(req, make_command, check_result, completes ? consumer_put_run : put_done);
+    slot_commands_send_each(req, make_command, check_result, put_done);
 }
 
 static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers *state, struct why *why)
@@ -344,7 +324,6 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     struct feed_filter filter = feed_filter_of(&state->stated);
     struct bytes encoded;
     uint64_t cluster = node_history(http_node(req->http));
-    state->stated.history = cluster;
     state->cursor = feed_cursor_new(cluster, filter, state->scan.end, &req->arena);
     if (cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");
@@ -385,7 +364,6 @@ void consumer_put_run(struct request *req)
     struct why why = {.err = OK};
     struct consumers *state = prepare_change(req, put_planned);
     state->plan = plan_put;
-    state->lacks = arena_zero(&req->arena, state->scan.end * sizeof(*state->lacks));
     start(req, read_body(req, state, &why), &why);
 }
 

@@ -30,7 +30,7 @@ void confirmations_add(struct request *req, struct confirmations *sum, const str
         const struct consumer_state *state = &consumers->items[i].state;
         struct selection filter = consumer_filter(&state->stated);
         bool is_concerned = consumer_is_concerned(state, selection, index);
-        bool is_pending = is_concerned && consumer_confirmed(state) < index;
+        bool is_pending = is_concerned && state->stated.index < index;
         bool is_visible = access_check_selection(req, &filter, NULL) == OK;
         struct confirmation *item = is_visible ? item_of(sum, state->stated.name) : NULL;
         sum->has_pending |= is_pending;

@@ -64,10 +64,9 @@ static void save(struct msg *msg, struct slot *slot, struct consumers *consumers
 /* A cursor that goes back changes nothing: requests of workers and retries arrive in any order. */
 static void move_cursor(struct consumer_state *item, const struct consumer *stated, uint64_t time_ms)
 {
-    if (stated->index == 0 || (stated->index <= consumer_confirmed(item) && !MUTANT(consumer_goes_back)))
+    if (stated->index == 0 || (stated->index <= item->stated.index && !MUTANT(consumer_goes_back)))
         return;
     item->stated.index = stated->index;
-    item->stated.history = stated->history;
     item->is_restored = false;
     item->updated_ms = time_ms;
 }
@@ -96,11 +95,8 @@ static enum err change(struct consumers *consumers, const struct entry *entry)
     if (!exists) {
         uint64_t time_ms = entry->command->time_ms;
         memmove(item + 1, item, (consumers->count++ - at) * sizeof(*item));
-        *item = (struct consumer_state){.stated = *stated,
-                                        .is_restored = command->is_restored,
-                                        .since_index = entry->index,
-                                        .created_ms = time_ms,
-                                        .updated_ms = time_ms};
+        *item = (struct consumer_state){
+            .stated = *stated, .since_index = entry->index, .created_ms = time_ms, .updated_ms = time_ms};
     }
     if (item->stated.owner.len == 0)
         item->stated.owner = stated->owner;
@@ -116,7 +112,7 @@ static void skip_run(struct consumers *consumers, uint64_t index)
         consumers->run_after = index - 1;
     consumers->run_last = index;
     for (uint32_t i = 0; i < consumers->count; i++) {
-        uint64_t confirmed = consumer_confirmed(&consumers->items[i]);
+        uint64_t confirmed = consumers->items[i].stated.index;
         if (confirmed > 0 && confirmed >= consumers->run_after && confirmed < index)
             consumers->items[i].stated.index = index;
     }
@@ -143,6 +139,8 @@ enum err consumers_restore(struct msg *msg, struct slot *slot, uint64_t index, s
     if (err != OK || consumers.count == 0)
         return err;
     for (uint32_t i = 0; i < consumers.count; i++) {
+        /* Its copy may have followed another restore since the backup, and lack messages below its index. */
+        consumers.items[i].stated.index = 0;
         consumers.items[i].is_restored = true;
         consumers.items[i].since_index = index; /* it may have been removed before a job of the journal ended */
     }

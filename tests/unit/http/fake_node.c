@@ -282,10 +282,9 @@ static void set_consumer(struct node *node, const struct command_consumer *comma
     struct consumer_state *state = &node->consumers[slot].state;
     if (state->stated.name.len > 0 && command->stated.index == 0)
         return;
-    state->stated = (struct consumer){.name = arena_copy(&node->arena, command->stated.name),
-                                      .index = command->stated.index,
-                                      .history = command->stated.history};
-    state->is_restored = command->is_restored;
+    state->stated =
+        (struct consumer){.name = arena_copy(&node->arena, command->stated.name), .index = command->stated.index};
+    state->is_restored = false;
 }
 
 static void apply(struct node *node, struct node_call *call)

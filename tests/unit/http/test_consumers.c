@@ -11,16 +11,14 @@
 
 static struct client client;
 
-/* Asks for it, or with a body, confirms it. The slots from 3 on have the parts. */
-static struct feed_cursor stored_cursor(const struct msg_consumer *parts, uint32_t count, const char *body,
-                                        struct arena *arena)
+/* Asks for it, or with a body, confirms it. Only slot 3 has it. */
+static struct feed_cursor stored_cursor(const struct msg_consumer *part, const char *body, struct arena *arena)
 {
     struct node *node = fake_node_new();
     struct http_options options;
     struct http *http;
     struct why why;
-    for (uint32_t i = 0; i < count; i++)
-        fake_node_set_consumer(node, 3 + i, &parts[i]);
+    fake_node_set_consumer(node, 3, part);
     http_options_init(&options);
     options.listen = "127.0.0.1:0";
     client_set_options(&options);
@@ -51,28 +49,12 @@ START_TEST(a_consumer_drops_what_it_has_not_confirmed)
     arena_init(&arena);
     for (int is_restored = 0; is_restored <= 1; is_restored++) {
         const struct msg_consumer part = {
-            .state = {.stated = {.name = bytes_of_string("search"), .history = 5}, .is_restored = is_restored}};
-        struct feed_cursor cursor = stored_cursor(&part, 1, NULL, &arena);
-        ck_assert_uint_eq(cursor.ancestor, is_restored ? 5 : cursor.cluster);
+            .state = {.stated = {.name = bytes_of_string("search")}, .is_restored = is_restored}};
+        struct feed_cursor cursor = stored_cursor(&part, NULL, &arena);
+        ck_assert_uint_eq(cursor.ancestor, cursor.cluster);
         for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
             ck_assert(cursor.slots[slot].is_restored && cursor.slots[slot].index == 0);
     }
-    arena_done(&arena);
-}
-END_TEST
-
-START_TEST(an_index_is_used_only_with_its_own_history)
-{
-    struct arena arena;
-    arena_init(&arena);
-    const struct bytes name = bytes_of_string("search");
-    const struct msg_consumer parts[] = {
-        {.state = {.stated = {.name = name, .index = 9, .history = 6}, .is_restored = true}},
-        {.state = {.stated = {.name = name, .index = 70, .history = 5}, .is_restored = true}}};
-    struct feed_cursor cursor = stored_cursor(parts, 2, NULL, &arena);
-    ck_assert_uint_eq(cursor.ancestor, 6);
-    ck_assert(cursor.slots[3].is_restored && cursor.slots[3].index == 9);
-    ck_assert(cursor.slots[4].is_restored && cursor.slots[4].index == 0);
     arena_done(&arena);
 }
 END_TEST
@@ -89,11 +71,10 @@ START_TEST(a_worker_confirms_a_restore_only_for_its_slots)
     buf_append_string(&body, "{\"cursor\":\"");
     base64url_append(&body, buf_bytes(&encoded));
     buf_append_string(&body, "\"}");
-    const struct msg_consumer part = {
-        .state = {.stated = {.name = bytes_of_string("search"), .history = 5}, .is_restored = true}};
-    cursor = stored_cursor(&part, 1, buf_string(&body), &arena);
+    const struct msg_consumer part = {.state = {.stated = {.name = bytes_of_string("search")}, .is_restored = true}};
+    cursor = stored_cursor(&part, buf_string(&body), &arena);
     for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++) {
-        ck_assert_uint_eq(feed_cursor_get(&cursor, slot).ancestor, slot == 3 ? 0 : 5);
+        ck_assert_uint_eq(feed_cursor_get(&cursor, slot).ancestor, slot == 3 ? 0 : cursor.cluster);
         ck_assert_uint_eq(cursor.slots[slot].index, slot == 3);
     }
     buf_done(&encoded);
@@ -105,5 +86,5 @@ END_TEST
 Suite *suite_consumers(void)
 {
     return UNIT_SUITE("consumers", 60, a_consumer_drops_what_it_has_not_confirmed,
-                      a_worker_confirms_a_restore_only_for_its_slots, an_index_is_used_only_with_its_own_history);
+                      a_worker_confirms_a_restore_only_for_its_slots);
 }

@@ -264,7 +264,6 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->consumer.stated.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
         ret->consumer.stated.index = gen_number(rng);
         ret->consumer.removes = gen_bool(rng);
-        ret->consumer.is_restored = gen_bool(rng);
         break;
     case COMMAND_FORGET: {
         static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
@@ -574,8 +573,7 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == OK &&
-               a->consumer.stated.index == b->consumer.stated.index && a->consumer.removes == b->consumer.removes &&
-               a->consumer.is_restored == b->consumer.is_restored;
+               a->consumer.stated.index == b->consumer.stated.index && a->consumer.removes == b->consumer.removes;
     case COMMAND_FORGET:
         return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
                a->forget.users_count == b->forget.users_count && a->forget.has_more_users == b->forget.has_more_users &&
