@@ -330,6 +330,10 @@ MUST_USE enum err node_ask(struct node *node, const struct msg_query *query, str
  * another thread reads it */
 MUST_USE enum err node_try_ask(struct node *node, const struct msg_query *query, struct arena *arena,
                                struct msg_answer *ret, struct why *why);
+/* A thread of the caller that may wait for tables calls this before each piece of work, with its own number. The node
+ * then treats a read of the store that hangs on it like one of its own read threads (NODE_ALARM_SLOW_DISK). */
+enum { NODE_READERS_MAX = 64 };
+void node_watch_reader(struct node *node, uint32_t number);
 /* Answers call->read.queries[at] after a READ call has ended with OK: reads this node's store, or decodes
  * call->answer if another node did the read. The result may borrow from call->answer. Returns
  * ret->err. Errors: those of the query; ERR_UNREADY  the replica here is being replaced: repeat the

@@ -117,7 +117,8 @@ MUST_USE enum err store_open_on(struct engine *engine, const struct store_option
 /* 0 if this thread may wait for the disk. Otherwise a number that changes with each store_forbid_waiting. */
 uint64_t engine_no_wait_section(void);
 enum err engine_would_wait(void); /* notes it for store_would_have_waited, and returns ERR_WOULD_WAIT */
-void engine_note_read(void);      /* a get or a move of an iterator has ended: see store_count_reads */
+void engine_begin_read(void);     /* a get or a move of an iterator begins: see store_count_reads */
+void engine_note_read(void);      /* it has ended */
 
 extern const char *const engine_family_names[STORE_FAMILIES];
 

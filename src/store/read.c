@@ -25,10 +25,21 @@ void store_count_reads(atomic_uint *count)
     reads_count = count;
 }
 
+static void count_step(unsigned step)
+{
+    if (reads_count != NULL) /* only this thread writes it */
+        atomic_store_explicit(reads_count, (atomic_load_explicit(reads_count, memory_order_relaxed) | 1) + step,
+                              memory_order_relaxed);
+}
+
+void engine_begin_read(void)
+{
+    count_step(0);
+}
+
 void engine_note_read(void)
 {
-    if (reads_count != NULL)
-        atomic_fetch_add_explicit(reads_count, 1, memory_order_relaxed);
+    count_step(1);
 }
 
 bool store_forbid_waiting(bool is_forbidden)

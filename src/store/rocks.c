@@ -250,6 +250,7 @@ static enum err get_by_iterator(struct rocks *rocks, const struct engine_snapsho
     char *error = NULL;
     size_t len;
     rocks_key(&at, family, key);
+    engine_begin_read();
     rocksdb_iter_seek(rows, chars(&at), at.len);
     engine_note_read();
     if (rocksdb_iter_valid(rows)) {
@@ -281,6 +282,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     count_nothing();
     rocks_key(&at, family, key);
     rocksdb_perfcontext_t *sample = sample_begin();
+    engine_begin_read();
     rocksdb_pinnableslice_t *found =
         rocksdb_get_pinned(rocks->db, own != NULL ? own : rocks->newest, chars(&at), at.len, &error);
     sample_end(rocks, sample);
@@ -397,6 +399,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
     }
     if (it->err == OK) {
         rocksdb_perfcontext_t *sample = move < MOVE_NEXT ? sample_begin() : NULL;
+        engine_begin_read();
         move_rows(it->rows, move, at);
         sample_end(it->rocks, sample);
         rocks_note_read(it->rocks);

@@ -220,8 +220,8 @@ bool store_forbid_waiting(bool is_forbidden);
 /* Whether a read has failed so since this thread's last store_forbid_waiting. If so, discard what was concluded from all
  * these reads, also another error: rows that an iterator did not return can seem to be lost. */
 bool store_would_have_waited(void);
-/* Each lookup and each step of an iterator that this thread ends adds one to *count, so that another thread can tell slow
- * work from a read that hangs. NULL ends that. */
+/* Each lookup and each step of an iterator that this thread makes changes *count, which is odd during it. So another
+ * thread can tell slow work from a read that hangs. NULL ends that. */
 void store_count_reads(atomic_uint *count);
 
 /* Memory that the pointers in a returned row refer to. Valid until the next read with the same value. */

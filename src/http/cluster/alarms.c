@@ -113,6 +113,16 @@ void alarm_clear_run(struct request *req)
     reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
 }
 
+bool metrics_is_disk_slow(struct request *req)
+{
+    struct node_alarm alarms[NODE_ALARM_KINDS];
+    uint32_t count = node_get_alarms(http_node(req->http), alarms);
+    for (uint32_t i = 0; i < count; i++)
+        if (alarms[i].kind == NODE_ALARM_SLOW_DISK)
+            return true;
+    return false;
+}
+
 void metrics_write_alarms(struct request *req, const char *prefix)
 {
     struct node_alarm *alarms = arena_alloc(&req->arena, NODE_ALARM_KINDS * sizeof(*alarms));

@@ -5,6 +5,7 @@
 
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
+#include "http/cluster/metrics.h"
 #include "text/jtree.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
@@ -142,7 +143,7 @@ static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret
 /* If the counts of the slot were not in memory, runs `again` on a thread that may wait for them. */
 static bool leaves_for_counts(struct request *req, const struct node_slot *slot, request_handler *again)
 {
-    if (slot->has_counts || req->is_long)
+    if (slot->has_counts || req->is_long || metrics_is_disk_slow(req))
         return false;
     req->is_long = true;
     request_yield(req, again);

@@ -25,6 +25,9 @@ struct node_metrics;
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics);
 void metrics_write_alarms(struct request *req, const char *prefix);
 
+/* While the alarm slow_disk is raised, metrics and views of slots leave out what is not in memory. */
+bool metrics_is_disk_slow(struct request *req);
+
 /* metrics_slots.c: slots and their replicas. False: it would have to wait for a table; call it again with is_long. */
 bool metrics_write_slots(struct request *req, const char *prefix);
 

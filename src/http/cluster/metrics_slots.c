@@ -34,6 +34,7 @@ struct sums {
     uint32_t pending_count;
     uint64_t deletes_left;        /* records that this scrape may still count */
     bool may_wait, is_incomplete; /* for tables; something was not in memory */
+    bool lacks_channels;          /* the number is unknown for a slot */
 };
 
 static const char *const state_names[] = {[NODE_PROBE] = "probe",
@@ -85,6 +86,7 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
     sums->led++;
     sums->undecided += slot->undecided;
     sums->channels += slot->channels;
+    sums->lacks_channels |= !slot->has_counts;
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
         voters += !replica->learner;
@@ -189,7 +191,8 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
                 "Slots led by this node whose replicas differ without a majority. Appends to them "
                 "are refused.",
                 sums->undecided);
-    write_gauge(out, prefix, "channels", "Channels in the slots led by this node.", sums->channels);
+    if (!sums->lacks_channels)
+        write_gauge(out, prefix, "channels", "Channels in the slots led by this node.", sums->channels);
 }
 
 bool metrics_write_slots(struct request *req, const char *prefix)
@@ -201,13 +204,14 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->deletes_left = HTTP_SCRAPE_MAX_DELETES;
     sums->may_wait = req->is_long;
+    bool may_leave = !req->is_long && !metrics_is_disk_slow(req);
     for (uint32_t i = 0; i < slots; i++) {
         memset(&all[i], 0, sizeof(all[i]));
         all[i].slot = i;
         if (!(sums->may_wait ? node_get_slot : node_try_get_slot)(node, i, &all[i]))
             all[i].replicas_count = 0;
         add_slot(req, &all[i], sums);
-        if (!sums->may_wait && (sums->is_incomplete || !all[i].has_counts))
+        if (may_leave && (sums->is_incomplete || !all[i].has_counts))
             return false;
     }
     for (size_t f = 0; f < ARRAY_LEN(slot_rows); f++) {

@@ -102,7 +102,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
     mutex_init(&http->shared.config_lock);
     http_show_config(http, options->config, options->config_count);
     worker_init(&http->worker, suspend_work);
-    worker_init(&http->readers, suspend_work);
+    worker_init(&http->readers, suspend_read);
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
     http->shared.options.tokens_file = NULL; /* access and tls have copies of the paths */

@@ -138,6 +138,7 @@ void loop_run(void *arg)
         if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
             connection_close_late(loop);
             connection_make_room(loop);
+            suspend_refuse_late(loop);
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
         daemons_run(loop);

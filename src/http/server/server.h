@@ -183,7 +183,10 @@ void suspend_wake(struct loop *loop);  /* ends the waits whose time has come */
 /* Returns when the loop must run again: for the next sleeping request or the next sweep. 0: never */
 uint64_t suspend_next_ms(const struct loop *loop);
 /* Runs the next handler of a request, or writes the next part of a stream. Thread: a worker's */
-void suspend_work(struct exchange *ex);
+void suspend_work(struct exchange *ex, uint32_t thread);
+void suspend_read(struct exchange *ex, uint32_t thread); /* the same on a reader, which the node watches */
+/* Answers the requests of all loops that have waited for a reader for `http.request_timeout`. */
+void suspend_refuse_late(struct loop *loop);
 
 /* ---- response.c ------------------------------------------------------------------------------ */
 /* Writes the next part of a stream. While memory is short, the stream waits. Thread: the loop's or a worker's */

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests that wait: for calls of the node, for a time, or for a worker. The library's connection is suspended
  * meanwhile. Answers arrive through the mailbox of the loop. */
+#include <string.h>
+
+#include "http/request/reply.h"
 #include "http/server/inflight.h"
 #include "http/server/library.h"
 #include "http/server/server.h"
@@ -94,7 +97,7 @@ void suspend_for_worker(struct exchange *ex)
     worker_push(ex->req.is_long || ex->needs_disk ? &http->readers : &http->worker, ex);
 }
 
-void suspend_work(struct exchange *ex)
+static void work(struct exchange *ex)
 {
     ex->away_ms = clock_mono_ms();
     ex->is_away = true;
@@ -110,6 +113,44 @@ void suspend_work(struct exchange *ex)
     ex->answers = NULL;
     ex->is_away = false;
     exchange_give_back(ex, MAIL_WORKED);
+}
+
+void suspend_work(struct exchange *ex, uint32_t thread)
+{
+    (void)thread;
+    work(ex);
+}
+
+void suspend_read(struct exchange *ex, uint32_t thread)
+{
+    _Static_assert((int)WORKER_THREADS_MAX <= (int)NODE_READERS_MAX, "the node watches each reader");
+    node_watch_reader(ex->req.http->node, thread);
+    work(ex);
+}
+
+/* Takes the place of the next handler. A request that writes may have done a part of its work, or all. */
+static void refuse_late(struct request *req)
+{
+    struct why why;
+    for (uint32_t i = 0; i < req->calls_count; i++)
+        if (req->calls[i].kind != NODE_CALL_READ) /* see exchange_keep_answers */
+            node_call_free_result(&req->calls[i]);
+    bool only_reads = strcmp(req->route->method, "GET") == 0 || request_can_be_refused(req);
+    enum err err = why_set(&why, only_reads ? ERR_BUSY : ERR_OUTCOME_UNKNOWN,
+                           "all threads that read from the disk were busy until the timeout");
+    reply_instead(req, err, &why);
+}
+
+void suspend_refuse_late(struct loop *loop)
+{
+    struct list late;
+    worker_take_late(&loop->http->readers, HTTP_TUNED(&loop->http->shared, request_timeout_ms), &late);
+    for (struct list *item = list_first(&late); item != NULL; item = list_first(&late)) {
+        struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
+        list_remove(item);
+        ex->next = refuse_late;
+        work(ex);
+    }
 }
 
 void suspend_end(struct exchange *ex)

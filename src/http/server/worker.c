@@ -37,12 +37,13 @@ static void serve(void *arg)
 {
     struct worker *worker = arg;
     struct exchange *ex;
+    uint32_t number = atomic_fetch_add(&worker->started, 1);
     thread_lower_priority(NICE);
     while ((ex = take(worker)) != NULL)
-        worker->run(ex);
+        worker->run(ex, number);
 }
 
-void worker_init(struct worker *worker, void (*run)(struct exchange *ex))
+void worker_init(struct worker *worker, worker_function *run)
 {
     mutex_init(&worker->lock);
     cond_init(&worker->changed);
@@ -85,5 +86,20 @@ void worker_push(struct worker *worker, struct exchange *ex)
         before = before->previous;
     list_append(before->next, &ex->wake_link);
     cond_signal(&worker->changed);
+    mutex_unlock(&worker->lock);
+}
+
+void worker_take_late(struct worker *worker, uint64_t ms, struct list *ret)
+{
+    list_init(ret);
+    mutex_lock(&worker->lock);
+    uint64_t now_ms = clock_mono_ms();
+    LIST_EACH (item, &worker->requests) {
+        const struct exchange *ex = request_at(item);
+        if (ex->stage == REQUEST_AWAY && now_ms >= ex->away_ms + ms) {
+            list_remove(item);
+            list_append(ret, item);
+        }
+    }
     mutex_unlock(&worker->lock);
 }

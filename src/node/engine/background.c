@@ -15,6 +15,12 @@ struct background {
         unsigned seen_reads;
         uint64_t moved_tick; /* when its job began, or a read of it ended */
     } lanes[NODE_READ_LANES];
+    struct watched {
+        struct read_lane lane;
+        atomic_uint works; /* calls of node_watch_reader */
+        unsigned seen_works;
+        uint64_t free_tick; /* when its work began, or it was last seen outside a read */
+    } readers[NODE_READERS_MAX];
 };
 
 void background_new(struct node *node)
@@ -37,6 +43,30 @@ static struct read_lane *read_lane(const struct node *node, unsigned lane)
     return &node->background->lanes[lane - NODE_BACKGROUND_READ];
 }
 
+void node_watch_reader(struct node *node, uint32_t number)
+{
+    assert(number < NODE_READERS_MAX);
+    struct watched *reader = &node->background->readers[number];
+    atomic_fetch_add_explicit(&reader->works, 1, memory_order_relaxed);
+    store_count_reads(&reader->lane.reads);
+}
+
+/* These threads also do other work, such as sending a backup. So only the time inside reads counts. */
+static void tick_reader(struct watched *reader, uint64_t tick, uint64_t tick_ms, struct background_reads *ret)
+{
+    unsigned reads = atomic_load_explicit(&reader->lane.reads, memory_order_relaxed);
+    unsigned works = atomic_load_explicit(&reader->works, memory_order_relaxed);
+    bool is_reading = reads % 2 == 1;
+    if (!is_reading || reads != reader->lane.seen_reads)
+        reader->lane.moved_tick = tick;
+    if (!is_reading || works != reader->seen_works)
+        reader->free_tick = tick;
+    reader->lane.seen_reads = reads;
+    reader->seen_works = works;
+    ret->hung_ms = MAX((tick - reader->lane.moved_tick) * tick_ms, ret->hung_ms);
+    ret->oldest_ms = MAX((tick - reader->free_tick) * tick_ms, ret->oldest_ms);
+}
+
 /* Jobs that wait are younger than those that run. */
 struct background_reads background_tick_reads(struct node *node)
 {
@@ -54,6 +84,8 @@ struct background_reads background_tick_reads(struct node *node)
         ret.hung_ms = MAX((tick - state->moved_tick) * tick_ms, ret.hung_ms);
         ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
     }
+    for (unsigned i = 0; i < NODE_READERS_MAX && !MUTANT(readers_unwatched); i++)
+        tick_reader(&node->background->readers[i], tick, tick_ms, &ret);
     return ret;
 }
 

@@ -26,7 +26,7 @@ void background_submit(struct node *node, struct node_background_job *job);
 bool background_cancel(struct node_background_job *job);
 bool background_is_idle(const struct node *node);
 
-/* How the read threads get on. Time in which the loop did not tick is left out. */
+/* How the read threads, and those of node_watch_reader, get on. Time in which the loop did not tick is left out. */
 struct background_reads {
     uint64_t hung_ms;   /* the longest time for which a running job has not ended a read */
     uint64_t oldest_ms; /* since the oldest job that has not ended was submitted */

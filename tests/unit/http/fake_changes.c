@@ -1,6 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "fake_changes.h"
 
+#include "fake_node.h"
+
+static _Atomic uint64_t watched;
+
+void node_watch_reader(struct node *node, uint32_t number)
+{
+    (void)node;
+    atomic_fetch_or(&watched, (uint64_t)1 << number);
+}
+
+uint64_t fake_node_watched(void)
+{
+    return atomic_load(&watched);
+}
+
 uint64_t node_history(const struct node *node)
 {
     (void)node;

@@ -41,6 +41,7 @@ struct fake_job {
 };
 
 struct node {
+    atomic_bool is_slow;
     struct mutex lock;
     struct cond wake;
     struct thread loop;
@@ -923,9 +924,13 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
 
 uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KINDS])
 {
-    (void)node;
-    (void)ret;
-    return 0;
+    ret[0] = (struct node_alarm){.kind = NODE_ALARM_SLOW_DISK};
+    return atomic_load(&node->is_slow);
+}
+
+void fake_node_set_slow(struct node *node, bool is_slow)
+{
+    atomic_store(&node->is_slow, is_slow);
 }
 
 enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct why *why)

@@ -25,7 +25,9 @@ void fake_node_delay(struct node *node, uint32_t delay_ms);
 void fake_node_cut_deletes(struct node *node, uint32_t parts);
 /* Makes reads of this node's store wait until this ends, as if the disk hung and nothing were in memory. */
 void fake_node_hold(struct node *node, bool holds);
-uint32_t fake_node_held(struct node *node); /* how many are waiting */
+uint32_t fake_node_held(struct node *node);               /* how many are waiting */
+void fake_node_set_slow(struct node *node, bool is_slow); /* raises the alarm slow_disk */
+uint64_t fake_node_watched(void); /* a bit for each reader that this process has given to node_watch_reader */
 /* Adds a second replica that has applied up to this index; 0: none. */
 void fake_node_set_follower(struct node *node, raft_index applied_index);
 /* Sets the leader of all slots (default 1, this node). */

@@ -380,6 +380,56 @@ START_TEST(reads_wait_for_the_disk_at_the_same_time)
 }
 END_TEST
 
+/* Lets time pass until the request is answered. */
+static int ask_late(const char *method, const char *target)
+{
+    struct client client;
+    char head[200];
+    int len = snprintf(head, sizeof(head), "%s %s HTTP/1.1\r\nHost: x\r\n\r\n", method, target);
+    client_open(&client, http_address(http));
+    client_send(&client, head, (size_t)len);
+    struct pollfd poller = {.fd = client.fd, .events = POLLIN};
+    for (int i = 0; i < 600 && poll(&poller, 1, 50) == 0; i++)
+        unit_clock_add(2000);
+    ck_assert(client_read(&client, UNIT_WAIT_MS));
+    int status = client.status;
+    ck_assert(client_has(&client, "threads that read from the disk"));
+    client_close(&client);
+    return status;
+}
+
+START_TEST(requests_do_not_wait_for_ever_behind_reads_that_hang)
+{
+    static const char request[] = "GET /v1/channels/1/a/messages?limit=1 HTTP/1.1\r\nHost: x\r\n\r\n";
+    struct client clients[HTTP_READ_THREADS];
+    unit_clock_stop();
+    start(3600000, 100);
+    http->shared.options.request_timeout_ms = 5000;
+    fake_node_hold(node, true);
+    for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
+        client_open(&clients[i], http_address(http));
+        client_send(&clients[i], request, sizeof(request) - 1);
+    }
+    wait_for_held(ARRAY_LEN(clients));
+    uint64_t all = (1u << HTTP_READ_THREADS) - 1;
+    ck_assert_uint_eq(fake_node_watched() & all, all);
+    ck_assert_int_eq(ask_late("GET", "/v1/channels/1/a/messages?limit=1"), 503);
+    ck_assert_int_eq(ask_late("GET", "/metrics"), 503);
+    ck_assert_int_eq(ask_late("DELETE", "/v1/channels/1/a"), 504);
+    fake_node_set_slow(node, true);
+    ck_assert_int_eq(ask_once("GET", "/metrics", NULL, NULL), 200);
+    ck_assert_int_eq(ask_once("GET", "/v1/slots", NULL, NULL), 200);
+    fake_node_hold(node, false);
+    for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
+        ck_assert(client_read(&clients[i], UNIT_WAIT_MS));
+        ck_assert_int_eq(clients[i].status, 200);
+        client_close(&clients[i]);
+    }
+    unit_clock_run();
+    stop();
+}
+END_TEST
+
 /* Reads from a stream until a part has the text. */
 static void receive_text(struct client *client, const char *text)
 {
@@ -505,6 +555,7 @@ Suite *suite_slow(void)
     return UNIT_SUITE("slow", 120, slow_header, slow_body, steady_body, pauses_in_a_large_body, idle_connection,
                       connects_after_a_long_pause, unread_reply, unread_tail, client_disconnects, long_work,
                       event_loops_do_not_wait_for_the_disk, reads_wait_for_the_disk_at_the_same_time,
+                      requests_do_not_wait_for_ever_behind_reads_that_hang,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
                       slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }

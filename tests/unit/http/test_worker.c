@@ -8,8 +8,9 @@ enum { REQUESTS = 4 };
 static struct exchange requests[REQUESTS];
 static uint32_t order[REQUESTS], taken;
 
-static void note(struct exchange *ex)
+static void note(struct exchange *ex, uint32_t thread)
 {
+    ck_assert_uint_eq(thread, 0);
     order[taken++] = (uint32_t)(ex - requests);
 }
 

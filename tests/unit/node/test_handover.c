@@ -6,6 +6,8 @@
 #include "node/engine/background.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/limits.h"
+#include "store/engine.h"
 
 Suite *suite_handover(void);
 
@@ -312,6 +314,35 @@ static void do_nothing(struct node_background_job *job)
 {
     (void)job;
 }
+
+/* The simulated reads take no time, so the test says when one begins and ends. */
+static void read_for(struct world *world, node_id id, uint64_t ms)
+{
+    node_watch_reader(world_node(world, id), NODE_READERS_MAX - 1);
+    engine_note_read();
+    engine_begin_read();
+    store_count_reads(NULL); /* all nodes run on this thread */
+    world_run(world, ms);
+}
+
+START_TEST(a_read_that_hangs_on_a_thread_of_the_server_is_noticed)
+{
+    struct world *world = world_of(23, 1, false);
+    node_id leader = elected(world);
+    struct node_alarm alarm;
+    node_watch_reader(world_node(world, leader), 0); /* long work without reads */
+    store_count_reads(NULL);
+    world_run(world, 2 * NODE_READ_HUNG_MS);
+    ck_assert(!test_alarm(world, leader, NODE_ALARM_SLOW_DISK, &alarm));
+    for (int i = 0; i < 4; i++)
+        read_for(world, leader, NODE_READ_HUNG_MS / 2);
+    ck_assert(test_alarm(world, leader, NODE_ALARM_SLOW_DISK, &alarm));
+    ck_assert_uint_eq(world_leader(world, 0), leader);
+    read_for(world, leader, NODE_READ_HUNG_MS + 2000);
+    ck_assert_uint_ne(elected(world), leader);
+    world_free(world);
+}
+END_TEST
 
 START_TEST(a_leader_whose_reads_are_slow_reports_it_and_leads_on)
 {
@@ -647,15 +678,15 @@ END_TEST
 
 Suite *suite_handover(void)
 {
-    return UNIT_SUITE("handover", 120, a_leader_whose_disk_hangs_hands_over,
-                      a_leader_whose_reads_are_slow_reports_it_and_leads_on, a_node_whose_reads_hang_is_no_successor,
-                      the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
-                      calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
-                      a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
-                      a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
-                      a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
-                      leaders_stay_when_balancing_is_off, a_peer_that_answers_rarely_counts_as_up,
-                      a_handover_is_no_outage, a_majority_that_is_lost_in_a_handover_is_reported_at_once,
-                      a_handover_that_does_not_end_is_an_outage,
-                      a_leader_that_dies_soon_after_a_handover_is_missed_at_once);
+    return UNIT_SUITE(
+        "handover", 120, a_leader_whose_disk_hangs_hands_over, a_leader_whose_reads_are_slow_reports_it_and_leads_on,
+        a_node_whose_reads_hang_is_no_successor, a_read_that_hangs_on_a_thread_of_the_server_is_noticed,
+        the_answer_to_a_transfer_names_the_new_leader, every_node_counts_the_degraded_slots,
+        calls_succeed_during_a_transfer, a_command_succeeds_in_the_turn_in_which_the_leader_steps_down,
+        a_command_succeeds_if_the_target_of_a_transfer_stops, calls_succeed_while_the_leader_drains,
+        a_call_waits_a_bounded_time_for_a_leader, a_new_leader_shows_everything_that_was_acknowledged,
+        a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
+        leaders_stay_when_balancing_is_off, a_peer_that_answers_rarely_counts_as_up, a_handover_is_no_outage,
+        a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
+        a_leader_that_dies_soon_after_a_handover_is_missed_at_once);
 }
