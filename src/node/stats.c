@@ -253,9 +253,14 @@ void stats_slot_call(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* What is applied here is also in the log on disk, so a crash does not undo it. */
+/* What is applied here is also in the log on disk, so a crash does not undo it.
+ *
+ * Only the entries that the log had when the call came are searched for retries. The rows of later ones have not been
+ * read, and with steady sends there are always such entries. They are like those that come just after the answer. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
+    if (!call->priv.is_checked)
+        call->priv.log_end = store_log_end(group->node->store, group->slot);
     if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.attests ? call->replicas.delete_index : 0))
         return;
     struct raft_status status;
@@ -269,7 +274,7 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     struct purge_time time = purge_get_time(group, call->replicas.delete_index);
     item->purged_ms = time.time_ms;
     item->is_bound = time.is_bound;
-    if (purge_awaits_retry(group)) { /* it is not known of which delete */
+    if (purge_awaits_retry(group, call->priv.log_end, false)) { /* it is not known of which delete */
         item->purged = 0;
         reason = "retry";
     }

@@ -124,7 +124,7 @@ static const char *judge(struct job_view *view, struct group *group, const struc
         return "cancelled";
     if (purged < row->changed_index && !MUTANT(attest_job_early))
         return blocked_by == NULL ? "not purged yet" : blocked_by;
-    if (purge_awaits_retry(group))
+    if (purge_awaits_retry(group, UINT64_MAX, true))
         return "retry";
     struct purge_time time = purge_get_time(group, row->changed_index);
     if (time.time_ms > view->statement.purged_ms) {

@@ -33,8 +33,9 @@ void purge_replaced(struct group *group, raft_index index, bool is_full);
  * until a purge has reached the log index `from`. */
 void purge_discarded(struct group *group, raft_index from);
 /* Whether the Raft log may have got a deleted message once more since the last purge, also in an entry that is
- * not applied. When it is applied, this begins a purge, and keeps further retries out of the log. */
-bool purge_awaits_retry(struct group *group);
+ * not applied, up to the index `last`. When it is applied, this begins a purge, and keeps further retries out of the
+ * log. Without may_wait, an entry whose rows are not in memory counts as a retry. */
+bool purge_awaits_retry(struct group *group, raft_index last, bool may_wait);
 /* Deletes up to this log index are purged from all files of this node; 0: none. *ret_blocked_by: what the
  * purge of later deletes waits for (static string), or NULL. */
 raft_index purge_get(const struct group *group, const char **ret_blocked_by);

@@ -337,11 +337,11 @@ static enum err add_marks(struct group *group, struct purge_slot *slot, uint64_t
     return OK;
 }
 
-/* Whether an entry that is in the files, and not applied, may be a retry. */
-static bool has_unapplied_retry(struct node *node, slot_id slot, raft_index applied)
+/* Whether an entry up to `last` that is in the files, and not applied, may be a retry. */
+static bool has_unapplied_retry(struct node *node, slot_id slot, raft_index applied, raft_index last)
 {
     struct store_value value;
-    uint64_t end = store_log_end(node->store, slot), bytes = 0;
+    uint64_t end = MIN(store_log_end(node->store, slot), last), bytes = 0;
     bool ret = false;
     store_value_init(&value);
     for (raft_index i = applied + 1; !ret && i <= end && !MUTANT(attest_despite_unapplied); i++) {
@@ -356,7 +356,7 @@ static bool has_unapplied_retry(struct node *node, slot_id slot, raft_index appl
     return ret;
 }
 
-bool purge_awaits_retry(struct group *group)
+bool purge_awaits_retry(struct group *group, raft_index last, bool may_wait)
 {
     struct purge_slot *slot = slot_of(group);
     struct row_mark mark = {0};
@@ -374,7 +374,12 @@ bool purge_awaits_retry(struct group *group)
         slot->is_changed = true;
         route_screen_retries(group);
     }
-    return err != OK || is_marked || has_unapplied_retry(group->node, group->slot, group->applied);
+    if (err != OK || is_marked)
+        return true;
+    bool was_forbidden = store_forbid_waiting(!may_wait);
+    bool ret = has_unapplied_retry(group->node, group->slot, group->applied, last) || store_would_have_waited();
+    store_forbid_waiting(was_forbidden);
+    return ret;
 }
 
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index)
@@ -382,7 +387,7 @@ void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_inde
     struct row_applied applied;
     struct arena arena;
     store_last_applied(node->store, slot, &applied);
-    (void)has_unapplied_retry(node, slot, applied.index);
+    (void)has_unapplied_retry(node, slot, applied.index, UINT64_MAX);
     enum err err = store_get_mark(node->store, slot, STORE_SLOT_RETRIED, &(struct row_mark){0});
     arena_init(&arena);
     if (err == OK && delete_index != 0)

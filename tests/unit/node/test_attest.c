@@ -217,6 +217,49 @@ static struct rig rig_with_erased_message(void)
     return rig;
 }
 
+/* Asks for the status of deletes. A follower logs a send after it has read the rows for that, and before it answers. */
+static void ask_during_send(bool is_retry_before)
+{
+    struct rig rig = rig_with_erased_message();
+    node_id follower = rig.leader % NODES + 1;
+    struct machine *machine = &rig.world->machines[follower];
+    struct test_call status, send;
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    machine->are_reads_stalled = true;
+    if (is_retry_before)
+        send_named(&rig, true);
+    ck_assert_int_eq(test_call_admin(rig.world, rig.leader, &status, 0, NODE_CALL_REPLICAS, 0, false, 9000), OK);
+    world_run(rig.world, 1);
+    machine->read_ms = 100; /* the reads are made now, and end later */
+    machine->are_reads_stalled = false;
+    while (machine_background(machine))
+        continue;
+    machine->are_reads_stalled = true;
+    ck_assert_int_eq(test_call_command(rig.world, rig.leader, &send, 0, test_append("d", "text", "n2"), 9000), OK);
+    test_wait(rig.world, &send, 9000);
+    for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++)
+        machine->read_due_us[lane] = machine->has_read[lane] ? 0 : rig.world->now_us + 100000;
+    uint64_t bypassed = memdisk_bypassed(machine->disk);
+    machine->are_reads_stalled = false;
+    test_wait(rig.world, &status, 9000);
+    ck_assert_int_eq(status.call.err, OK);
+    ck_assert_uint_eq(memdisk_bypassed(machine->disk), bypassed);
+    const struct node_admin_item *item = status.call.admin->items;
+    while (item->node != follower)
+        item++;
+    ck_assert(!item->unheard && (item->purged == 0) == is_retry_before);
+    test_call_done(&status);
+    test_call_done(&send);
+    rig_free(&rig);
+}
+
+START_TEST(the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends)
+{
+    ask_during_send(false);
+    ask_during_send(true);
+}
+END_TEST
+
 /* The leader stops before it has told the followers that the retry is committed. */
 START_TEST(a_follower_does_not_sign_while_it_has_logged_a_retry)
 {
@@ -400,6 +443,7 @@ Suite *suite_attest(void)
     return UNIT_SUITE("attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots,
                       nodes_sign_a_job_when_they_have_purged_all_slots, nodes_do_not_sign_while_they_have_a_retry,
                       a_follower_does_not_sign_while_it_has_logged_a_retry, a_backup_knows_a_retry_that_is_not_applied,
+                      the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
                       constant_retries_do_not_prevent_a_certificate,
                       retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
                       the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
