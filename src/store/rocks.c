@@ -98,7 +98,8 @@ static uint32_t slot_of_key(enum store_family family, struct bytes key)
 
 static enum err read_error(struct rocks *rocks, char *error, uint32_t slot)
 {
-    if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0) {
+    if (strncmp(error, "Result incomplete", strlen("Result incomplete")) == 0 ||
+        strncmp(error, "Operation timed out", strlen("Operation timed out")) == 0) { /* see only_cached */
         rocksdb_free(error);
         return engine_would_wait();
     }
@@ -232,10 +233,13 @@ static rocksdb_readoptions_t *scan_options_new(const struct engine_snapshot *sna
     return options;
 }
 
+/* Before version 9.4, RocksDB ignores the tier for the blocks of an index, and reads them from the file. It does obey the
+ * deadline there, and begins no read after it. So the deadline is in the past. */
 static rocksdb_readoptions_t *only_cached(rocksdb_readoptions_t *options)
 {
-    enum { BLOCK_CACHE_TIER = 1 };
+    enum { BLOCK_CACHE_TIER = 1, LONG_AGO_US = 1 };
     rocksdb_readoptions_set_read_tier(options, BLOCK_CACHE_TIER);
+    rocksdb_readoptions_set_deadline(options, LONG_AGO_US);
     return options;
 }
 

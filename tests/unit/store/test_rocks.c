@@ -482,6 +482,39 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
 }
 END_TEST
 
+/* A block that RocksDB reads from a file goes into the cache. The indexes of level 0 never leave it. */
+START_TEST(a_thread_that_must_not_wait_reads_no_index)
+{
+    struct fixture f;
+    struct channel old = channel_of(1, "old");
+    fixture_open(&f, ON_ROCKS);
+    struct rocks *rocks = rocks_of(f.store->engine);
+    for (int i = 0; i < 2; i++) { /* a single table would only be moved, and stay open */
+        put_messages(&f, 0, old, 1, 2000);
+        fixture_write(&f, false);
+        assert_ok(store_flush(f.store, NULL));
+    }
+    rocksdb_compact_range(rocks->db, NULL, 0, NULL, 0);
+    store_forget_cached(f.store);
+    atomic_store(&rocks->avoids_files_until_us, UINT64_MAX);
+    size_t cached = rocksdb_cache_get_usage(rocks->options.cache);
+
+    store_forbid_waiting(true);
+    assert_err(get_message(&f, old, 1000), ERR_WOULD_WAIT);
+    for (int is_back = 0; is_back < 2; is_back++)
+        ck_assert(strstr(seqs_of(store_iter_messages(f.store, NULL, 0, old, 1, 2, is_back)), "would_wait") != NULL);
+    store_forbid_waiting(false);
+    ck_assert_uint_le(rocksdb_cache_get_usage(rocks->options.cache), cached);
+
+    assert_ok(get_message(&f, old, 1000));
+    store_forbid_waiting(true);
+    assert_ok(get_message(&f, old, 1000));
+    ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 0, old, 1000, 1000, false)), "1000");
+    store_forbid_waiting(false);
+    fixture_done(&f);
+}
+END_TEST
+
 static struct hash128 id_of(uint64_t number)
 {
     return hash128_of(bytes_of(&number, sizeof(number)), 0);
@@ -525,7 +558,8 @@ Suite *suite_rocks(void)
     Suite *suite = UNIT_SUITE("rocks", 60, all_settings_are_in_force, a_flipped_bit_inside_the_log_costs_nothing,
                               rows_are_flushed_near_a_thousand_range_tombstones, the_store_reports_metrics,
                               indexes_and_filters_are_inside_the_cache, foreign_database_is_refused,
-                              a_thread_that_must_not_wait_reads_only_what_is_in_memory);
+                              a_thread_that_must_not_wait_reads_only_what_is_in_memory,
+                              a_thread_that_must_not_wait_reads_no_index);
     TCase *forking = tcase_create("rocks, forking");
     tcase_set_timeout(forking, 60);
     tcase_add_loop_test(forking, killed_writer_loses_nothing_acknowledged, 0, 5);
