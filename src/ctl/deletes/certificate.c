@@ -357,11 +357,17 @@ static void print(const struct certificate *certificate, const struct saved_keys
         print_job(certificate, out);
     print_members(certificate, keys, out);
     print_exceptions(certificate, out);
+}
+
+static void print_verdict(const struct ctl *ctl, const struct certificate *certificate, struct buf *out)
+{
     buf_printf(out,
                "\nThe signatures are valid. At least %u of the nodes above state what was deleted in each slot, which\n"
                "nodes have the slot, and which were removed. Each node alone states when it had purged its files,\n"
                "and which of its backups remain.\n",
                certificate_count_signers(certificate));
+    if (ctl->flags.salt != NULL)
+        buf_append_string(out, "The job was for the names that you gave.\n");
 }
 
 /* document: the certificate as it was read */
@@ -372,8 +378,8 @@ static int report(struct ctl *ctl, const struct certificate *certificate, struct
     struct why why = {.text = ""};
     bool is_trusted = check_keys(certificate, &keys, &why) == OK;
     print(certificate, &keys, &out);
-    if (ctl->flags.salt != NULL)
-        buf_append_string(&out, "The job was for the names that you gave.\n");
+    if (is_trusted || keys_file == NULL)
+        print_verdict(ctl, certificate, &out);
     if (ctl->is_json) {
         buf_append_string(&json, "{\"signatures_valid\":true");
         if (keys_file == NULL)

@@ -85,6 +85,7 @@ START_TEST(verify_compares_the_keys)
         ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_REFUSED);
         ck_assert(probe_told(&probe, rows[i].error));
         ck_assert(probe_told(&probe, "do not trust this certificate"));
+        ck_assert(!probe_said(&probe, "The signatures are valid"));
     }
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID), CTL_UNPROVEN);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE"), CTL_REFUSED);
