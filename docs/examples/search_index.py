@@ -5,8 +5,7 @@
     search_index.py index.db follow|update   keep the index up to date; update: until it has caught up
     search_index.py index.db search WORDS
 
-Environment: LETHE_SERVER (URLs with commas), LETHE_TOKEN, CONSUMER (its name), CHANNEL_TYPE, CHANNEL_PREFIX.
-"""
+Environment: LETHE_SERVER (URLs with commas), LETHE_TOKEN, CONSUMER (its name), CHANNEL_TYPE, CHANNEL_PREFIX."""
 import http.client
 import itertools
 import json
@@ -25,7 +24,7 @@ FILTER = {name: kind(os.environ[name.upper()]) for name, kind in (("channel_type
 # A payload can have a number of any length, and int() refuses long ones. They become strings.
 JSON = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 100 else digits)
 SCHEMA = """
-BEGIN;
+BEGIN; CREATE TABLE place (id INTEGER PRIMARY KEY, cursor);
 CREATE TABLE messages (id INTEGER PRIMARY KEY, channel_type, channel_id, seq, slot, channel_number,
                        message_id, text, UNIQUE (channel_type, channel_id, seq));
 CREATE INDEX by_number ON messages (slot, channel_number);
@@ -60,13 +59,15 @@ def scrub(db):
     db.execute("VACUUM")  # even with secure_delete, pages can keep old copies of rows that were moved
 
 
-def start(db):
-    """Returns the cursor at which to continue. Lethe keeps it, so the index needs no state of its own."""
+def start(db, resumes):
+    """Returns the cursor at which to continue. Its own comes first: a late confirmation can move the one in Lethe."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages'").fetchone():
         remove_consumer()  # a new file does not have what an earlier one has confirmed
         db.executescript(SCHEMA)
+    scrub(db)  # the last one may have been killed
+    own = db.execute("SELECT cursor FROM place").fetchone()
     with ask("PUT", CONSUMER, FILTER) as reply:
-        return json.load(reply)["cursor"]
+        return own[0] if own and resumes else json.load(reply)["cursor"]
 
 
 def apply(db, event, data):
@@ -96,8 +97,9 @@ def read(db, cursor):
         for event in (JSON.decode(line.decode()) for line in feed if line.endswith(b"\n")):
             if event["event"] != "cursor":
                 apply(db, event["event"], event["data"])
-                has_drops |= event["event"] != "message"  # even if no row was left: the last scrub may have been killed
+                has_drops |= event["event"] != "message"
             elif event["data"]["caught_up"] or time.monotonic() > until:
+                db.execute("REPLACE INTO place VALUES (1, ?)", (event["data"]["cursor"],))
                 if has_drops:
                     scrub(db)
                 return event["data"]
@@ -105,10 +107,10 @@ def read(db, cursor):
 
 
 def follow(db, is_endless):
-    cursor = None
+    cursor, resumes = None, True
     while True:
         try:
-            cursor = cursor or start(db)
+            cursor = cursor or start(db, resumes)
             place = read(db, cursor)
             cursor = place["cursor"]
             # Only now is it true: the transaction is durable, and no file of the index has the deleted text.
@@ -118,8 +120,8 @@ def follow(db, is_endless):
             time.sleep(1 if place["caught_up"] else 0)
         except (OSError, http.client.HTTPException) as error:
             problem = json.load(error) if isinstance(error, HTTPError) else {"status": 503}
-            if problem["status"] == 409 and cursor is not None:  # a restore: continue at the stored cursor
-                cursor = None
+            if cursor and (problem["status"] == 409 or resumes and problem["status"] in (400, 410)):
+                cursor, resumes = None, False  # a restore, or a new consumer: continue at the cursor in Lethe
             elif problem["status"] < 500 and problem["status"] != 429:
                 sys.exit(problem["detail"])
             print(f"trying again: {problem.get('detail', error)}", file=sys.stderr)
