@@ -1220,8 +1220,9 @@ paths:
         confirms a cursor that covers them. Each slot of the cursor counts on its own, so workers can share a consumer, and
         no slot moves back. The request can be repeated. It needs the role `read` for the filter, and the token that created
         the consumer (403). The reply is 409 if the consumer has another filter, if the cursor is from before a restore, or
-        if there are 64 other consumers, or 8 of a token for some channels. A cursor of a feed that began now can create a
-        consumer, but cannot move it (409). The reply is 400 if the cursor has another filter or lies in the future. In each
+        if there are 64 other consumers, or 8 of a token for some channels. Only a feed that began at the stored cursor,
+        since the consumer was last created or restored, can move it (409). A cursor of `from=now` can create a consumer.
+        The reply is 400 if the cursor has another filter or lies in the future. In each
         slot in which the consumer has confirmed nothing, the feed from its stored cursor begins with a `lost` event for all
         messages, so that a copy from an earlier consumer keeps nothing that is gone. A restore moves every stored cursor
         back to the start.
@@ -4391,8 +4392,8 @@ components:
           - pending
           - confirmed
           description: >-
-            pending: it has a delete to confirm, or is so far behind that this is not known. A restore withdraws all
-            confirmations.
+            pending: it has a delete to confirm, is so far behind that this is not known, or has confirmed nothing in some
+            slot. A restore withdraws all confirmations.
         lag_ms:
           type: integer
           format: int64

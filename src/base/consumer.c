@@ -49,7 +49,6 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
 void consumer_state_fields(struct codec *codec, struct consumer_state *state)
 {
     consumer_fields(codec, &state->stated);
-    codec_bool(codec, &state->is_restored);
     CODEC_NUMBERS(codec, &state->since_index, &state->created_ms, &state->updated_ms);
 }
 

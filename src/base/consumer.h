@@ -21,7 +21,6 @@ struct consumer {
 /* A consumer as a slot stores it. */
 struct consumer_state {
     struct consumer stated;
-    bool is_restored;     /* a restore has set its index to 0, and it has confirmed nothing since */
     uint64_t since_index; /* of the entry that created it, or of the last restore */
     uint64_t created_ms, updated_ms;
 };

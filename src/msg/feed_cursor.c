@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, le64 cluster, le64 filter, v ancestor, u8 began_now, v slot count, the slots, the scan, le32 CRC32C.
+/* Format: u8 version, le64 cluster, le64 filter, v ancestor, v origin, v slot count, the slots, the scan, le32 CRC32C.
  *
  * The slots are varints. An even one skips half as many slots, which are not included. An odd one is an included slot:
  * bit 1 is is_restored, and the higher bits are the difference from the index of the last included slot, with the sign
@@ -73,7 +73,7 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 static void head_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->ancestor, UINT64_MAX);
-    codec_bool(codec, &cursor->began_now);
+    codec_u64(codec, &cursor->origin, UINT64_MAX);
     codec_u32(codec, &cursor->slot_count, SLOTS_MAX);
 }
 

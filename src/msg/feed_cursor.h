@@ -39,11 +39,13 @@ struct feed_scan {
     struct msg_position position; /* FEED_CHANNELS: in that channel; all zero: it was sent completely */
 };
 
+enum { FEED_FROM_START, FEED_FROM_NOW };
+
 struct feed_cursor {
     uint64_t cluster;  /* the 16 hex digits of the cluster's identity, which changes with a restore */
     uint64_t ancestor; /* the cluster of the indexes with is_restored, which can be the present one; 0: none */
     uint64_t filter;   /* feed_filter_hash */
-    bool began_now;    /* its reader was not sent the deletes before some moment */
+    uint64_t origin;   /* where its feed began: one of FEED_FROM_*, or a hash that stands for one life of a consumer */
     uint32_t slot_count;
     struct feed_slot *slots; /* slot_count of them */
     struct feed_scan scan;

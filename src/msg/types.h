@@ -53,7 +53,7 @@ struct msg_result {
     enum err members_err;             /* MEMBERS: OK; CONFLICT: it was based on another revision */
     uint64_t members_revision;        /* MEMBERS: the current revision */
     /* CONSUMER: OK, or why nothing has changed: as consumer_check_same; BAD_PARAMETER: the index is in the future;
-     * TOO_LARGE: the slot has CONSUMERS_MAX others */
+     * TOO_LARGE: the slot has CONSUMERS_MAX others; NOT_FOUND: no consumer has the since_index of the command */
     enum err consumer_err;
     struct arena arena; /* owned */
 };

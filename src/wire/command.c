@@ -288,6 +288,7 @@ static void body_fields(struct codec *codec, struct command *command)
         break;
     case COMMAND_CONSUMER:
         consumer_fields(codec, &command->consumer.stated);
+        CODEC_NUMBERS(codec, &command->consumer.since_index);
         codec_bool(codec, &command->consumer.removes);
         break;
     default:

@@ -131,6 +131,7 @@ struct command_forget {
 /* Changes nothing if the consumer exists and fails consumer_check_same. */
 struct command_consumer {
     struct consumer stated;
+    uint64_t since_index; /* not 0: changes nothing unless the consumer exists, and has this since_index */
     bool removes;
 };
 

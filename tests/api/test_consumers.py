@@ -23,6 +23,14 @@ def cursor_now(daemon, query="", token=None, start="start", cursor=None):
     raise EOFError("the feed has ended")
 
 
+def follow(daemon, name, query="", token=None):
+    """Likewise, from the stored cursor of a consumer."""
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", daemon.port, timeout=40)) as connection:
+        connection.request("GET", f"/v1/consumers/{name}", headers=headers)
+        return cursor_now(daemon, query, token, cursor=json.load(connection.getresponse())["cursor"])
+
+
 def put(client, name, expect=200, **body):
     return client.ask("PUT", f"/v1/consumers/{name}", body, expect=expect).json
 
@@ -48,10 +56,10 @@ def test_a_consumer_confirms_a_delete(_daemon):
         client = Client(daemon)
         client.fill((2, "room-1"), 5)
         rooms = {"channel_type": 2, "channel_prefix": "room-"}
-        old = cursor_now(daemon)
+        old = cursor_now(daemon, start="now")
         equal(put(client, "search", cursor=old)["state"], "confirmed")
         put(client, "rooms", **rooms)
-        put(client, "other", channel_prefix="other-")
+        put(client, "other", channel_prefix="other-", cursor=cursor_now(daemon, "channel_prefix=other-", start="now"))
         gone = client.delete(f"{path_of((2, 'room-1'))}/messages?start_seq=1&end_seq=2&erase=1", expect=200).json
         status = f"/v1/deletes/{gone['delete_id']}"
 
@@ -64,9 +72,9 @@ def test_a_consumer_confirms_a_delete(_daemon):
 
         # Workers share a consumer: only the one with the slot confirms the delete.
         slot = int(gone["delete_id"].split("-")[0])
-        put(client, "search", cursor=cursor_now(daemon, f"slots={(slot + 1) % 4}"))
+        put(client, "search", cursor=follow(daemon, "search", f"slots={(slot + 1) % 4}"))
         equal(states(client.get(status, expect=200).json)[0]["search"], "pending")
-        put(client, "search", cursor=cursor_now(daemon, f"slots={slot}"))
+        put(client, "search", cursor=follow(daemon, "search", f"slots={slot}"))
         equal(put(client, "search", cursor=old)["state"], "confirmed")  # a late request changes nothing
         equal(states(client.get(status, expect=200).json), ({"rooms": "pending", "search": "confirmed"}, False))
         equal(certified(client, status), {"rooms": "pending", "search": "confirmed"})
@@ -74,7 +82,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
         # A cursor or a request with another filter confirms nothing.
         put(client, "rooms", 400, cursor=cursor_now(daemon), **rooms)
         put(client, "rooms", 409, cursor=cursor_now(daemon))
-        put(client, "rooms", cursor=cursor_now(daemon, "channel_type=2&channel_prefix=room-"), **rooms)
+        put(client, "rooms", cursor=follow(daemon, "rooms", "channel_type=2&channel_prefix=room-"), **rooms)
         equal(client.get(f"{status}?wait=confirmed", expect=200).json["confirmed_everywhere"], True)
 
         equal(client.delete("/v1/consumers/rooms", expect=200).json, {"name": "rooms"})
@@ -84,9 +92,9 @@ def test_a_consumer_confirms_a_delete(_daemon):
 
         # A confirmation does not cause the next one.
         def is_quiet():
-            put(client, "search", cursor=cursor_now(daemon))
+            put(client, "search", cursor=follow(daemon, "search"))
             before = applied(client)
-            put(client, "search", cursor=cursor_now(daemon))
+            put(client, "search", cursor=follow(daemon, "search"))
             return applied(client) == before
         wait_until(is_quiet, 60, "a confirmation that writes nothing")
 
@@ -99,23 +107,39 @@ def test_a_feed_that_began_now_confirms_nothing(_daemon):
         put(client, "search", cursor=first)
         stored = put(client, "search", cursor=first)["cursor"]  # a retry
         gone = client.delete(f"{path_of((2, 'room-1'))}/messages?start_seq=1&end_seq=1", expect=200).json["delete_id"]
-        check("began now" in put(client, "search", 409, cursor=cursor_now(daemon, start="now"))["detail"], "the reason")
+        check("stored cursor" in put(client, "search", 409, cursor=cursor_now(daemon, start="now"))["detail"], "the reason")
         equal(states(client.get(f"/v1/deletes/{gone}", expect=200).json), ({"search": "pending"}, False))
         put(client, "search", cursor=cursor_now(daemon, cursor=stored))
         equal(states(client.get(f"/v1/deletes/{gone}", expect=200).json), ({"search": "confirmed"}, True))
+
+
+def test_only_its_own_feed_confirms_for_a_consumer(_daemon):
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        client = Client(daemon)
+        client.fill((2, "room-1"), 2)
+        put(client, "search")
+        late = follow(daemon, "search")
+        put(client, "search", cursor=late)
+        client.delete("/v1/consumers/search", expect=200)
+        for _ in "removed", "created again":
+            put(client, "search", 409, cursor=late)
+            put(client, "search", 409, cursor=cursor_now(daemon))
+            equal(put(client, "search")["state"], "pending")
+        equal(put(client, "search", cursor=follow(daemon, "search"))["state"], "confirmed")
+        put(client, "search", cursor=late)  # it moves nothing
 
 
 def test_a_consumer_confirms_a_job(_daemon):
     with Daemon("--cluster-slot-count", "4") as daemon:
         client = Client(daemon)
         client.send((2, "room-1"), from_uid="ann")
-        put(client, "search", cursor=cursor_now(daemon))
+        put(client, "search")
         put(client, "groups", channel_type=3)
         job = client.delete("/v1/users/ann/messages?channel_type=2&erase=1", expect=202).headers["location"]
         wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "the end of the job")
         equal(states(client.get(f"{job}?wait=confirmed&timeout=120ms", expect=200).json), ({"search": "pending"}, False))
         equal(certified(client, job), {"search": "pending"})
-        put(client, "search", cursor=cursor_now(daemon))
+        put(client, "search", cursor=follow(daemon, "search"))
         equal(states(client.get(f"{job}?wait=confirmed", expect=200).json), ({"search": "confirmed"}, True))
         equal(certified(client, job), {"search": "confirmed"})
         client.get(f"{job}?wait=purged", expect=400)
@@ -139,7 +163,7 @@ def test_a_job_without_names_concerns_no_other_tenant(_daemon):
             cursor = cursor_now(it.daemon, "channel_prefix=yard-", it.tokens["app"], cursor=stored)
             it.ask("app", "PUT", later[0], {**later[1], "cursor": cursor}, expect=200)
             equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "pending"}, False))
-            cursor = cursor_now(it.daemon, "channel_type=2&channel_prefix=room-", it.tokens["part"])
+            cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-", it.tokens["part"])
             it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
             equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "confirmed"}, True))
             found = wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
@@ -194,14 +218,14 @@ def test_tokens_and_consumers(_daemon):
         # The token does not see `all`, but is not told that everyone has confirmed.
         it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi"}, expect=201)
         gone = it.ask("part", "DELETE", "/v1/channels/2/room-1", expect=200).json["delete_id"]
-        cursor = cursor_now(it.daemon, "channel_type=2&channel_prefix=room-1", it.tokens["part"])
+        cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-1", it.tokens["part"])
         it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
         equal(states(it.ask("part", "GET", f"/v1/deletes/{gone}", expect=200).json), ({"mine": "confirmed"}, False))
 
         # It cannot take the places of all others.
         for number in range(2, 10):
             it.ask("part", "PUT", f"/v1/consumers/mine-{number}", rooms, expect=200 if number <= 8 else 409)
-        it.ask("part", "PUT", "/v1/consumers/mine-8", {**rooms, "cursor": cursor}, expect=200)
+        it.ask("part", "PUT", "/v1/consumers/mine-8", rooms, expect=200)
 
 
 def test_lethectl_consumers(_daemon):
@@ -214,6 +238,8 @@ def test_lethectl_consumers(_daemon):
         ctl("send 2/other bye")
         shown = ctl("changes --from-start --channel-prefix room-").splitlines()
         equal(shown[:-1], ["message  2/room-1  1  ann  hello"])
+        cursor = json.loads(ctl("consumer set search --channel-prefix room- -o json"))["cursor"]
+        shown = ctl(f"changes --channel-prefix room- --cursor {cursor}").splitlines()
         check("confirmed" in ctl(f"consumer set search --channel-prefix room- --cursor {shown[-1].split()[1]}"), "set")
         gone = json.loads(ctl("delete 2/room-1 1 --yes -o json"))["delete_id"]
         check("consumer search: pending" in ctl(f"deletes {gone} --confirmed --wait=100ms", 7), "pending")

@@ -27,6 +27,7 @@ struct consumers {
     struct summary *items; /* in the arena; those that the caller may see. With a name: only that one */
     uint32_t count, capacity;
     struct feed_slot *slots; /* in the arena, with a name: its stored cursor */
+    uint64_t life;           /* with a name: the origin of that cursor. A removal or a restore changes it. 0: none */
     /* Plans the command of a slot. stored NULL: the slot does not have the consumer. NULL: the request only reads */
     enum err (*plan)(struct request *req, const struct msg_consumers *all, const struct consumer_state *stored,
                      struct why *why);
@@ -87,6 +88,13 @@ static struct feed_slot place_of(const struct consumer_state *stored)
         .index = index, .is_included = true, .is_restored = index == 0 && !MUTANT(new_consumer_has_no_copy)};
 }
 
+/* The result is none of FEED_FROM_*. */
+static uint64_t extend_life(uint64_t life, uint32_t slot, const struct consumer_state *stored)
+{
+    life = hash64_of_pair(life + slot, stored->stated.name);
+    return hash64_of_pair(life + stored->since_index, stored->stated.name) | 2;
+}
+
 static enum err take_slot(struct request *req, const struct msg_consumers *all, struct why *why)
 {
     struct consumers *state = req->state;
@@ -99,6 +107,8 @@ static enum err take_slot(struct request *req, const struct msg_consumers *all, 
         stored = is_named ? item : stored;
     }
     state->slots[state->scan.at] = place_of(stored);
+    if (stored != NULL)
+        state->life = extend_life(state->life + node_history(http_node(req->http)), state->scan.at, stored);
     return state->plan == NULL ? OK : state->plan(req, all, stored, why);
 }
 
@@ -166,6 +176,7 @@ static void write_cursor(struct request *req, const struct consumers *state)
     uint64_t cluster = node_history(http_node(req->http));
     const struct feed_cursor cursor = {.cluster = cluster,
                                        .ancestor = cluster,
+                                       .origin = state->life,
                                        .filter = feed_filter_hash(feed_filter_of(&state->items[0].state.stated)),
                                        .slot_count = state->scan.end,
                                        .slots = state->slots};
@@ -235,6 +246,12 @@ static enum err explain(const struct request *req, enum err err, struct why *why
     if (err == ERR_CONFLICT)
         return why_set(why, err, "the consumer '%.*s' has another filter: remove it first, or use another name", len,
                        name);
+    if (err == ERR_NOT_FOUND)
+        return why_set(
+            why, ERR_CONFLICT,
+            "'cursor' is not of a feed that began at the stored cursor of the consumer '%.*s', since that was "
+            "last created or restored: send this request without 'cursor', and read from the one in the reply",
+            len, name);
     if (err == ERR_TOO_LARGE)
         return why_set(why, ERR_CONFLICT, "there are %d consumers, and no more are allowed: remove one", CONSUMERS_MAX);
     return err == OK ? OK : why_set(why, err, "'cursor' lies in the future: it must be one that the feed has sent");
@@ -293,16 +310,9 @@ static enum err plan_put(struct request *req, const struct msg_consumers *all, c
     if (stored == NULL && owns_too_many(req, all, state->stated.owner))
         return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d consumers: remove one",
                        LIMITED_CONSUMERS_MAX);
-    if (stored != NULL && state->cursor.began_now)
-        return why_set(why, ERR_CONFLICT,
-                       "'cursor' is of a feed that began now, which can have skipped deletes: read the feed from the "
-                       "stored cursor of the consumer");
-    if (stored != NULL && stored->is_restored && state->cursor.ancestor == 0)
-        return why_set(why, ERR_CONFLICT,
-                       "'cursor' is of a feed that began after a restore, which has not sent what was lost: read the "
-                       "feed from the stored cursor of the consumer");
     state->wanted[state->scan.at].stated = state->stated;
     state->wanted[state->scan.at].stated.index = index;
+    state->wanted[state->scan.at].since_index = stored == NULL ? 0 : stored->since_index;
     return OK;
 }
 
@@ -313,9 +323,27 @@ static void put_done(struct request *req)
     consumer_get_run(req);
 }
 
+/* Any other feed can have skipped deletes, or the event 'lost'. A feed that began now is for an empty copy, so its cursor
+ * can create a consumer. */
+static bool may_confirm(const struct consumers *state)
+{
+    if ((state->life != 0 && state->cursor.origin == state->life) || MUTANT(consumer_any_origin))
+        return true;
+    for (uint32_t slot = 0; slot < state->scan.end; slot++) {
+        const struct command_consumer *wanted = &state->wanted[slot];
+        if (wanted->stated.index > 0 && (wanted->since_index != 0 || state->cursor.origin != FEED_FROM_NOW))
+            return false;
+    }
+    return true;
+}
+
 static void put_planned(struct request *req)
 {
-    slot_commands_send_each(req, make_command, check_result, put_done);
+    struct why why;
+    if (may_confirm(req->state))
+        slot_commands_send_each(req, make_command, check_result, put_done);
+    else
+        reply_problem(req, explain(req, ERR_NOT_FOUND, &why), &why);
 }
 
 static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers *state, struct why *why)
@@ -336,8 +364,8 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made with another 'channel_type' or 'channel_prefix'");
     if (err == OK && state->cursor.cluster != cluster)
         return why_set(why, ERR_CONFLICT,
-                       "'cursor' is from before a restore, or of another cluster: read the feed, and confirm a cursor "
-                       "that it sends");
+                       "'cursor' is from before a restore, or of another cluster: read the feed from the stored "
+                       "cursor of the consumer");
     return err;
 }
 

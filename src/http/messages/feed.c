@@ -481,7 +481,8 @@ static enum err read_start(struct request *req, struct feed *feed, struct why *w
         return read_cursor(req, feed, bytes_of_string(last_id), why);
     if (has_cursor)
         return read_cursor(req, feed, cursor, why);
-    feed->begins_now = feed->cursor.began_now = is_now;
+    feed->begins_now = is_now;
+    feed->cursor.origin = is_now ? FEED_FROM_NOW : FEED_FROM_START;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++)
         feed->cursor.slots[slot].is_included = true;
     return OK;

@@ -67,7 +67,6 @@ static void move_cursor(struct consumer_state *item, const struct consumer *stat
     if (stated->index == 0 || (stated->index <= item->stated.index && !MUTANT(consumer_goes_back)))
         return;
     item->stated.index = stated->index;
-    item->is_restored = false;
     item->updated_ms = time_ms;
 }
 
@@ -84,6 +83,9 @@ static enum err change(struct consumers *consumers, const struct entry *entry)
     enum err err = exists ? consumer_check_same(&item->stated, stated) : OK;
     if (err != OK || (command->removes && !exists))
         return err;
+    if (command->since_index != 0 && (!exists || item->since_index != command->since_index) &&
+        !MUTANT(consumer_any_life))
+        return ERR_NOT_FOUND;
     if (command->removes) {
         memmove(item, item + 1, (--consumers->count - at) * sizeof(*item));
         return OK;
@@ -141,7 +143,6 @@ enum err consumers_restore(struct msg *msg, struct slot *slot, uint64_t index, s
     for (uint32_t i = 0; i < consumers.count; i++) {
         /* Its copy may have followed another restore since the backup, and lack messages below its index. */
         consumers.items[i].stated.index = 0;
-        consumers.items[i].is_restored = true;
         consumers.items[i].since_index = index; /* it may have been removed before a job of the journal ended */
     }
     save(msg, slot, &consumers);

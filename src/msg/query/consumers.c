@@ -10,7 +10,7 @@ static enum err find_pending(struct msg *msg, const struct store_snapshot *snaps
 {
     const struct consumer_state *state = &item->state;
     uint64_t confirmed = state->stated.index;
-    if (confirmed < floor) { /* the records were collected */
+    if (confirmed == 0 || confirmed < floor) { /* the event 'lost' is due, or the records were collected */
         item->pending_since_ms = MAX(state->updated_ms, 1);
         return OK;
     }

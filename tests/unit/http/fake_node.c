@@ -285,7 +285,6 @@ static void set_consumer(struct node *node, const struct command_consumer *comma
         return;
     state->stated =
         (struct consumer){.name = arena_copy(&node->arena, command->stated.name), .index = command->stated.index};
-    state->is_restored = false;
 }
 
 static void apply(struct node *node, struct node_call *call)

@@ -10,9 +10,10 @@
 #include "text/base64.h"
 
 static struct client client;
+static const struct msg_consumer search = {.state = {.stated.name = {(const uint8_t *)"search", 6}, .since_index = 1}};
 
-/* Asks for it, or with a body, confirms it. Only slot 3 has it. */
-static struct feed_cursor stored_cursor(const struct msg_consumer *part, const char *body, struct arena *arena)
+/* Asks for it, or with a body, confirms it. Only slot 3 has it. Returns the status. */
+static int ask(const struct msg_consumer *part, const char *body)
 {
     struct node *node = fake_node_new();
     struct http_options options;
@@ -28,11 +29,17 @@ static struct feed_cursor stored_cursor(const struct msg_consumer *part, const c
     if (body != NULL) /* its entry gives the slots a log index */
         ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/2/a/messages", headers, "{\"payload\":\"hi\"}"),
                          201);
-    ck_assert_int_eq(client_ask(&client, body == NULL ? "GET" : "PUT", "/v1/consumers/search", headers, body), 200);
+    int status = client_ask(&client, body == NULL ? "GET" : "PUT", "/v1/consumers/search", headers, body);
     client_close(&client);
     http_stop(http, 1000);
     fake_node_free(node);
+    return status;
+}
 
+static struct feed_cursor stored_cursor(const struct msg_consumer *part, const char *body, struct arena *arena)
+{
+    struct why why;
+    ck_assert_int_eq(ask(part, body), 200);
     const char *text = strstr(client.body, "\"cursor\":\"");
     ck_assert_ptr_nonnull(text);
     text += strlen("\"cursor\":\"");
@@ -47,32 +54,30 @@ START_TEST(a_consumer_drops_what_it_has_not_confirmed)
 {
     struct arena arena;
     arena_init(&arena);
-    for (int is_restored = 0; is_restored <= 1; is_restored++) {
-        const struct msg_consumer part = {
-            .state = {.stated = {.name = bytes_of_string("search")}, .is_restored = is_restored}};
-        struct feed_cursor cursor = stored_cursor(&part, NULL, &arena);
-        ck_assert_uint_eq(cursor.ancestor, cursor.cluster);
-        for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
-            ck_assert(cursor.slots[slot].is_restored && cursor.slots[slot].index == 0);
-    }
+    struct feed_cursor cursor = stored_cursor(&search, NULL, &arena);
+    ck_assert_uint_eq(cursor.ancestor, cursor.cluster);
+    for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
+        ck_assert(cursor.slots[slot].is_restored && cursor.slots[slot].index == 0);
     arena_done(&arena);
 }
 END_TEST
 
-START_TEST(a_worker_confirms_a_restore_only_for_its_slots)
+START_TEST(a_worker_confirms_only_its_slots_and_its_consumer)
 {
     struct arena arena;
     struct buf encoded = BUF_INIT, body = BUF_INIT;
     arena_init(&arena);
     struct feed_cursor cursor = feed_cursor_new(7, (struct feed_filter){.type = -1}, FAKE_SLOTS, &arena);
-    cursor.ancestor = 5;
+    cursor.origin = stored_cursor(&search, NULL, &arena).origin;
     cursor.slots[3] = (struct feed_slot){.index = 1, .is_included = true};
     feed_cursor_encode(&encoded, &cursor);
     buf_append_string(&body, "{\"cursor\":\"");
     base64url_append(&body, buf_bytes(&encoded));
     buf_append_string(&body, "\"}");
-    const struct msg_consumer part = {.state = {.stated = {.name = bytes_of_string("search")}, .is_restored = true}};
-    cursor = stored_cursor(&part, buf_string(&body), &arena);
+    struct msg_consumer created_again = search;
+    created_again.state.since_index++;
+    ck_assert_int_eq(ask(&created_again, buf_string(&body)), 409);
+    cursor = stored_cursor(&search, buf_string(&body), &arena);
     for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++) {
         ck_assert_uint_eq(feed_cursor_get(&cursor, slot).ancestor, slot == 3 ? 0 : cursor.cluster);
         ck_assert_uint_eq(cursor.slots[slot].index, slot == 3);
@@ -86,5 +91,5 @@ END_TEST
 Suite *suite_consumers(void)
 {
     return UNIT_SUITE("consumers", 60, a_consumer_drops_what_it_has_not_confirmed,
-                      a_worker_confirms_a_restore_only_for_its_slots);
+                      a_worker_confirms_only_its_slots_and_its_consumer);
 }

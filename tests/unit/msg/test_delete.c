@@ -683,6 +683,48 @@ START_TEST(a_job_concerns_later_consumers_until_they_confirm)
 }
 END_TEST
 
+START_TEST(a_confirmation_does_not_outlive_its_consumer)
+{
+    struct rig rig = {0};
+    struct msg_consumers found;
+    const struct consumer stated = {.name = bytes_of_string("search"), .channel_prefix = bytes_of_string("a")};
+    rig_open_memory(&rig);
+    confirm(&rig, "search", 0);
+    struct command late = {.kind = COMMAND_CONSUMER, .consumer = {.stated = stated, .since_index = rig.index[0]}};
+    late.consumer.stated.index = rig.index[0];
+    msg_result_free(rig_apply(
+        &rig, 0, &(struct command){.kind = COMMAND_CONSUMER, .consumer = {.stated = stated, .removes = true}}));
+    for (int i = 0; i < 2; i++) { /* while it is removed, and when it was created again */
+        struct msg_result *result = rig_apply(&rig, 0, &late);
+        ck_assert_int_eq(result->consumer_err, ERR_NOT_FOUND);
+        msg_result_free(result);
+        confirm(&rig, "search", 0);
+    }
+    rig_flush(&rig);
+    ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
+    ck_assert(found.count == 1 && found.items[0].state.stated.index == 0);
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_restored_consumer_is_pending)
+{
+    struct rig rig = {0};
+    struct msg_consumers found;
+    rig_open_memory(&rig);
+    confirm(&rig, "search", 0);
+    confirm(&rig, "search", rig.index[0]);
+    rig_flush(&rig);
+    ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
+    ck_assert_uint_eq(found.items[0].pending_since_ms, 0);
+    ck_assert_ok(msg_restore_consumers(rig.msg, 0, ++rig.index[0], 1, why));
+    rig_flush(&rig);
+    ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
+    ck_assert_uint_ne(found.items[0].pending_since_ms, 0);
+    rig_close(&rig);
+}
+END_TEST
+
 START_TEST(a_job_counts_its_collected_deletes)
 {
     struct rig rig = {0};
@@ -726,5 +768,6 @@ Suite *suite_delete(void)
                       replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted,
                       retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message,
                       a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
-                      a_job_covers_the_deletes_of_others, a_job_concerns_later_consumers_until_they_confirm);
+                      a_job_covers_the_deletes_of_others, a_job_concerns_later_consumers_until_they_confirm,
+                      a_confirmation_does_not_outlive_its_consumer, a_restored_consumer_is_pending);
 }

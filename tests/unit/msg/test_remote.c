@@ -510,7 +510,7 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(consumers.applied_index);
         SAME_BYTES(consumers.items[0].state.stated.name);
         SAME(consumers.items[0].state.stated.index);
-        SAME(consumers.items[0].state.is_restored);
+        SAME(consumers.items[0].state.since_index);
         SAME(consumers.items[0].pending_since_ms);
     } else {
         same_preview(&got->preview, &want->preview);
@@ -541,7 +541,7 @@ static struct msg_answer whole_answer(void)
     answer.channel = channels[0];
     answer.record = records[0];
     static const struct msg_consumer consumer = {
-        .state = {.stated = {.name = {(const uint8_t *)"search", 6}, .index = 7}, .is_restored = true},
+        .state = {.stated = {.name = {(const uint8_t *)"search", 6}, .index = 7}, .since_index = 3},
         .pending_since_ms = 8};
     answer.consumers = (struct msg_consumers){&consumer, 1, 9};
     return answer;

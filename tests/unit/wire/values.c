@@ -263,6 +263,7 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->consumer.stated.channel_prefix = gen_channel(rng, arena).id;
         ret->consumer.stated.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
         ret->consumer.stated.index = gen_number(rng);
+        ret->consumer.since_index = gen_number(rng);
         ret->consumer.removes = gen_bool(rng);
         break;
     case COMMAND_FORGET: {
@@ -573,6 +574,7 @@ bool same_command(const struct command *a, const struct command *b)
     case COMMAND_CONSUMER:
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == OK &&
+               a->consumer.since_index == b->consumer.since_index &&
                a->consumer.stated.index == b->consumer.stated.index && a->consumer.removes == b->consumer.removes;
     case COMMAND_FORGET:
         return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
