@@ -143,15 +143,21 @@ static bool has_restored(const struct feed_cursor *cursor)
     return false;
 }
 
-/* After two restores, all slots go back to the older cluster. That repeats events, and misses none. */
+/* A cursor has room for one ancestor. If it has one, the indexes that it got since then cannot count as that
+ * ancestor's: their cluster may have left it at an earlier point than the present one. These slots begin again. */
 void feed_cursor_restore(struct feed_cursor *cursor, uint64_t cluster)
 {
     if (!has_restored(cursor))
         cursor->ancestor = cursor->cluster;
+    bool has_two_histories = cursor->ancestor != cursor->cluster && !MUTANT(feed_mixes_histories);
     cursor->cluster = cluster;
     cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
-    for (uint32_t i = 0; i < cursor->slot_count; i++)
-        cursor->slots[i].is_restored = cursor->slots[i].is_included;
+    for (uint32_t i = 0; i < cursor->slot_count; i++) {
+        struct feed_slot *slot = &cursor->slots[i];
+        if (has_two_histories && !slot->is_restored)
+            slot->index = 0;
+        slot->is_restored = slot->is_included;
+    }
 }
 
 struct feed_place feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)

@@ -418,8 +418,29 @@ START_TEST(a_reader_at_the_start_drops_all)
 }
 END_TEST
 
+/* Two clusters were restored from the first. The indexes of one mean nothing in the other. */
+START_TEST(a_cursor_of_two_histories_begins_again)
+{
+    enum { FIRST = 1, SIBLING, PRESENT };
+    struct feed_slot slots[2] = {{.index = 5, .is_included = true}, {.index = 6, .is_included = true}};
+    struct feed_cursor cursor = {.cluster = FIRST, .slot_count = 2, .slots = slots};
+    feed_cursor_restore(&cursor, SIBLING);
+    feed_cursor_set(&cursor, 0, &(struct feed_place){.index = 1000});
+    feed_cursor_restore(&cursor, PRESENT);
+    ck_assert(feed_cursor_get(&cursor, 0).ancestor == FIRST && slots[0].index == 0);
+    ck_assert(feed_cursor_get(&cursor, 1).ancestor == FIRST && slots[1].index == 6);
+
+    /* A new consumer has only one history, although 'lost' is due. */
+    cursor.ancestor = cursor.cluster = FIRST;
+    feed_cursor_set(&cursor, 0, &(struct feed_place){.index = 5});
+    feed_cursor_restore(&cursor, PRESENT);
+    ck_assert(feed_cursor_get(&cursor, 0).ancestor == FIRST && slots[0].index == 5);
+}
+END_TEST
+
 Suite *suite_feed(void)
 {
     return UNIT_SUITE("feed", 120, a_copy_is_what_its_cursor_says, cursors_have_any_slots_and_notice_damage,
-                      cursors_tell_filters_apart, a_reader_at_the_start_drops_all);
+                      cursors_tell_filters_apart, a_reader_at_the_start_drops_all,
+                      a_cursor_of_two_histories_begins_again);
 }
