@@ -87,6 +87,11 @@ bool client_is_plain(const char *token)
     return *token == '\0';
 }
 
+void client_skip_server(struct client *client)
+{
+    client->current = (client->current + 1) % client->servers_count;
+}
+
 size_t client_servers_count(const struct client *client)
 {
     return client->servers_count;

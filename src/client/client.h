@@ -72,6 +72,8 @@ void client_print_problem(int status, struct bytes body, struct buf *out);
  *         ERR_TOO_LARGE        the reply exceeds 256 MiB */
 MUST_USE enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,
                               struct why *why);
+/* The next request begins at the server after the one that answered last. */
+void client_skip_server(struct client *client);
 size_t client_servers_count(const struct client *client);
 const char *client_server(const struct client *client, size_t index);
 

@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* changes: shows the feed of all channels that match. When the stream breaks off, it is resumed at the last cursor, so
- * nothing is lost, but some events can be shown twice. */
+ * nothing is lost, but some events can be shown twice. A server that cannot read some slots may be cut off from
+ * the others, so the stream is then resumed at the next one. */
 #include <string.h>
 
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
+#include "sys/clock.h"
 
-enum { RETRY_MS = 1000 };
+enum { RETRY_MS = 1000, LEAVE_EVERY_MS = 5000 };
 
 struct changes {
     struct ctl *ctl;
-    struct buf cursor; /* the last one; empty: none yet */
-    struct buf line;   /* incomplete line of the stream */
-    bool is_over;      /* it has caught up, and does not follow */
+    struct buf cursor;      /* the last one; empty: none yet */
+    struct buf line;        /* incomplete line of the stream */
+    bool is_over;           /* it has caught up, and does not follow */
+    size_t unavailable;     /* slots; not 0: the stream ends for them */
+    uint64_t stay_until_ms; /* no server may have these slots, and the others must continue */
     int code;
 };
 
@@ -66,16 +70,23 @@ static void take_event(struct changes *changes)
         buf_clear(&changes->cursor);
         buf_append_string(&changes->cursor, client_json_text(data, "cursor", ""));
         changes->is_over = !changes->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
+        if (clock_mono_ms() >= changes->stay_until_ms)
+            changes->unavailable = client_json_count(client_json_find(data, "unavailable_slots"));
     }
     if (!is_cursor || changes->ctl->is_ndjson)
         changes->code = show_event(changes, kind, data);
     client_json_free(event);
 }
 
+static bool reads_on(const struct changes *changes)
+{
+    return changes->code == CTL_OK && !changes->is_over && changes->unavailable == 0;
+}
+
 static bool on_data(struct bytes data, void *arg)
 {
     struct changes *changes = arg;
-    for (size_t i = 0; i < data.len && changes->code == CTL_OK && !changes->is_over; i++) {
+    for (size_t i = 0; i < data.len && reads_on(changes); i++) {
         if (data.data[i] != '\n') {
             buf_put_u8(&changes->line, data.data[i]);
             continue;
@@ -83,7 +94,7 @@ static bool on_data(struct bytes data, void *arg)
         take_event(changes);
         buf_clear(&changes->line);
     }
-    return changes->code == CTL_OK && !changes->is_over;
+    return reads_on(changes);
 }
 
 static void make_path(struct changes *changes, struct buf *path)
@@ -100,6 +111,14 @@ static void make_path(struct changes *changes, struct buf *path)
         client_url_append_query(path, "cursor", buf_string(&changes->cursor));
     else if (flags->is_from_start)
         client_url_append_query(path, "from", "start");
+}
+
+static void leave_server(struct changes *changes, const char *server)
+{
+    (void)ctl_fail(CTL_OK, "%s cannot read %zu of the slots; connecting again", server, changes->unavailable);
+    client_skip_server(changes->ctl->client);
+    changes->stay_until_ms = clock_mono_ms() + LEAVE_EVERY_MS;
+    changes->unavailable = 0;
 }
 
 /* Reads the stream until it ends. Sets changes->code if it is not to be resumed. */
@@ -126,6 +145,8 @@ static void read_stream(struct changes *changes)
     } else if (err != OK && !follows && changes->code == CTL_OK && !changes->is_over) {
         changes->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
+    if (changes->unavailable > 0)
+        leave_server(changes, reply.server);
     client_reply_done(&reply);
     buf_done(&text);
     buf_done(&path);

@@ -245,6 +245,20 @@ START_TEST(test_tail_streams)
 }
 END_TEST
 
+#define CURSOR(cursor, unavailable, caught_up)                                                                         \
+    "{\"event\":\"cursor\",\"data\":{\"cursor\":\"" cursor "\",\"unavailable_slots\":[" unavailable                    \
+    "],\"caught_up\":" caught_up "}}\n"
+
+START_TEST(test_changes_leave_a_server_that_lacks_slots)
+{
+    struct probe probe = {.rows = {{"GET /v1/changes ", CURSOR("a", "1,3", "false") CURSOR("stayed", "", "true")},
+                                   {"GET /v1/changes?cursor=a ", CURSOR("b", "", "true")}}};
+    ck_assert_int_eq(PROBE(&probe, "changes"), CTL_OK);
+    ck_assert_str_eq(probe.out, "cursor   b\n");
+    ck_assert(probe_told(&probe, "cannot read 2 of the slots"));
+}
+END_TEST
+
 START_TEST(test_exit_when_healthy)
 {
     struct probe probe = {
@@ -267,5 +281,6 @@ END_TEST
 Suite *suite_watching(void)
 {
     return UNIT_SUITE("watching", 60, test_status, test_watch, test_top, test_top_again, test_get, test_get_continues,
-                      test_tail, test_tail_streams, test_exit_when_healthy);
+                      test_tail, test_tail_streams, test_changes_leave_a_server_that_lacks_slots,
+                      test_exit_when_healthy);
 }
