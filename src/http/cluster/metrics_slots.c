@@ -62,8 +62,10 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
                         struct sums *sums)
 {
     struct pending *pending = pending_of(sums, replica->node);
-    if (pending == NULL || slot->delete_log_count == 0 || replica->applied_index >= slot->applied_index ||
-        sums->deletes_left == 0)
+    if (pending == NULL || replica->applied_index >= slot->applied_index)
+        return;
+    pending->is_unknown |= !slot->has_counts;
+    if (slot->delete_log_count == 0 || sums->deletes_left == 0)
         return;
     uint64_t count = 0, oldest_ms = 0;
     enum err err = node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, sums->may_wait,
