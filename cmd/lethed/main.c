@@ -111,7 +111,7 @@ static void stop_limit_run(void *arg)
         cond_wait_for(&limit->stopped, &limit->lock, 1000);
     if (!limit->has_stopped) {
         log_error("lethed", "the stop takes too long, exiting", "detail=%s",
-                  LOG_QUOTED("a thread has not ended: the backup volume may hang, or be slow"));
+                  LOG_QUOTED("a thread has not ended: the data disk or the backup volume may hang, or be slow"));
         _exit(LETHED_FATAL);
     }
     mutex_unlock(&limit->lock);
