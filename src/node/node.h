@@ -230,9 +230,9 @@ struct node_call_private {
     uint8_t stage; /* enum waiter_stage */
     uint8_t hops;  /* how often it was forwarded */
     node_id forwarded_to;
-    uint64_t id;          /* by which the reply that it waits for names it */
-    uint64_t index, term; /* of the log entry that it waits for */
-    uint64_t log_end;     /* REPLICAS: of the replica here, when the call came */
+    uint64_t id;              /* by which the reply that it waits for names it */
+    uint64_t index, term;     /* of the log entry that it waits for */
+    uint64_t log_end, purged; /* REPLICAS: of the replica here, when the call came */
     uint64_t started_us;
     uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
     struct look *look;      /* owned; its rows are being read */

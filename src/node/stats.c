@@ -256,11 +256,15 @@ void stats_slot_call(struct group *group, struct node_call *call)
 /* What is applied here is also in the log on disk, so a crash does not undo it.
  *
  * Only the entries that the log had when the call came are searched for retries. The rows of later ones have not been
- * read, and with steady sends there are always such entries. They are like those that come just after the answer. */
+ * read, and with steady sends there are always such entries. They are like those that come just after the answer,
+ * provided that no purge is reported that ended after the call came: it may have left one of them in the log. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
-    if (!call->priv.is_checked)
+    const char *reason;
+    if (!call->priv.is_checked) {
         call->priv.log_end = store_log_end(group->node->store, group->slot);
+        call->priv.purged = purge_get(group, &reason);
+    }
     if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.attests ? call->replicas.delete_index : 0))
         return;
     struct raft_status status;
@@ -269,8 +273,8 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
-    const char *reason;
-    item->purged = purge_get(group, &reason);
+    raft_index purged = purge_get(group, &reason);
+    item->purged = MIN(purged, call->priv.purged);
     struct purge_time time = purge_get_time(group, call->replicas.delete_index);
     item->purged_ms = time.time_ms;
     item->is_bound = time.is_bound;

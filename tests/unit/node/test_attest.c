@@ -5,7 +5,9 @@
 
 #include "certificate/certificate.h"
 #include "helpers.h"
+#include "node/engine/engine.h"
 #include "node/engine/limits.h"
+#include "node/erasure/erasure.h"
 #include "node/erasure/purge_times.h"
 #include "node/jobs/backup.h"
 #include "store/backup.h"
@@ -260,6 +262,39 @@ START_TEST(the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends)
 }
 END_TEST
 
+/* A retry that is logged while the call waits for its rows is not searched for, and can come before the purge ends. */
+START_TEST(the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came)
+{
+    struct rig rig = rig_new();
+    node_id follower = rig.leader % NODES + 1;
+    struct machine *machine = &rig.world->machines[follower];
+    const struct group *group = &machine->node->groups[0];
+    const char *blocked_by;
+    raft_index before = 0;
+    send_named(&rig, false);
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    for (int i = 0; i < 1000 && before == 0; i++) {
+        struct test_call status;
+        before = purge_get(group, &blocked_by);
+        machine_slow_reads(machine, 0, UINT32_MAX);
+        machine->are_reads_stalled = true;
+        ck_assert_int_eq(test_call_admin(rig.world, rig.leader, &status, 0, NODE_CALL_REPLICAS, 0, false, 9000), OK);
+        world_run(rig.world, NODE_REPLICAS_WAIT_MS / 2);
+        machine->are_reads_stalled = false;
+        test_wait(rig.world, &status, 9000);
+        ck_assert_int_eq(status.call.err, OK);
+        const struct node_admin_item *item = status.call.admin->items;
+        while (item->node != follower)
+            item++;
+        ck_assert(!item->unheard);
+        ck_assert_uint_eq(item->purged, before);
+        test_call_done(&status);
+    }
+    ck_assert_uint_ne(before, 0);
+    rig_free(&rig);
+}
+END_TEST
+
 /* The leader stops before it has told the followers that the retry is committed. */
 START_TEST(a_follower_does_not_sign_while_it_has_logged_a_retry)
 {
@@ -444,6 +479,7 @@ Suite *suite_attest(void)
                       nodes_sign_a_job_when_they_have_purged_all_slots, nodes_do_not_sign_while_they_have_a_retry,
                       a_follower_does_not_sign_while_it_has_logged_a_retry, a_backup_knows_a_retry_that_is_not_applied,
                       the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
+                      the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
                       constant_retries_do_not_prevent_a_certificate,
                       retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
                       the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
