@@ -22,7 +22,7 @@ bool request_is_always_served(const struct request *req)
 
 bool request_can_be_refused(const struct request *req)
 {
-    return req->route != NULL && !request_is_always_served(req) &&
+    return req->route != NULL && !request_is_always_served(req) && !exchange_of(req)->has_written &&
            (strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0);
 }
 

@@ -195,7 +195,7 @@ void response_indent(struct exchange *ex); /* if the client wants it. Thread: as
 /* Counts bytes of ex->req.out that were passed on, and moves the deadline. */
 void response_count_sent(struct exchange *ex, size_t len);
 bool request_is_always_served(const struct request *req);
-/* Whether the request can get 503 at any time. One that changed something cannot; its reply is small. */
+/* Whether the request can get 503 now. One that changed something cannot; its reply is small. */
 bool request_can_be_refused(const struct request *req);
 
 /* ---- acceptor.c: called by the first loop ---------------------------------------------------- */

@@ -17,6 +17,12 @@ static void on_call_done(struct node_call *call, void *arg)
     request_end_call(&ex->req);
 }
 
+/* Calls for operators, such as those about a job, only ask if the method is GET. */
+static bool may_write(const struct request *req, const struct node_call *call)
+{
+    return call->kind == NODE_CALL_COMMAND || (call->kind != NODE_CALL_READ && strcmp(req->route->method, "GET") != 0);
+}
+
 static void start_calls(struct exchange *ex)
 {
     request_begin_calls(&ex->req, ex->req.calls_count + 1);
@@ -24,6 +30,7 @@ static void start_calls(struct exchange *ex)
         struct node_call *call = &ex->req.calls[i];
         call->on_done = on_call_done;
         call->arg = ex;
+        ex->has_written |= may_write(&ex->req, call);
         enum err err = node_call_start(ex->req.http->node, call, &call->why);
         if (err != OK) {
             call->err = err;
@@ -128,16 +135,14 @@ void suspend_read(struct exchange *ex, uint32_t thread)
     work(ex);
 }
 
-/* Takes the place of the next handler. A request that writes may have done a part of its work, or all. */
+/* Takes the place of the next handler of a request that has written nothing. */
 static void refuse_late(struct request *req)
 {
     struct why why;
     for (uint32_t i = 0; i < req->calls_count; i++)
         if (req->calls[i].kind != NODE_CALL_READ) /* see exchange_keep_answers */
             node_call_free_result(&req->calls[i]);
-    bool only_reads = strcmp(req->route->method, "GET") == 0 || request_can_be_refused(req);
-    enum err err = why_set(&why, only_reads ? ERR_BUSY : ERR_OUTCOME_UNKNOWN,
-                           "all threads that read from the disk were busy until the timeout");
+    enum err err = why_set(&why, ERR_BUSY, "all threads that read from the disk were busy until the timeout");
     reply_instead(req, err, &why);
 }
 

@@ -96,7 +96,7 @@ void worker_take_late(struct worker *worker, uint64_t ms, struct list *ret)
     uint64_t now_ms = clock_mono_ms();
     LIST_EACH (item, &worker->requests) {
         const struct exchange *ex = request_at(item);
-        if (ex->stage == REQUEST_AWAY && now_ms >= ex->away_ms + ms) {
+        if (ex->stage == REQUEST_AWAY && !ex->has_written && now_ms >= ex->away_ms + ms) {
             list_remove(item);
             list_append(ret, item);
         }

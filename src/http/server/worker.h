@@ -31,8 +31,8 @@ MUST_USE enum err worker_start(struct worker *worker, const char *kind, uint32_t
 void worker_stop(struct worker *worker);
 /* Runs worker->run(ex) soon. Until then, ex belongs to the worker. Thread: any */
 void worker_push(struct worker *worker, struct exchange *ex);
-/* Moves the requests that were pushed at least ms ago to *ret, except parts of streams. They are linked by wake_link,
- * and belong to the caller. Thread: any */
+/* Moves the requests that were pushed at least ms ago to *ret, except parts of streams and those that have written.
+ * They are linked by wake_link, and belong to the caller. Thread: any */
 void worker_take_late(struct worker *worker, uint64_t ms, struct list *ret);
 
 #endif

@@ -16,6 +16,28 @@ uint64_t fake_node_watched(void)
     return atomic_load(&watched);
 }
 
+static atomic_bool stalls;
+static struct node_call *_Atomic stalled;
+
+void fake_node_stall_command(void)
+{
+    atomic_store(&stalled, NULL);
+    atomic_store(&stalls, true);
+}
+
+struct node_call *fake_node_stalled(void)
+{
+    return atomic_load(&stalled);
+}
+
+void fake_node_end_call(struct node_call *call)
+{
+    if (call->kind == NODE_CALL_COMMAND && atomic_exchange(&stalls, false))
+        atomic_store(&stalled, call);
+    else
+        call->on_done(call, call->arg);
+}
+
 uint64_t node_history(const struct node *node)
 {
     (void)node;

@@ -450,7 +450,7 @@ static void answer(struct node *node, struct node_call *call)
     call->command = NULL;
     atomic_store(&node->applied_shown, node->log_index);
     mutex_unlock(&node->lock);
-    call->on_done(call, call->arg);
+    fake_node_end_call(call);
     mutex_lock(&node->lock);
     struct node_news news[FAKE_SLOTS];
     for (uint32_t i = 0; i < FAKE_SLOTS; i++)

@@ -28,6 +28,10 @@ void fake_node_hold(struct node *node, bool holds);
 uint32_t fake_node_held(struct node *node);               /* how many are waiting */
 void fake_node_set_slow(struct node *node, bool is_slow); /* raises the alarm slow_disk */
 uint64_t fake_node_watched(void); /* a bit for each reader that this process has given to node_watch_reader */
+/* The next command is applied, but the test must end its call. It gets that from fake_node_stalled (NULL: not yet). */
+void fake_node_stall_command(void);
+struct node_call *fake_node_stalled(void);
+void fake_node_end_call(struct node_call *call);
 /* Adds a second replica that has applied up to this index; 0: none. */
 void fake_node_set_follower(struct node *node, raft_index applied_index);
 /* Sets the leader of all slots (default 1, this node). */

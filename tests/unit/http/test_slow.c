@@ -398,34 +398,92 @@ static int ask_late(const char *method, const char *target)
     return status;
 }
 
-START_TEST(requests_do_not_wait_for_ever_behind_reads_that_hang)
+static void hang_readers(struct client clients[HTTP_READ_THREADS])
 {
     static const char request[] = "GET /v1/channels/1/a/messages?limit=1 HTTP/1.1\r\nHost: x\r\n\r\n";
-    struct client clients[HTTP_READ_THREADS];
-    unit_clock_stop();
-    start(3600000, 100);
     http->shared.options.request_timeout_ms = 5000;
     fake_node_hold(node, true);
-    for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
+    for (size_t i = 0; i < HTTP_READ_THREADS; i++) {
         client_open(&clients[i], http_address(http));
         client_send(&clients[i], request, sizeof(request) - 1);
     }
-    wait_for_held(ARRAY_LEN(clients));
-    uint64_t all = (1u << HTTP_READ_THREADS) - 1;
-    ck_assert_uint_eq(fake_node_watched() & all, all);
-    ck_assert_int_eq(ask_late("GET", "/v1/channels/1/a/messages?limit=1"), 503);
-    ck_assert_int_eq(ask_late("GET", "/metrics"), 503);
-    ck_assert_int_eq(ask_late("DELETE", "/v1/channels/1/a"), 504);
-    fake_node_set_slow(node, true);
-    ck_assert_int_eq(ask_once("GET", "/metrics", NULL, NULL), 200);
-    ck_assert_int_eq(ask_once("GET", "/v1/slots", NULL, NULL), 200);
+    wait_for_held(HTTP_READ_THREADS);
+}
+
+static void release_readers(struct client clients[HTTP_READ_THREADS])
+{
     fake_node_hold(node, false);
-    for (size_t i = 0; i < ARRAY_LEN(clients); i++) {
+    for (size_t i = 0; i < HTTP_READ_THREADS; i++) {
         ck_assert(client_read(&clients[i], UNIT_WAIT_MS));
         ck_assert_int_eq(clients[i].status, 200);
         client_close(&clients[i]);
     }
+}
+
+START_TEST(requests_do_not_wait_for_ever_behind_reads_that_hang)
+{
+    struct client clients[HTTP_READ_THREADS];
+    unit_clock_stop();
+    start(3600000, 100);
+    hang_readers(clients);
+    uint64_t all = (1u << HTTP_READ_THREADS) - 1;
+    ck_assert_uint_eq(fake_node_watched() & all, all);
+    ck_assert_int_eq(ask_late("GET", "/v1/channels/1/a/messages?limit=1"), 503);
+    ck_assert_int_eq(ask_late("GET", "/metrics"), 503);
+    ck_assert_int_eq(ask_late("DELETE", "/v1/channels/1/a"), 503);
+    ck_assert_uint_eq(fake_node_commands(node), 0);
+    fake_node_set_slow(node, true);
+    ck_assert_int_eq(ask_once("GET", "/metrics", NULL, NULL), 200);
+    ck_assert_int_eq(ask_once("GET", "/v1/slots", NULL, NULL), 200);
+    release_readers(clients);
     unit_clock_run();
+    stop();
+}
+END_TEST
+
+START_TEST(a_request_that_has_written_is_not_refused)
+{
+    static const char request[] = "DELETE /v1/channels/1/b HTTP/1.1\r\nHost: x\r\n\r\n";
+    struct client clients[HTTP_READ_THREADS], writer;
+    unit_clock_stop();
+    start(3600000, 100);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    fake_node_stall_command();
+    client_open(&writer, http_address(http));
+    client_send(&writer, request, sizeof(request) - 1);
+    for (int i = 0; i < UNIT_WAIT_MS && fake_node_stalled() == NULL; i++)
+        usleep(1000);
+    ck_assert_ptr_nonnull(fake_node_stalled());
+    hang_readers(clients);
+    fake_node_end_call(fake_node_stalled());
+    for (int i = 0; i < 2; i++) /* the second has certainly waited for less time than the delete */
+        ck_assert_int_eq(ask_late("GET", "/metrics"), 503);
+    release_readers(clients);
+    ck_assert(client_read(&writer, UNIT_WAIT_MS));
+    ck_assert_int_eq(writer.status, 200);
+    ck_assert(client_has(&writer, "delete_id"));
+    client_close(&writer);
+    unit_clock_run();
+    stop();
+}
+END_TEST
+
+START_TEST(pending_deletes_are_left_out_while_they_are_unknown)
+{
+    struct client client;
+    start(3600000, 100);
+    for (int i = 0; i < 2; i++)
+        ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: text/plain\r\n", "x"), 201);
+    fake_node_set_follower(node, 1);
+    fake_node_set_slow(node, true);
+    client_open(&client, http_address(http));
+    for (int holds = 0; holds < 2; holds++) {
+        fake_node_hold(node, holds);
+        ck_assert_int_eq(client_ask(&client, "GET", "/metrics", NULL, NULL), 200);
+        ck_assert(client_has(&client, "deletes_pending{replica=\"2\"}") == !holds);
+    }
+    fake_node_hold(node, false);
+    client_close(&client);
     stop();
 }
 END_TEST
@@ -555,7 +613,8 @@ Suite *suite_slow(void)
     return UNIT_SUITE("slow", 120, slow_header, slow_body, steady_body, pauses_in_a_large_body, idle_connection,
                       connects_after_a_long_pause, unread_reply, unread_tail, client_disconnects, long_work,
                       event_loops_do_not_wait_for_the_disk, reads_wait_for_the_disk_at_the_same_time,
-                      requests_do_not_wait_for_ever_behind_reads_that_hang,
+                      requests_do_not_wait_for_ever_behind_reads_that_hang, a_request_that_has_written_is_not_refused,
+                      pending_deletes_are_left_out_while_they_are_unknown,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
                       slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }

@@ -35,6 +35,7 @@ struct exchange {
     enum request_stage stage;
     const char *allow; /* methods of the path, for 405 and OPTIONS; otherwise NULL */
     bool is_head, is_pretty, must_close;
+    bool has_written;                                         /* or may have: only its handlers can tell */
     bool wants_token, has_bad_token;                          /* for the header WWW-Authenticate */
     unsigned tokens_version;                                  /* of the tokens that were checked */
     struct kept *kept;                                        /* in arena; answers of other nodes, kept until the end */
