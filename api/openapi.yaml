@@ -1685,7 +1685,8 @@ paths:
         in: query
         description: >-
           Continues after the `cursor` event that had it. The filter must be the same. Errors: 400 `bad_parameter`;
-          410 `unknown_history`: the cursor is of another cluster, so drop your copy and begin with `from=start`.
+          410 `unknown_history`: the cursor is of another cluster, so drop your copy and begin with `from=start`. A
+          consumer begins at its stored cursor instead.
         schema:
           type: string
       - $ref: '#/components/parameters/pretty'

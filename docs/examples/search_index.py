@@ -112,7 +112,7 @@ def follow(db, is_endless):
         try:
             cursor = cursor or start(db, resumes)
             place = read(db, cursor)
-            cursor = place["cursor"]
+            cursor, resumes = place["cursor"], True
             # Only now is it true: the transaction is durable, and no file of the index has the deleted text.
             ask("PUT", CONSUMER, {**FILTER, "cursor": cursor}).close()
             if place["caught_up"] and not is_endless:
