@@ -230,9 +230,12 @@ def kill_each(cluster, loads):
 
 def check_all_answered(proxy):
     """When all nodes are back, no request fails."""
-    replies = [proxy.ask("GET", "/livez") for _ in range(30)]
-    failed = [reply for reply in replies if reply.status != 200]
-    check(not failed, f"{len(failed)} of 30 requests fail: {failed[:1]}")
+    def are_answered():
+        replies = [proxy.ask("GET", "/livez") for _ in range(30)]
+        failed = [reply for reply in replies if reply.status != 200]
+        check(not failed, f"{len(failed)} of 30 requests fail: {failed[:1]}")
+        return True
+    retry(are_answered, 60, "the health checks of the proxy have found the nodes")
 
 
 def test(runner, names):

@@ -401,7 +401,7 @@ static int ask_late(const char *method, const char *target)
 static void hang_readers(struct client clients[HTTP_READ_THREADS])
 {
     static const char request[] = "GET /v1/channels/1/a/messages?limit=1 HTTP/1.1\r\nHost: x\r\n\r\n";
-    http->shared.options.request_timeout_ms = 5000;
+    __atomic_store_n(&http->shared.options.request_timeout_ms, 5000, __ATOMIC_RELAXED); /* see HTTP_TUNED */
     fake_node_hold(node, true);
     for (size_t i = 0; i < HTTP_READ_THREADS; i++) {
         client_open(&clients[i], http_address(http));

@@ -338,7 +338,9 @@ static void run_command(struct world *world, struct blob *command)
 static void confirm_all(struct world *world, const char *name, const char *prefix)
 {
     struct node_slot slot;
+    world_run(world, 200); /* until the node shows its applied index */
     ck_assert(node_get_slot(world_node(world, 1), 0, &slot));
+    ck_assert_uint_gt(slot.applied_index, 0);
     const struct consumer stated = {
         .name = bytes_of_string(name), .channel_prefix = bytes_of_string(prefix), .index = slot.applied_index};
     run_command(world, command_encode(&(struct command){.kind = COMMAND_CONSUMER, .consumer.stated = stated}));
