@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Faults below a node: changed files, failing system calls, full disks and power cuts."""
 import fcntl
+import functools
 import glob
 import os
 import shutil
@@ -10,7 +11,7 @@ import subprocess
 import time
 
 from .checks import Skip, retry, wait_until
-from .programs import run
+from .programs import LIBC, run
 
 
 # ---- data directories --------------------------------------------------------------------------------
@@ -142,6 +143,15 @@ class SmallDisk:
 # ---- power cuts ----------------------------------------------------------------------------------
 EXT4_IOC_SHUTDOWN = 0x8004587D  # _IOR('X', 125, __u32)
 EXT4_GOING_FLAGS_NOLOGFLUSH = 2
+CLONE_NEWNS = 0x20000
+
+
+@functools.cache
+def keep_mounts_private():
+    """Gives the main thread, and what it starts from now on, mounts of its own. Otherwise another program that creates a
+    mount namespace gets a copy of a disk. That copy outlives a power cut, and the next mount gets the dead file system."""
+    if LIBC.unshare(CLONE_NEWNS) != 0 or run(["mount", "--make-rprivate", "/"], may_fail=True)[0] != 0:
+        raise Skip("no mount namespace")
 
 
 class PowerDisk:
@@ -154,6 +164,7 @@ class PowerDisk:
         for tool in ("mkfs.ext4", "mount"):
             if shutil.which(tool) is None:
                 raise Skip(f"no {tool}")
+        keep_mounts_private()
         os.makedirs(directory, exist_ok=True)
         self.directory, self.image = directory, directory.rstrip("/") + ".img"
         with open(self.image, "wb") as file:
