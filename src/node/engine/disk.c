@@ -449,7 +449,7 @@ static enum raft_may_lead may_lead_now(const struct node *node)
         return RAFT_LEAD_NO;
     if (node->disk->is_slow)
         return MUTANT(slow_never_leads) ? RAFT_LEAD_NO : RAFT_LEAD_LAST;
-    return RAFT_LEAD_YES;
+    return node->disk->is_outrun ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
 }
 
 /* A group with this node as its only member cannot hand over, so a slow disk does not stop it. */
@@ -478,13 +478,77 @@ void disk_overslept(struct node *node, uint64_t ms)
     }
 }
 
+static bool has_peer_applied(const struct group *group, raft_index index)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    for (uint32_t i = 0; i < status.peers_count; i++)
+        if (status.peers[i].may_lead && status.peers[i].applied >= index)
+            return true;
+    return false;
+}
+
+/* The slots take turns. A node that has handed over runs alone, to learn whether it is still slow. */
+static void begin_race(struct node *node)
+{
+    struct disk *disk = node->disk;
+    for (uint32_t i = 1; i <= node->groups_count && disk->race.index == 0; i++) {
+        const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
+        const struct disk_apply *parked = disk_parked(group);
+        if (disk_is_parked(group) && (group->role == RAFT_LEADER || disk->is_outrun))
+            disk->race = (struct race){.slot = group->slot, .index = parked->entries[parked->entries_count - 1].index};
+    }
+}
+
+static void lose_race(struct node *node)
+{
+    struct disk *disk = node->disk;
+    disk->races_lost = node->now_ms - disk->race_lost_ms > NODE_READ_CALM_MS ? 1 : disk->races_lost + 1;
+    disk->race_lost_ms = node->now_ms;
+    if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow || MUTANT(outrun_leads_on))
+        return;
+    disk->is_outrun = disk->is_late = true;
+    disk->late_seen_ms = node->now_ms;
+    log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
+    alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
+}
+
+/* No time tells a slow disk from a high load. But all replicas apply the same entries, so a leader compares itself with its
+ * followers. If they are slow too, it does not compare for a while: one of them is always the first. */
+static void watch_race(struct node *node)
+{
+    struct disk *disk = node->disk;
+    struct race *race = &disk->race;
+    const struct group *group = &node->groups[race->slot];
+    uint64_t quick_ms = NODE_RACE_QUICK_MS + NODE_RACE_QUICK_TICKS * (uint64_t)node->options.tick_ms;
+    if (race->index <= group->applied) {
+        race->index = 0;
+        if (node->now_ms >= disk->race_resume_ms)
+            begin_race(node);
+        return;
+    }
+    race->age_ms += node->options.tick_ms;
+    if (race->age_ms <= quick_ms)
+        race->has_quick_peer |= has_peer_applied(group, race->index);
+    if (race->age_ms < NODE_RACE_FACTOR * quick_ms)
+        return;
+    race->index = 0;
+    if (disk->is_outrun)
+        disk->late_seen_ms = node->now_ms;
+    else if (race->has_quick_peer)
+        lose_race(node);
+    else if (group->role == RAFT_LEADER && !MUTANT(races_never_pause))
+        disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
+}
+
 /* Reads that are slow, but end, are only reported: they can be slow on all nodes at once, and then none would lead. While
  * the node hands over, the alarm says that. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
     if (disk->is_slow) {
-        disk->is_late = false;
+        disk->is_late = disk->is_outrun = false;
     } else if (oldest_ms > NODE_READ_LATE_MS && !MUTANT(slow_reads_are_silent)) {
         disk->late_seen_ms = node->now_ms;
         if (!disk->is_late) {
@@ -495,7 +559,7 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
                         NODE_READ_LATE_MS);
         }
     } else if (disk->is_late && node->now_ms - disk->late_seen_ms > NODE_READ_CALM_MS) {
-        disk->is_late = false;
+        disk->is_late = disk->is_outrun = false;
         log_info("node", "reads of tables are fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);
     }
@@ -530,7 +594,8 @@ void disk_watch(struct node *node)
         log_info("node", "the disk is fast again");
         alarm_end(node, NODE_ALARM_SLOW_DISK);
     }
+    watch_race(node);
+    watch_late_reads(node, reads.oldest_ms);
     if (may_lead_now(node) != before)
         disk_report(node);
-    watch_late_reads(node, reads.oldest_ms);
 }

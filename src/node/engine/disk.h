@@ -119,7 +119,16 @@ struct disk {
     bool is_hanging; /* a write or a read is overdue now */
     bool is_slow;    /* or was within NODE_DISK_CALM_MS */
     bool care_due;
-    bool is_late; /* work has lately waited long for the read threads */
+    bool is_late;   /* work has lately waited long for the read threads */
+    bool is_outrun; /* and other nodes were much faster */
+    struct race {   /* of this node and its followers, to apply a parked entry */
+        slot_id slot;
+        raft_index index; /* 0: none is running */
+        uint64_t age_ms;
+        bool has_quick_peer;
+    } race;
+    uint32_t races_lost;
+    uint64_t race_lost_ms, race_resume_ms;
 };
 
 void disk_new(struct node *node);

@@ -30,6 +30,10 @@ enum {
     NODE_READ_HUNG_MS = 10000, /* one read of a read thread takes longer: the node hands over all leaderships */
     NODE_READ_LATE_MS = 2000,  /* work waits longer for the read threads: the alarm slow_disk, and nothing else */
     NODE_READ_CALM_MS = 30000, /* the alarm ends after this time without such work */
+    NODE_RACE_QUICK_MS = 500,  /* a follower is quick if it applies a parked entry in this time, */
+    NODE_RACE_QUICK_TICKS = 3, /* plus these, until it reports that in the reply to a heartbeat */
+    NODE_RACE_FACTOR = 3,      /* its leader has lost the race if it takes this many times as long, */
+    NODE_RACES_LOST_MAX = 3,   /* and after so many it is the last choice to lead, until the alarm ends */
     NODE_LOOK_ENTRIES = 256,   /* parked entries of a slot whose rows are read at the same time */
     NODE_LOOK_SHARES = 32,     /* read threads that divide the messages of one command */
     NODE_CHUNK_SHARES = 8,     /* likewise the rows of one chunk of a delta */
