@@ -69,8 +69,6 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
         backups_append_catalog(node, out);
         return out->len <= CATALOG_MAX_BYTES ? OK : why_set(why, ERR_CONFLICT, "the node has too many backups to list");
     }
-    if (kind == NODE_JOB_ASK_ATTEST)
-        return purge_attest_job(node, text, out, why);
     struct node_job job;
     enum err err = kind == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;
     if (err == OK)
@@ -80,8 +78,17 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
     return err;
 }
 
-static void answer(struct node *node, struct node_call *call)
+/* Whether the rows for a certificate are in memory. Otherwise the call is started again when they are. */
+static bool can_attest(struct group *group, struct node_call *call)
 {
+    if (call->priv.asked == NULL)
+        call->priv.asked = purge_ask(group->node, 0, group->node->groups_count);
+    return MUTANT(job_certificate_waits) || checked_has_rows(group, call, purge_read_for_job, 0);
+}
+
+static void answer(struct group *group, struct node_call *call)
+{
+    struct node *node = group->node;
     struct reader reader = reader_of(blob_bytes(call->command));
     uint8_t kind = reader_u8(&reader);
     struct bytes text = reader_block(&reader);
@@ -90,6 +97,10 @@ static void answer(struct node *node, struct node_call *call)
     enum err err = ERR_NOT_SUPPORTED;
     if (!reader_is_done(&reader) || (text.len > REQUEST_TEXT_MAX && kind != NODE_JOB_ASK_BACKUPS_WITH))
         err = ERR_BAD_FORMAT;
+    else if (kind == NODE_JOB_ASK_ATTEST && !can_attest(group, call))
+        return;
+    else if (kind == NODE_JOB_ASK_ATTEST)
+        err = purge_attest_job(node, text, call->priv.asked, &out, &why);
     else if (kind < NODE_JOB_ASKS)
         err = carry_out(node, kind, text, &out, &why);
     if (err == OK)
@@ -103,7 +114,7 @@ void jobs_request(struct group *group, struct node_call *call)
     struct node *node = group->node;
     char text[160];
     if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
-        answer(node, call);
+        answer(group, call);
         return;
     }
     if (node_find_peer(node, call->job.node) == NULL) {

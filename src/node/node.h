@@ -230,9 +230,8 @@ struct node_call_private {
     uint8_t stage; /* enum waiter_stage */
     uint8_t hops;  /* how often it was forwarded */
     node_id forwarded_to;
-    uint64_t id;              /* by which the reply that it waits for names it */
-    uint64_t index, term;     /* of the log entry that it waits for */
-    uint64_t log_end, purged; /* REPLICAS: of the replica here, when the call came */
+    uint64_t id;          /* by which the reply that it waits for names it */
+    uint64_t index, term; /* of the log entry that it waits for */
     uint64_t started_us;
     uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
     struct look *look;      /* owned; its rows are being read */
@@ -245,6 +244,7 @@ struct node_call_private {
     uint64_t asked_ms;      /* READ: when it was sent to another node; CHECK: to this replica */
 
     struct msg_screened *screened; /* owned; COMMAND: only a part of it was proposed */
+    struct purge_asked *asked;     /* owned; REPLICAS: of its slot. JOB, for a certificate: an array, by slot */
 };
 
 /* The caller sets the fields before `err`. All others must be 0. Of each union, use only the member of the kind. */

@@ -253,18 +253,12 @@ void stats_slot_call(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* What is applied here is also in the log on disk, so a crash does not undo it.
- *
- * Only the entries that the log had when the call came are searched for retries. The rows of later ones have not been
- * read, and with steady sends there are always such entries. They are like those that come just after the answer,
- * provided that no purge is reported that ended after the call came: it may have left one of them in the log. */
+/* What is applied here is also in the log on disk, so a crash does not undo it. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
     const char *reason;
-    if (!call->priv.is_checked) {
-        call->priv.log_end = store_log_end(group->node->store, group->slot);
-        call->priv.purged = purge_get(group, &reason);
-    }
+    if (call->priv.asked == NULL)
+        call->priv.asked = purge_ask(group->node, group->slot, 1);
     if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.attests ? call->replicas.delete_index : 0))
         return;
     struct raft_status status;
@@ -274,11 +268,11 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
     raft_index purged = purge_get(group, &reason);
-    item->purged = MIN(purged, call->priv.purged);
+    item->purged = MIN(purged, call->priv.asked->purged);
     struct purge_time time = purge_get_time(group, call->replicas.delete_index);
     item->purged_ms = time.time_ms;
     item->is_bound = time.is_bound;
-    if (purge_awaits_retry(group, call->priv.log_end, false)) { /* it is not known of which delete */
+    if (purge_awaits_retry(group, call->priv.asked->log_end)) { /* it is not known of which delete */
         item->purged = 0;
         reason = "retry";
     }

@@ -2,6 +2,7 @@
 /* Open calls and their deadlines. The stage of a call decides how it may end: before
  * WAITER_PROPOSED it was certainly not applied, so it is refused. After that only the log knows, so
  * at its deadline the outcome is unknown. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "node/calls/state.h"
@@ -64,6 +65,8 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     }
     msg_screened_free(call->priv.screened);
     call->priv.screened = NULL;
+    free(call->priv.asked);
+    call->priv.asked = NULL;
     admission_note(node, call);
     admission_release(node, call);
     const struct group *group = &node->groups[call->slot];

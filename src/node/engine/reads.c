@@ -311,24 +311,25 @@ static void gate_done(struct node_background_job *job)
 {
     struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
     gate->is_reading = false;
-    gate->has_read = true;
+    gate->rounds++;
 }
 
 bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg)
 {
     if (gate->is_reading)
         return false;
-    if (gate->has_read || MUTANT(upkeep_waits)) {
-        gate->has_read = false;
+    /* The rows may have left the cache again, or the work needs other ones now. */
+    uint32_t rounds_max = MUTANT(upkeep_waits) ? 0 : MUTANT(upkeep_trusts_read) ? 1 : NODE_LOOK_ROUNDS;
+    if (gate->rounds >= rounds_max || is_in_memory(group, read, arg)) {
+        gate->rounds = 0;
         return true;
     }
-    if (is_in_memory(group, read, arg))
-        return true;
     *gate = (struct reads_gate){
         .job = {.lane = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
         .slot = group->slot,
         .arg = arg,
         .read = read,
+        .rounds = gate->rounds,
         .is_reading = true};
     background_submit(group->node, &gate->job);
     return false;

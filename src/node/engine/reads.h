@@ -40,9 +40,10 @@ struct reads_gate {
     slot_id slot;
     uint64_t arg;
     reads_function *read;
-    bool is_reading, has_read;
+    uint32_t rounds; /* of a read thread, since the work was last done */
+    bool is_reading;
 };
-/* Whether the work can be done now: its rows are in memory, or a read thread has read them since the last call.
+/* Whether the work can be done now: its rows are in memory, or a read thread has read them NODE_LOOK_ROUNDS times.
  * Otherwise a read thread reads them; ask again later. */
 bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *read, uint64_t arg);
 

@@ -82,7 +82,8 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
 struct job_view {
     struct node *node;
     struct arena *arena;
-    struct certificate_job job; /* from the first slot that knows it */
+    const struct purge_asked *asked; /* by slot */
+    struct certificate_job job;      /* from the first slot that knows it */
     struct certificate_slot *slots;
     struct certificate_statement statement;
     uint32_t unknown;     /* slots here that do not know the job */
@@ -117,14 +118,16 @@ static void add_slot(struct job_view *view, const struct group *group, const str
 static const char *judge(struct job_view *view, struct group *group, const struct row_user_deletion *row)
 {
     const char *blocked_by;
+    const struct purge_asked *asked = &view->asked[group->slot];
     raft_index purged = purge_get(group, &blocked_by);
+    purged = MUTANT(attest_job_later_purge) ? purged : MIN(purged, asked->purged);
     if (row->state == USER_DELETION_RUNNING)
         return "running";
     if (row->state == USER_DELETION_CANCELLED)
         return "cancelled";
     if (purged < row->changed_index && !MUTANT(attest_job_early))
         return blocked_by == NULL ? "not purged yet" : blocked_by;
-    if (purge_awaits_retry(group, UINT64_MAX, true))
+    if (purge_awaits_retry(group, asked->log_end))
         return "retry";
     struct purge_time time = purge_get_time(group, row->changed_index);
     if (time.time_ms > view->statement.purged_ms) {
@@ -202,13 +205,34 @@ static void sign(struct job_view *view, struct buf *out)
     attested_encode(out, &part);
 }
 
-enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why)
+void purge_read_for_job(struct node *node, slot_id slot, uint64_t arg)
+{
+    (void)slot, (void)arg;
+    for (uint32_t i = 0; i < node->groups_count && !store_would_have_waited(); i++) {
+        if (!atomic_load(&node->groups[i].holds))
+            continue;
+        struct arena arena;
+        arena_init(&arena);
+        struct store_iter *iter = store_iter_user_deletions(node->store, NULL, i);
+        while (store_iter_next(iter))
+            continue;
+        enum err err = store_iter_done(iter); /* purge_attest_job meets it again */
+        if (err == OK)
+            err = msg_list_consumers(node->msg, i, false, &arena, &(struct msg_consumers){0}, NULL);
+        if (err == OK)
+            purge_read_for_status(node, i, 0);
+        arena_done(&arena);
+    }
+}
+
+enum err purge_attest_job(struct node *node, struct bytes job, const struct purge_asked *asked, struct buf *out,
+                          struct why *why)
 {
     struct arena arena;
     if (node->world.key == NULL)
         return why_set(why, ERR_NOT_SUPPORTED, "this node has no key");
     arena_init(&arena);
-    struct job_view view = {.node = node, .arena = &arena, .statement = begin_statement(node)};
+    struct job_view view = {.node = node, .arena = &arena, .asked = asked, .statement = begin_statement(node)};
     view.slots = arena_alloc(&arena, node->groups_count * sizeof(*view.slots));
     enum err err = look_at_slots(&view, job, why);
     if (err == OK)

@@ -32,10 +32,20 @@ void purge_replaced(struct group *group, raft_index index, bool is_full);
 /* The disk's batch removes entries from the log that were not applied. Their payloads stay in its files
  * until a purge has reached the log index `from`. */
 void purge_discarded(struct group *group, raft_index from);
+/* A replica at the time when a call came that asks what is purged. The call may then wait for rows.
+ *
+ * Only the entries up to log_end are searched for retries. The rows of later ones have not been read, and with steady
+ * sends there are always such entries. They are like those that come just after the answer, provided that no purge is
+ * reported that ended after the call came: it may have left one of them in the log. */
+struct purge_asked {
+    raft_index log_end, purged;
+};
+/* For `count` slots from `first` on. The caller frees the array. */
+struct purge_asked *purge_ask(struct node *node, slot_id first, uint32_t count);
 /* Whether the Raft log may have got a deleted message once more since the last purge, also in an entry that is
  * not applied, up to the index `last`. When it is applied, this begins a purge, and keeps further retries out of the
- * log. Without may_wait, an entry whose rows are not in memory counts as a retry. */
-bool purge_awaits_retry(struct group *group, raft_index last, bool may_wait);
+ * log. An entry whose rows are not in memory counts as a retry. */
+bool purge_awaits_retry(struct group *group, raft_index last);
 /* Deletes up to this log index are purged from all files of this node; 0: none. *ret_blocked_by: what the
  * purge of later deletes waits for (static string), or NULL. */
 raft_index purge_get(const struct group *group, const char **ret_blocked_by);
@@ -48,11 +58,14 @@ void purge_load(struct group *group); /* reads what is purged, if the slot has n
 void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
 /* Reads the rows that purge_awaits_retry needs, and unless delete_index is 0, those of purge_attest. Thread: any */
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
+/* Reads the rows that purge_attest_job needs in all slots, as a reads_function. Thread: any */
+void purge_read_for_job(struct node *node, slot_id slot, uint64_t arg);
 /* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST), and appends what
  * node_attested_decode reads.
  * Errors: ERR_NOT_FOUND  no slot knows the job
  *         ERR_CONFLICT   not yet; why has the reason */
-MUST_USE enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why);
+MUST_USE enum err purge_attest_job(struct node *node, struct bytes job, const struct purge_asked *asked,
+                                   struct buf *out, struct why *why);
 /* Appends what node_attested_decode reads: the node's statement about a job, and its signature. */
 void attested_encode(struct buf *buf, const struct certificate_part *part);
 /* Signs the backups that answer the question of NODE_JOB_ASK_BACKUPS_WITH, and appends what node_listed_decode reads.

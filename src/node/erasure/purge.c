@@ -356,7 +356,15 @@ static bool has_unapplied_retry(struct node *node, slot_id slot, raft_index appl
     return ret;
 }
 
-bool purge_awaits_retry(struct group *group, raft_index last, bool may_wait)
+struct purge_asked *purge_ask(struct node *node, slot_id first, uint32_t count)
+{
+    struct purge_asked *ret = alloc_array(count, sizeof(*ret));
+    for (uint32_t i = 0; i < count; i++)
+        ret[i] = (struct purge_asked){store_log_end(node->store, first + i), node->purge->slots[first + i].purged};
+    return ret;
+}
+
+bool purge_awaits_retry(struct group *group, raft_index last)
 {
     struct purge_slot *slot = slot_of(group);
     struct row_mark mark = {0};
@@ -376,7 +384,7 @@ bool purge_awaits_retry(struct group *group, raft_index last, bool may_wait)
     }
     if (err != OK || is_marked)
         return true;
-    bool was_forbidden = store_forbid_waiting(!may_wait);
+    bool was_forbidden = store_forbid_waiting(true);
     bool ret = has_unapplied_retry(group->node, group->slot, group->applied, last) || store_would_have_waited();
     store_forbid_waiting(was_forbidden);
     return ret;

@@ -416,16 +416,30 @@ void table_adopt(struct node *node, struct members *table)
     table_set(node, table);
 }
 
+/* During an install, the rows of slot 0 are not consistent yet. */
+static bool may_have_changed(const struct node *node)
+{
+    const struct membership *membership = node->membership;
+    const struct group *group = &node->groups[0];
+    return (!membership->has_looked || membership->looked_at != group->applied) && replica_is_complete(group);
+}
+
+static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
+{
+    (void)arg;
+    struct store_value value;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(node->store, NULL, slot, STORE_SLOT_MEMBERS, &value, &(struct bytes){0});
+    (void)err;
+    store_value_done(&value);
+}
+
 void table_look(struct node *node)
 {
-    struct membership *membership = node->membership;
-    const struct group *group = &node->groups[0];
-    if ((membership->has_looked && membership->looked_at == group->applied) ||
-        !replica_is_complete(group)) { /* an install: slot 0's rows are not consistent yet */
+    if (!may_have_changed(node))
         return;
-    }
-    membership->has_looked = true;
-    membership->looked_at = group->applied;
+    node->membership->has_looked = true;
+    node->membership->looked_at = node->groups[0].applied;
     struct members table = {0};
     struct why why = {0};
     enum err err = table_load(node->store, STORE_SLOT_MEMBERS, &table, &why);
@@ -513,7 +527,11 @@ void members_free(struct node *node)
 
 void members_tick(struct node *node)
 {
-    table_look(node);
+    struct membership *membership = node->membership;
+    if (!membership->has_looked ||
+        (may_have_changed(node) && reads_pass(&membership->table_gate, &node->groups[0], read_table_ahead, 0))) {
+        table_look(node);
+    }
     bootstrap_tick(node);
     grow_tick(node);
 }

@@ -4,6 +4,7 @@
 #define NODE_MEMBERS_STATE_H
 
 #include "node/engine/engine.h"
+#include "node/engine/reads.h"
 #include "node/members/members.h"
 #include "node/members/placement.h"
 #include "wire/identity.h"
@@ -72,6 +73,7 @@ struct membership {
     struct members table; /* revision 0: from the options */
     raft_index looked_at; /* applied index of slot 0 when its table was read last */
     bool has_looked;
+    struct reads_gate table_gate;
     struct raft_pos proposed; /* of the last table that this node proposed */
 
     bool is_removed;        /* this node was removed from the cluster */

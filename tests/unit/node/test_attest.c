@@ -295,6 +295,58 @@ START_TEST(the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_ca
 }
 END_TEST
 
+START_TEST(the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job)
+{
+    struct rig rig = rig_with_erased_message();
+    node_id follower = rig.leader % NODES + 1;
+    struct machine *machine = &rig.world->machines[follower];
+    struct test_call call;
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    machine->are_reads_stalled = true;
+    uint64_t bypassed = memdisk_bypassed(machine->disk);
+    ck_assert_int_eq(test_call_job(rig.world, rig.leader, &call, follower, NODE_JOB_ASK_ATTEST, rig.job, 5000), OK);
+    world_run(rig.world, 100);
+    ck_assert_uint_eq(test_send(rig.world, rig.leader, "text"), 2);
+    machine->are_reads_stalled = false;
+    test_wait(rig.world, &call, 5000);
+    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
+    ck_assert_uint_eq(memdisk_bypassed(machine->disk), bypassed);
+    test_call_done(&call);
+    rig_free(&rig);
+}
+END_TEST
+
+/* As for the status of a delete. */
+START_TEST(the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came)
+{
+    struct rig rig = rig_new();
+    node_id follower = rig.leader % NODES + 1;
+    struct machine *machine = &rig.world->machines[follower];
+    const char *blocked_by;
+    bool was_purged = false;
+    send_named(&rig, false);
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    for (int i = 0; i < 1000 && !was_purged; i++) {
+        struct test_call call;
+        was_purged = true;
+        for (slot_id slot = 0; slot < SLOTS; slot++) {
+            const struct group *group = &machine->node->groups[slot];
+            was_purged &= purge_get(group, &blocked_by) == group->applied;
+        }
+        machine_slow_reads(machine, 0, UINT32_MAX);
+        machine->are_reads_stalled = true;
+        ck_assert_int_eq(test_call_job(rig.world, rig.leader, &call, follower, NODE_JOB_ASK_ATTEST, rig.job, 9000), OK);
+        world_run(rig.world, 500);
+        machine->are_reads_stalled = false;
+        test_wait(rig.world, &call, 9000);
+        ck_assert_int_eq(call.call.err, was_purged ? OK : ERR_CONFLICT);
+        test_call_done(&call);
+    }
+    ck_assert(was_purged);
+    rig_free(&rig);
+}
+END_TEST
+
 /* The leader stops before it has told the followers that the retry is committed. */
 START_TEST(a_follower_does_not_sign_while_it_has_logged_a_retry)
 {
@@ -480,6 +532,8 @@ Suite *suite_attest(void)
                       a_follower_does_not_sign_while_it_has_logged_a_retry, a_backup_knows_a_retry_that_is_not_applied,
                       the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
                       the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
+                      the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
+                      the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
                       constant_retries_do_not_prevent_a_certificate,
                       retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
                       the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);

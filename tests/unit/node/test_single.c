@@ -369,6 +369,27 @@ START_TEST(the_loop_does_not_wait_for_tables)
 }
 END_TEST
 
+/* The rows leave the cache between the read thread and the next look of the loop. */
+START_TEST(periodic_work_has_its_rows_read_again)
+{
+    struct world_options options;
+    world_options_init(&options, 1, 1);
+    struct world *world = test_world_of(&options, NULL);
+    struct machine *machine = &world->machines[1];
+    (void)test_send(world, 1, "x");
+    world_run(world, 2000);
+    run_command(world, test_delete("c", 1, 1));
+    uint64_t bypassed = memdisk_bypassed(machine->disk), waits = memdisk_waits(machine->disk);
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    while (memdisk_waits(machine->disk) == waits)
+        ck_assert(world_run(world, 100));
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    world_run(world, 5000);
+    ck_assert_uint_eq(memdisk_bypassed(machine->disk), bypassed);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_single(void)
 {
     return UNIT_SUITE("single", 60, a_single_node_leads_at_once, a_single_node_appends_reads_and_deletes,
@@ -376,6 +397,6 @@ Suite *suite_single(void)
                       answered_writes_survive_a_power_cut, a_write_is_answered_before_later_writes_are_synced,
                       the_uptime_of_the_machine_starts_no_flush, applied_rows_become_durable_without_new_writes,
                       the_log_is_compacted, the_log_is_compacted_above_a_size, retries_are_forgotten_after_their_window,
-                      the_loop_does_not_wait_for_tables, a_job_that_reads_the_log_is_not_short,
-                      a_node_is_not_ready_before_it_has_applied_its_log);
+                      the_loop_does_not_wait_for_tables, periodic_work_has_its_rows_read_again,
+                      a_job_that_reads_the_log_is_not_short, a_node_is_not_ready_before_it_has_applied_its_log);
 }
