@@ -191,14 +191,18 @@ GET(be64, uint64_t, be64toh)
 
 uint64_t reader_varint(struct reader *reader)
 {
+    enum { BYTES_MAX = 10 };
+    const uint8_t *at = reader->at;
+    size_t left = reader_left(reader);
     uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t byte = reader_u8(reader);
-        if (reader->failed || (shift == 63 && byte > 1) || (shift > 0 && byte == 0))
+    for (size_t i = 0; i < MIN(left, (size_t)BYTES_MAX); i++) {
+        value |= (uint64_t)(at[i] & 0x7f) << 7 * i;
+        if (at[i] >= 0x80)
+            continue;
+        if ((i > 0 && at[i] == 0) || (i == BYTES_MAX - 1 && at[i] > 1))
             break;
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if ((byte & 0x80) == 0)
-            return value;
+        reader->at = at + i + 1;
+        return value;
     }
     reader->failed = true;
     return 0;

@@ -30,7 +30,8 @@ struct rocks_iter {
      * an iterator can lose the error of one table, and continue without the rows of that table. */
     rocksdb_iterator_t *scout;
     rocksdb_readoptions_t *scout_options;
-    enum err err; /* kept, because a seek would reset it */
+    enum err err;         /* kept, because a seek would reset it */
+    size_t untimed_bytes; /* see time_move */
 };
 
 static const char *text(struct bytes bytes)
@@ -290,7 +291,8 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     rocksdb_pinnableslice_t *found =
         rocksdb_get_pinned(rocks->db, own != NULL ? own : rocks->newest, chars(&at), at.len, &error);
     sample_end(rocks, sample);
-    rocks_note_read(rocks);
+    engine_note_read();
+    rocks_time_reads(rocks);
     if (own != NULL)
         rocksdb_readoptions_destroy(own);
     if (error != NULL)
@@ -336,6 +338,7 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     count_nothing();
     it->iter = (struct engine_iter){0};
     it->err = OK;
+    it->untimed_bytes = 0;
     it->rocks = rocks;
     it->slot = slot_of_range(family, lower, upper);
     rocks_key(&it->lower, family, lower);
@@ -392,6 +395,18 @@ static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct roc
         rocksdb_iter_prev(rows);
 }
 
+/* To read the clock after each row would add a tenth to the time of a page. Rows of half a block rarely need more than one
+ * read of a file, so they are timed together. */
+static void time_move(struct rocks_iter *it, enum move move)
+{
+    enum { TIMED_BYTES = 4096, ROW_BYTES = 128 };
+    it->untimed_bytes += move >= MOVE_NEXT && it->iter.valid ? it->iter.value.len + ROW_BYTES : TIMED_BYTES;
+    if (it->untimed_bytes >= TIMED_BYTES) {
+        it->untimed_bytes = 0;
+        rocks_time_reads(it->rocks);
+    }
+}
+
 static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *at)
 {
     struct rocks_iter *it = iter_of(iter);
@@ -406,9 +421,10 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
         engine_begin_read();
         move_rows(it->rows, move, at);
         sample_end(it->rocks, sample);
-        rocks_note_read(it->rocks);
+        engine_note_read();
     }
     settle(it);
+    time_move(it, move);
 }
 
 static void rocks_iter_seek(struct engine_iter *iter, struct bytes key)
@@ -450,6 +466,8 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     struct rocks_iter *it = iter_of(iter);
     settle(it);
     enum err err = it->err;
+    if (it->untimed_bytes > 0)
+        rocks_time_reads(it->rocks);
     if (it->scout != NULL) {
         rocksdb_iter_destroy(it->scout);
         rocksdb_readoptions_destroy(it->scout_options);

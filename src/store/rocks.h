@@ -77,10 +77,10 @@ MUST_USE enum err rocks_flush_if_room(struct rocks *rocks, struct why *why);
  * Errors: ERR_DISK_FULL  it was stopped, because the free space reached the reserve */
 MUST_USE enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why);
 
-/* rocks_wait.c. Whether the next read of this thread may use only the block cache. If not, call rocks_note_read after
- * it. */
+/* rocks_wait.c. Whether the next read of this thread may use only the block cache. If not, call rocks_time_reads after
+ * it, or after a few. */
 bool rocks_avoids_files(struct rocks *rocks);
-void rocks_note_read(struct rocks *rocks);
+void rocks_time_reads(struct rocks *rocks);
 
 /* rocks_purge.c: as store_purge */
 MUST_USE enum err rocks_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why);

@@ -39,9 +39,8 @@ bool rocks_avoids_files(struct rocks *rocks)
     return false;
 }
 
-void rocks_note_read(struct rocks *rocks)
+void rocks_time_reads(struct rocks *rocks)
 {
-    engine_note_read();
     if (watch.section == 0 || watch.section != engine_no_wait_section())
         return;
     uint64_t now_us = clock_mono_us(), took_us = now_us - watch.read_us;
