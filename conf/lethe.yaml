@@ -65,7 +65,7 @@ http:
 
   # TLS for clients (1.2 and 1.3).
   tls:
-    # PEM file with the certificate of this node and its chain. SIGHUP reads it again. Empty: HTTP without TLS.
+    # PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.
     # Must be a string. Applied by a restart.
     #certificate: ""
     # PEM file with the private key of the certificate, without a passphrase.
@@ -113,13 +113,13 @@ cluster:
     # PEM file with the CA certificates that sign the certificates of the nodes.
     # Must be a string. Applied by a restart.
     #authority: ""
-    # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). SIGHUP reads it again. Empty: no TLS between nodes.
+    # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). It is read again when it changes. Empty: no TLS between nodes.
     # Must be a string. Applied by a restart.
     #certificate: ""
     # PEM file with the private key of the certificate, without a passphrase.
     # Must be a string. Applied by a restart.
     #key: ""
-    # PEM file with certificate revocation lists. SIGHUP reads it again, and closes connections to revoked nodes. Empty: none.
+    # PEM file with certificate revocation lists. It is read again when it changes, and connections to revoked nodes are closed. Empty: none.
     # Must be a string. Applied by a restart.
     #revoked: ""
 
@@ -185,7 +185,7 @@ storage:
 
 # Access control.
 auth:
-  # File with access tokens, one per line, as made by 'lethed token'. SIGHUP reads it again. Empty: no authentication.
+  # File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.
   # Must be a string. Applied by a restart.
   #tokens_file: ""
   # Allow other machines to connect without tokens (clients) and without TLS (nodes). Only for trusted networks.

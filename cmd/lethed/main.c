@@ -85,8 +85,10 @@ static void wait_for_stop(struct signal_source *signals, struct running *running
     enum signal_event event = SIGNAL_NONE;
     while ((event = signal_wait(signals, REPEATS_MS)) != SIGNAL_STOP) {
         log_report_repeats(false);
-        if (event != SIGNAL_RELOAD)
+        if (event != SIGNAL_RELOAD) {
+            reload_changed_files(running);
             continue;
+        }
         notify_manager(NOTIFY_RELOADING);
         reload(running);
         notify_manager(NOTIFY_READY);
@@ -151,6 +153,7 @@ static int run(int argc, char **argv, struct config *config)
     log_info("lethed", "starting", "version=%s node=%llu data_dir=%s", LETHE_VERSION, (unsigned long long)config->id,
              LOG_QUOTED(config->data_dir));
 
+    reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
     if (err == OK) {
         setup_members(config, members);

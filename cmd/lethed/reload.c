@@ -5,10 +5,12 @@
 #include "reload.h"
 
 #include "base/alloc.h"
+#include "base/hash.h"
 #include "setup.h"
 #include "sys/log.h"
 
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static const char *text_of(const struct config *config, enum config_option option, struct arena *texts)
@@ -67,15 +69,79 @@ static void log_changes(const struct config *before, const struct config *after,
     log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed, waiting);
 }
 
+/* ---- tokens and certificates ---------------------------------------------------------------------- */
+
+/* stat follows symbolic links, so the stamp also changes if a link on the way to the file is replaced. */
+static uint64_t add_stamp(uint64_t stamp, const char *path)
+{
+    struct stat status;
+    if (stat(path, &status) != 0) /* also if the option is empty */
+        status = (struct stat){0};
+    const uint64_t fields[] = {status.st_ino, (uint64_t)status.st_size, (uint64_t)status.st_ctim.tv_sec,
+                               (uint64_t)status.st_ctim.tv_nsec};
+    return hash64_of_pair(stamp, bytes_of(fields, sizeof(fields)));
+}
+
+static uint64_t stamp_of(const struct config *config, enum file_set set)
+{
+    const char *const paths[FILE_SETS][5] = {
+        [FILES_TOKENS] = {config->tokens_file},
+        [FILES_HTTP_TLS] = {config->tls_certificate, config->tls_key},
+        [FILES_CLUSTER_TLS] = {config->cluster_tls_authority, config->cluster_tls_certificate, config->cluster_tls_key,
+                               config->cluster_tls_revoked}};
+    uint64_t stamp = 0;
+    for (const char *const *path = paths[set]; *path != NULL; path++)
+        stamp = add_stamp(stamp, *path);
+    return stamp;
+}
+
+static enum err take_set(struct running *running, enum file_set set, struct why *why)
+{
+    uint64_t stamp = stamp_of(running->config, set);
+    enum err err = set == FILES_TOKENS     ? http_reload_tokens(running->http, why)
+                   : set == FILES_HTTP_TLS ? http_reload_certificate(running->http, why)
+                                           : node_reload(running->node, why);
+    if (err == OK)
+        running->watches[set] = (struct watch){.in_use = stamp, .seen = stamp, .reported = stamp};
+    return err;
+}
+
+void reload_watch_files(struct running *running)
+{
+    for (enum file_set set = 0; set < FILE_SETS; set++) {
+        uint64_t stamp = stamp_of(running->config, set);
+        running->watches[set] = (struct watch){.in_use = stamp, .seen = stamp, .reported = stamp};
+    }
+}
+
+void reload_changed_files(struct running *running)
+{
+    static const char *const options[FILE_SETS] = {"auth.tokens_file", "http.tls", "cluster.tls"};
+    for (enum file_set set = 0; set < FILE_SETS; set++) {
+        struct watch *watch = &running->watches[set];
+        struct why why = {0};
+        uint64_t stamp = stamp_of(running->config, set);
+        bool is_at_rest = stamp == watch->seen; /* the first lines of a list of tokens are valid, too */
+        watch->seen = stamp;
+        if (!is_at_rest || stamp == watch->in_use || take_set(running, set, &why) == OK || stamp == watch->reported)
+            continue;
+        watch->reported = stamp;
+        log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
+                  options[set], LOG_QUOTED(why.text));
+    }
+}
+
 /* ---- applying ------------------------------------------------------------------------------------- */
 
-/* node_reload and http_reload check and apply their files in one step, so they come last. */
+/* take_set checks and applies in one step. setup_check_files checks all sets but that of the cluster. */
 static enum err take_files(struct running *running, struct why *why)
 {
     enum err err = setup_check_files(running->config, why);
     if (err == OK)
-        err = node_reload(running->node, why);
-    return err != OK ? err : http_reload(running->http, why);
+        err = take_set(running, FILES_CLUSTER_TLS, why);
+    if (err == OK)
+        err = take_set(running, FILES_TOKENS, why);
+    return err != OK ? err : take_set(running, FILES_HTTP_TLS, why);
 }
 
 static enum err take(struct running *running, struct why *why)

@@ -79,7 +79,7 @@ struct config_list {
     HTTP(cors_origins, "http.cors_origins", LIST, {0}, 0, 16, "", RESTART, \
       "Origins whose web pages may send requests, such as https://app.example.org; * allows all. Without tokens, the node also accepts these names in the Host header.") \
     HTTP(tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
-      "PEM file with the certificate of this node and its chain. SIGHUP reads it again. Empty: HTTP without TLS.") \
+      "PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.") \
     HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
     NODE(cluster_id, "cluster.id", TEXT, "lethe", 1, 64, "", CREATION, \
@@ -108,11 +108,11 @@ struct config_list {
     NODE(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the CA certificates that sign the certificates of the nodes.") \
     NODE(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
-      "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). SIGHUP reads it again. Empty: no TLS between nodes.") \
+      "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). It is read again when it changes. Empty: no TLS between nodes.") \
     NODE(cluster_tls_key, "cluster.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
     NODE(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \
-      "PEM file with certificate revocation lists. SIGHUP reads it again, and closes connections to revoked nodes. Empty: none.") \
+      "PEM file with certificate revocation lists. It is read again when it changes, and connections to revoked nodes are closed. Empty: none.") \
     NODE(log_keep_applied, "cluster.raft_log_retention.keep_applied_logs", NUMBER, 100000, 0, 1000000000, "entries", RELOAD, \
       "Minimum number of applied entries to keep, so that a node that was down can catch up from the log.") \
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
@@ -144,7 +144,7 @@ struct config_list {
     NODE(backup_expire_ms, "storage.backup_expire_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
       "Age at which a backup is deleted, because it still contains messages that were deleted later. 0: never.") \
     HTTP(tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
-      "File with access tokens, one per line, as made by 'lethed token'. SIGHUP reads it again. Empty: no authentication.") \
+      "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.") \
     MAIN(auth_allow_insecure, "auth.allow_insecure", BOOL, false, 0, 1, "", RESTART, \
       "Allow other machines to connect without tokens (clients) and without TLS (nodes). Only for trusted networks.") \
     MAIN(log_level, "log.level", CHOICE, "info", 0, 0, "error|warn|info|debug", RELOAD, \

@@ -43,9 +43,10 @@ MUST_USE enum err http_start(const struct http_options *options, struct node *no
  * have read their replies, closes connections that were idle for 200 ms, and frees http. Call this before
  * node_stop. http may be NULL. */
 void http_stop(struct http *http, uint32_t timeout_ms);
-/* Reads tokens and certificate again. If one of them is invalid, the old one stays in use; why has
- * the first error. Errors: as tokens_load and tls_open */
-MUST_USE enum err http_reload(struct http *http, struct why *why);
+/* Read the tokens, or the certificate and its key, again. After an error, the old ones stay in use.
+ * Errors: as tokens_load and tls_open */
+MUST_USE enum err http_reload_tokens(struct http *http, struct why *why);
+MUST_USE enum err http_reload_certificate(struct http *http, struct why *why);
 /* Applies the RELOAD options to new requests. Open connections stay open. The other
  * options are not applied. */
 void http_tune(struct http *http, const struct http_options *options);

@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """SIGHUP: options of every kind change while the daemon runs. Options that need a restart are named, and an invalid
-file changes nothing."""
+file changes nothing. Tokens and certificates change without a signal."""
 import json
 import os
+import pathlib
 import re
+import shutil
 import signal
 import socket
+import ssl
 import subprocess
 
-from ..cluster.lib import LETHED, Daemon, Failure, check, equal, wait_until
+from ..cluster.lib import LETHED, ROOT, Daemon, Failure, check, equal, free_port, run, wait_until
 from .lib import Client
 
 
@@ -176,3 +179,62 @@ def test_reloadable_options_are_marked(_daemon):
             equal(line.endswith(", reload"), value["reloadable"], json.dumps(value))
             equal(line.endswith((", restart", ", fixed")), not value["reloadable"], line)
         check(sum(value["reloadable"] for value in values) >= 25)
+
+
+def test_files_are_read_when_they_change(_daemon):
+    """The files are links into a folder that is swapped, as in a Secret of Kubernetes. The configuration is half edited."""
+    it, refused = Reloaded(), "cannot use the changed files"
+    daemon, folder = it.daemon, pathlib.Path(it.daemon.directory)
+
+    def make(name, days):
+        """Returns the token. All versions have the same authority."""
+        run([os.path.join(ROOT, "scripts", "make-certs"), "--days", days, folder / "made", "lethe", "1"])
+        run([os.path.join(ROOT, "scripts", "make-certs"), "--revoke", folder / "made"])
+        shutil.copytree(folder / "made", folder / name)
+        return run([LETHED, "token", "--file", folder / name / "tokens", "--name", "ops", "--roles", "admin"])[1].strip()
+
+    def swap(name):
+        (folder / "next").symlink_to(name)
+        (folder / "next").replace(folder / "current")
+
+    def wait_logged(words, count):
+        wait_until(lambda: daemon.log_text().count(words) >= count, 60, f"'{words}' is logged {count} times")
+
+    def expiries():
+        return re.findall(r"expiry_timestamp_seconds{.*", daemon.ask("GET", "/metrics", expect=200).body.decode())
+
+    old, new = make("old", "10"), make("new", "20")
+    swap("old")
+    for option, name in (("auth-tokens-file", "tokens"), ("http-tls-certificate", "node-1.crt"),
+                         ("http-tls-key", "node-1.key"), ("cluster-tls-certificate", "node-1.crt"),
+                         ("cluster-tls-key", "node-1.key"), ("cluster-tls-authority", "ca.crt"),
+                         ("cluster-tls-revoked", "revoked.crl")):
+        (folder / option).symlink_to(f"current/{name}")
+        daemon.arguments += [f"--{option}", str(folder / option)]
+    daemon.arguments += ["--cluster-members", f"1@127.0.0.1:{free_port()}"]
+    daemon.trust, daemon.token, daemon.probe = ssl.create_default_context(cafile=folder / "old/ca.crt"), old, "/livez"
+    with it:
+        before = expiries()
+        equal(len(before), 2)
+        it.write("log: {level: error}\nhttp: {")
+        key = (folder / "new/node-1.key").read_bytes()
+        shutil.copy(folder / "old/node-1.key", folder / "new")
+        swap("new")
+        wait_logged(refused, 2)
+        wait_logged("reloaded the tokens", 1)
+        daemon.ask("GET", "/metrics", expect=401)
+        daemon.token = new
+        equal(expiries(), before)
+
+        os.truncate(folder / "new/tokens", 40)  # meanwhile, the certificates are tried again
+        wait_logged("option=auth.tokens_file", 1)
+        equal(expiries(), before)
+
+        (folder / "new/node-1.key").write_bytes(key)
+        wait_until(lambda: not set(expiries()) & set(before), 60, "both certificates are new")
+        equal(daemon.log_text().count("option=http.tls"), 1)
+
+        for count, name in enumerate(("ca.crt", "revoked.crl"), 2):
+            os.utime(folder / "new" / name)
+            wait_logged("reloaded the certificate for peers", count)
+        check("configuration" not in daemon.log_text().partition("serving")[2], daemon.log_text())

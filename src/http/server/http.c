@@ -153,14 +153,18 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     return OK;
 }
 
-enum err http_reload(struct http *http, struct why *why)
+enum err http_reload_tokens(struct http *http, struct why *why)
 {
-    struct why second = {0};
-    enum err err = access_reload(&http->access, why);
-    enum err tls_err = http->tls == NULL ? OK : tls_reload(http->tls, err == OK ? why : &second);
-    if (http->tls != NULL)
-        http->shared.certificate_expiry_s = tls_expiry_s(http->tls);
-    return err != OK ? err : tls_err;
+    return access_reload(&http->access, why);
+}
+
+enum err http_reload_certificate(struct http *http, struct why *why)
+{
+    if (http->tls == NULL)
+        return OK;
+    enum err err = tls_reload(http->tls, why);
+    http->shared.certificate_expiry_s = tls_expiry_s(http->tls);
+    return err;
 }
 
 void http_tune(struct http *http, const struct http_options *options)

@@ -265,17 +265,17 @@ START_TEST(tokens_are_reloaded)
     ck_assert_int_eq(ask_as("new", "GET", "/v1/channels/2/a", NULL), 401);
     write_tokens(other, ARRAY_LEN(other));
     ck_assert_int_eq(ask_as("read", "GET", "/v1/channels/2/a", NULL), 200);
-    ck_assert_int_eq(http_reload(http, &why), OK);
+    ck_assert_int_eq(http_reload_tokens(http, &why), OK);
     ck_assert_int_eq(ask_as("read", "GET", "/v1/channels/2/a", NULL), 403);
     ck_assert_int_eq(ask_as("delete", "DELETE", "/v1/channels/2/a", NULL), 401);
     ck_assert_int_eq(ask_as("new", "GET", "/v1/channels/2/a", NULL), 200);
     /* An invalid file changes nothing, and the error names its line. */
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string("new read\n"), 0600, NULL), OK);
-    ck_assert_int_eq(http_reload(http, &why), ERR_BAD_CONFIG);
+    ck_assert_int_eq(http_reload_tokens(http, &why), ERR_BAD_CONFIG);
     ck_assert_msg(strstr(why.text, "tokens:1: ") != NULL, "%s", why.text);
     ck_assert_int_eq(ask_as("new", "GET", "/v1/channels/2/a", NULL), 200);
     ck_assert_int_eq(unlink(path), 0);
-    ck_assert_int_eq(http_reload(http, &why), ERR_NOT_FOUND);
+    ck_assert_int_eq(http_reload_tokens(http, &why), ERR_NOT_FOUND);
     ck_assert_int_eq(ask_as("new", "GET", "/v1/channels/2/a", NULL), 200);
     ck_assert_int_eq(ask("GET", "/v1/channels/2/a", NULL, NULL), 401);
     stop();
@@ -351,7 +351,7 @@ START_TEST(revoked_tokens_end_streams)
     client_send(&poll, text, strlen(text));
     unit_wait_for(http->shared.readers_count == ARRAY_LEN(tails) + 1);
     write_tokens(after, ARRAY_LEN(after));
-    ck_assert_int_eq(http_reload(http, &why), OK);
+    ck_assert_int_eq(http_reload_tokens(http, &why), OK);
     ck_assert(client_read(&poll, 15000));
     ck_assert_int_eq(poll.status, 401);
     unit_wait_for(http->shared.readers_count == 1);

@@ -70,13 +70,13 @@ START_TEST(certificate_is_replaced)
     client_open(&old, http_address(http));
     ck_assert_int_eq(client_ask(&old, "GET", "/livez", NULL, NULL), 200);
     serial_of(before);
-    ck_assert_int_eq(http_reload(http, &why), OK);
+    ck_assert_int_eq(http_reload_certificate(http, &why), OK);
     serial_of(after);
     ck_assert_str_eq(before, after);
     run("scripts/make-certs --days 1 %s test 1 >/dev/null", client_certificates());
     serial_of(after);
     ck_assert_str_eq(before, after); /* not before the reload */
-    ck_assert_int_eq(http_reload(http, &why), OK);
+    ck_assert_int_eq(http_reload_certificate(http, &why), OK);
     serial_of(after);
     ck_assert_str_ne(before, after);
     ck_assert_int_eq(client_ask(&old, "GET", "/livez", NULL, NULL), 200);
@@ -84,7 +84,7 @@ START_TEST(certificate_is_replaced)
     /* An invalid file changes nothing. */
     snprintf(file, sizeof(file), "%s/node-1.key", client_certificates());
     ck_assert_int_eq(file_write_atomic(file, bytes_of_string("nonsense"), 0600, NULL), OK);
-    ck_assert_int_eq(http_reload(http, &why), ERR_BAD_CONFIG);
+    ck_assert_int_eq(http_reload_certificate(http, &why), ERR_BAD_CONFIG);
     ck_assert_msg(strstr(why.text, "node-1.key: no PEM key") != NULL, "%s", why.text);
     serial_of(before);
     ck_assert_str_eq(before, after);
