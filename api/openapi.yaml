@@ -65,7 +65,8 @@ paths:
       security: []
       tags:
       - health
-      summary: Reports whether this node can serve requests.
+      summary: Reports whether this node can serve requests, and its replicas are up to date.
+      description: With `exclude=leaders`, an election does not change the answer. Use this for rolling updates.
       parameters:
       - $ref: '#/components/parameters/verbose'
       - $ref: '#/components/parameters/exclude'
@@ -7557,13 +7558,13 @@ components:
     exclude:
       name: exclude
       in: query
-      description: 'Checks to ignore, separated by commas: store, cluster, leaders, draining.'
+      description: 'Checks to ignore, separated by commas: store, cluster, leaders, replicas, draining.'
       schema:
         type: string
     maintenance:
       name: maintenance
       in: query
-      description: Returns 412 if stopping this node would cost a slot its majority.
+      description: Returns 412 if stopping this node would cost a slot its majority. Ignores the check replicas.
       schema:
         type: boolean
   headers:

@@ -375,6 +375,12 @@ struct node_peer {
 
 enum { NODE_IDENTITY_SIZE = 17, NODE_REMOVED_MAX = 1024 };
 
+/* The replicas of this node are up to date if it is not joining, and no slot is behind. */
+struct node_readiness {
+    bool is_joining;                     /* it is no member yet, or the job that adds it has not ended */
+    uint32_t slots_behind, first_behind; /* whose replica here is missing, incomplete or old; the first of them */
+};
+
 struct node_cluster {
     char cluster_id[65];
     char identity[NODE_IDENTITY_SIZE]; /* 16 hex digits, random, new after a restore; "": in no cluster yet */
@@ -391,6 +397,7 @@ struct node_cluster {
     uint32_t slots_full; /* led here, and appends are refused for lack of disk space */
     bool is_stalled;     /* the loop, or a write to the disk, has not moved for several seconds */
     char down[128];      /* ids of the nodes that are down, like "2, 3"; or "none" */
+    struct node_readiness readiness;
     /* serving: every slot has a leader, and this node has applied its log, takes part and is not draining */
     bool serving, draining;
     /* Why the cluster does not accept this node, which then refuses all requests: ERR_REMOVED,

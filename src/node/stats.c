@@ -26,6 +26,7 @@ struct views {
     uint64_t *handovers_ms;     /* owned, by slot: handover_ms of the group */
     uint64_t moved_ms;          /* when the running disk job began; without one, the last turn */
     struct node_metrics gauges; /* only the fields that publish_gauges sets */
+    struct node_readiness readiness;
 };
 
 static void publish_groups(struct node *node);
@@ -34,6 +35,7 @@ void stats_new(struct node *node)
 {
     struct views *views = alloc_zero(sizeof(*views));
     node->driver->views = views;
+    views->readiness.slots_behind = node->groups_count;
     node->publish = publish_groups;
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
     views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
@@ -228,8 +230,10 @@ static void publish_groups(struct node *node)
 
 void stats_publish(struct node *node)
 {
+    struct node_readiness readiness = members_readiness(node);
     publish_groups(node);
     mutex_lock(&node->view_lock);
+    node->driver->views->readiness = readiness;
     publish_gauges(node, &node->driver->views->gauges);
     node->driver->views->moved_ms = node->disk->flying != NULL ? node->disk->flying_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
@@ -480,6 +484,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     uint64_t now_ms = node_now_us(node) / 1000; /* under the lock, so that no contact is later */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;
+    ret->readiness = node->driver->views->readiness;
     ret->revision = node->revision_shown;
     memcpy(ret->identity, node->identity_shown, sizeof(ret->identity));
     memcpy(ret->removed, node->removed, node->removed_count * sizeof(*ret->removed));

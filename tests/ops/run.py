@@ -245,7 +245,7 @@ def test_rolling_restart_under_load(cluster):
     after = {node: pid_file(cluster, node).read_text() for node in NODES}
     check(all(after[node] != before[node] for node in NODES), f"pids {before}, then {after}")
     for node in NODES:
-        check(f"node {node} at {cluster.server(node)}: ready, level with the others\n" in out, out)
+        check(f"node {node} at {cluster.server(node)}: ready\n" in out, out)
     for channel in range(8):
         wanted = sorted((seq, text) for at, seq, text in writer.acknowledged if at == channel)
         for node in NODES:

@@ -225,7 +225,7 @@ def kill_each(cluster, loads):
         counts = [len(load.acked) + 30 for load in loads]
         retry(lambda: all(
             load.faults or len(load.acked) > count for load, count in zip(loads, counts)), 60, "clients continue")
-        node.start().wait_ready()
+        node.start().wait_ready(path="/readyz")  # as the proxy asks
 
 
 def check_all_answered(proxy):

@@ -574,6 +574,7 @@ static const struct {
     {"serve", verb_serve},
     {"serve-full", verb_serve_full},
     {"quiet", verb_quiet},
+    {"rolling", verb_rolling},
     {"member", verb_member},
     {"wipe", verb_wipe},
     {"forget", do_forget},

@@ -162,6 +162,12 @@ bool world_restart_all(struct world *world)
     return restart(world, all);
 }
 
+bool world_heal_all(struct world *world)
+{
+    heal(world, all);
+    return restart(world, all);
+}
+
 enum step wait_all_equal(struct world *world, uint64_t within_ticks)
 {
     for (uint64_t tick = 0; tick <= within_ticks; tick++) {
@@ -519,8 +525,7 @@ enum step verb_quiet(struct world *world, const struct words *words)
 enum step world_converge(struct world *world, uint64_t within_ticks)
 {
     world->weather = (struct weather){0};
-    heal(world, all);
-    if (!restart(world, all))
+    if (!world_heal_all(world))
         return STEP_FAILED;
     enum step step = wait_arrived(world, within_ticks);
     if (step == STEP_OK) /* before the probes, whose deletes would remind the nodes */

@@ -265,6 +265,8 @@ enum step verb_expect(struct world *world, const struct words *words)
         return expect_state_equal(world, words);
     if (strcmp(what, "answer") == 0)
         return expect_answer(world, words);
+    if (strcmp(what, "ready") == 0)
+        return expect_ready(world, words);
     bool is_known;
     enum step step = expect_member(world, words, &is_known);
     if (is_known)

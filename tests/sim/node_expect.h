@@ -16,6 +16,10 @@ enum step verb_quiet(struct world *world, const struct words *words);
 enum step verb_serve_full(struct world *world, const struct words *words);
 /* Starts nodes that are down, and restarts those that failed or are draining. False: one does not start. */
 bool world_restart_all(struct world *world);
+/* rolling [down=MS] [kill=1]: all faults end. Then each member is restarted as soon as all are ready. (node_rolling.c) */
+enum step verb_rolling(struct world *world, const struct words *words);
+enum step expect_ready(struct world *world, const struct words *words); /* expect ready N [no] */
+bool world_heal_all(struct world *world); /* ends all faults, and starts all nodes; false: one does not start */
 /* Ends all faults, then checks that a consistency check finds a new one. */
 enum step verb_audit(struct world *world, const struct words *words);
 /* Waits until all replicas are at the same index with the same digest. */

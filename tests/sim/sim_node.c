@@ -842,6 +842,10 @@ static void draw_last(struct rng *rng, struct buf *line, void *state)
         draw_absence(rng, line, d);
     if (is_quiet)
         draw_quiet(rng, line, false);
+    if (d->nodes > 2 && one_in(rng, 4)) {
+        unsigned down_ms = (unsigned)rng_below(rng, 20000);
+        buf_printf(line, "rolling down=%u kill=%d\n", down_ms, one_in(rng, 2));
+    }
     if (one_in(rng, 5))
         buf_printf(line, "audit %u\n", (unsigned)rng_below(rng, 100000));
     else if (d->has_full_disks && one_in(rng, 2))
@@ -915,6 +919,7 @@ static const struct generator generator = {
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "
             "disk_full old_data_directory new_data_directory ANSWERED "
             "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE READER_RESTORED "
+            "rolling ROLLED "
             "REFUSED UNKNOWN",
 };
 

@@ -18,9 +18,9 @@ void livez_run(struct request *req)
 }
 
 /* ---- readyz --------------------------------------------------------------------------------------- */
-enum check_id { CHECK_STORE, CHECK_CLUSTER, CHECK_LEADERS, CHECK_DRAINING, CHECKS };
+enum check_id { CHECK_STORE, CHECK_CLUSTER, CHECK_LEADERS, CHECK_REPLICAS, CHECK_DRAINING, CHECKS };
 
-static const char *const check_names[CHECKS] = {"store", "cluster", "leaders", "draining"};
+static const char *const check_names[CHECKS] = {"store", "cluster", "leaders", "replicas", "draining"};
 
 struct check {
     bool is_excluded;
@@ -42,7 +42,7 @@ static enum err read_excluded(struct request *req, struct check *checks, struct 
             i++;
         if (i == CHECKS)
             return why_set(why, ERR_BAD_PARAMETER,
-                           "'exclude' must be a list of 'store', 'cluster', 'leaders' and 'draining'");
+                           "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'draining'");
         checks[i].is_excluded = true;
         start = end + 1;
     }
@@ -78,6 +78,16 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
         snprintf(checks[CHECK_LEADERS].text, sizeof(checks->text),
                  "%u of %u slots have no leader; nodes that are down: %s",
                  cluster->slots_total - cluster->slots_with_leader, cluster->slots_total, cluster->down);
+    }
+    if (cluster->readiness.slots_behind > 0) {
+        checks[CHECK_REPLICAS].err = ERR_UNREADY;
+        snprintf(checks[CHECK_REPLICAS].text, sizeof(checks->text),
+                 "%u of %u slots are not known to be up to date on this node, the first is slot %u; nodes that are "
+                 "down: %s",
+                 cluster->readiness.slots_behind, cluster->slots_total, cluster->readiness.first_behind, cluster->down);
+    } else if (cluster->readiness.is_joining) {
+        checks[CHECK_REPLICAS].err = ERR_UNREADY;
+        snprintf(checks[CHECK_REPLICAS].text, sizeof(checks->text), "this node is still being added to the cluster");
     }
 }
 
@@ -187,6 +197,7 @@ static void readyz_answer(struct request *req, bool is_safe)
     }
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
+    checks[CHECK_REPLICAS].is_excluded |= maintenance; /* a node that is behind may stop */
     const struct check *failed = first_failed(checks);
     if (failed != NULL)
         write_unready(req, failed, checks);

@@ -34,6 +34,8 @@ bool members_is_blank(const struct node *node);
 /* The configuration of a slot that this node starts for the first time. */
 void members_first_config(const struct node *node, slot_id slot, struct raft_config *ret);
 bool members_is_single(const struct node *node); /* the cluster has one node */
+/* Call it at each tick: the result depends on the previous ones. */
+struct node_readiness members_readiness(struct node *node);
 /* The learners of every slot, ascending; at most RAFT_MEMBERS_MAX. */
 uint8_t table_learners(const struct node *node, node_id *ids);
 

@@ -79,6 +79,8 @@ struct membership {
     bool is_removed;        /* this node was removed from the cluster */
     bool has_old_directory; /* its data directory is an old copy */
 
+    bool is_up_to_date, has_arrived; /* readiness.c: at the last tick; at some tick since the start */
+
     struct peer_notes notes[NODE_MEMBERS_MAX]; /* notes[i] is of node->peers[i] */
     struct slot_membership *slots;             /* owned */
     struct report *reports;                    /* owned */

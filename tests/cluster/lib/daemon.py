@@ -19,6 +19,7 @@ __all__ = ["BUILD", "LETHED", "NEXT", "Daemon", "Failure", "Node", "Skip", "fail
 FAILPOINTS = os.environ.get("LETHED_FAILPOINTS", os.path.join(BUILD + "-failpoints", "bin", "lethed"))
 # Tests with faults wait less for a reply, and use small disks.
 FOR_FAULTS = {"http": {"request_timeout": "5s"}, "storage": {"soft_free_bytes": "1MiB", "ballast_bytes": "4MiB"}}
+SERVES = "/readyz?exclude=replicas"  # also while the node catches up
 
 
 def failpoints():
@@ -106,14 +107,14 @@ class Node:
         """The limit for a request whose caller takes no reply as an answer."""
         return 2 if self.is_paused else 15
 
-    def is_ready(self, path="/readyz"):
+    def is_ready(self, path=SERVES):
         try:
             return self.ask("GET", path, timeout=self.probe_timeout()).status == 200
         except NO_REPLY:
             return False
 
-    def wait_ready(self, timeout=PATIENCE, path="/readyz"):
-        """Waits until the node is ready. Fails if the process exits."""
+    def wait_ready(self, timeout=PATIENCE, path=SERVES):
+        """Waits until the node serves, or until another probe succeeds. Fails if the process exits."""
         def is_ready():
             check(self.is_running(), f"node {self.id} exited with {self.process.returncode} while starting")
             return self.is_ready(path)

@@ -32,9 +32,7 @@ def retry_all(context, cluster, client):
 
 
 def restart(cluster, node, history):
-    """Waits until the other nodes are up to date, then restarts the node."""
-    wait_until(lambda: node.get("/readyz?maintenance=1")[0] == 200, 30,
-               f"node {node.id} can be stopped")
+    """Restarts the node, and waits for the probe of a rolling update."""
     asked = hist.now()
     code = node.stop()
     spent = hist.now() - asked
@@ -43,7 +41,7 @@ def restart(cluster, node, history):
     lost = [r for r in open_then if r["status"] is None]
     expect(not lost, f"{len(lost)} of {len(open_then)} calls in flight had no reply: told to "
            f"stop at {asked}, {lost[:1]}")
-    node.start().wait_ready()
+    node.start().wait_ready(path="/readyz?exclude=leaders")
     return spent
 
 

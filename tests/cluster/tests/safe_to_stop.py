@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Node 3 receives a slow copy of the only slot. Node 2 does not lead it, but knows that it must not stop."""
+"""Node 3 receives a slow copy of the only slot. Node 2 does not lead it, but knows that it must not stop.
+Node 3 is not ready, and the others are."""
 import json
 import os
 
@@ -8,6 +9,7 @@ from lib.rescue import served
 
 TITLE = "a follower is not safe to stop while another one receives a copy"
 CI_SECONDS = SECONDS = 5
+PROBE = "/readyz?exclude=leaders"
 
 
 def is_copied(cluster, leader):
@@ -34,3 +36,7 @@ def run(context):
     third.start().wait_ready(60, "/livez")
     wait_until(lambda: is_copied(cluster, first), PATIENCE, "node 3 receives a copy", pause=0.2)
     context.note(served(second, "GET", "/readyz?maintenance=1", status=412)["detail"])
+    wait_until(lambda: b"1 of 1 slots are not known to be up to date" in third.get(PROBE)[2], PATIENCE,
+               "node 3 says why it is not ready")
+    for node in (first, second):
+        node.wait_ready(path=PROBE)

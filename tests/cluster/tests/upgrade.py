@@ -40,7 +40,7 @@ class Supervisor(threading.Thread):
         os.makedirs(folder, exist_ok=True)
         servers = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes)
         self.command = [os.path.join(ROOT, "scripts/ops/rolling-restart"), "--server", servers, "--wait",
-                        "90", "--max-lag", "40", "--command",
+                        "90", "--command",
                         f"touch {folder}/stop-$NODE; until [ -e {folder}/done-$NODE ]; do sleep 0.1; done"]
         self.output, self.code = "", None
         self.start()
