@@ -408,6 +408,8 @@ paths:
               $ref: '#/components/headers/MessageId'
             Lethe-Timestamp:
               $ref: '#/components/headers/Timestamp'
+            Lethe-Message-Version:
+              $ref: '#/components/headers/MessageVersion'
           content:
             application/json:
               schema:
@@ -415,6 +417,98 @@ paths:
             application/octet-stream: {}
         '304':
           $ref: '#/components/responses/NotModified'
+        '307':
+          $ref: '#/components/responses/Redirect'
+        default:
+          $ref: '#/components/responses/Error'
+    put:
+      operationId: editMessage
+      tags:
+      - messages
+      summary: Replaces the payload of a message, and deletes the old one.
+      description: >-
+        Seq, id, sender and timestamp stay. The old payload is purged like a deleted message, and `delete_id` gives its
+        state and its certificate. The token needs the roles `write` and `delete` for the channel. After a 504, repeat
+        the request. Errors: 404 `seq_not_found`; 410 `seq_deleted`; 412 `version_mismatch`, with the present `version`;
+        403 `user_blocked` if the sender of the message is blocked. A restore deletes a message that was edited after
+        its backup, because the journal has no payloads.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/message_seq'
+      - name: expected_version
+        in: query
+        description: As in EditRequest. Required if the body is not JSON, and only allowed then.
+        schema:
+          type: integer
+          minimum: 1
+          maximum: 2147483646
+      - $ref: '#/components/parameters/erase'
+      - $ref: '#/components/parameters/reason'
+      - $ref: '#/components/parameters/operator'
+      - $ref: '#/components/parameters/redirect'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/EditRequest'
+            example:
+              payload: fixed
+              expected_version: 1
+          application/octet-stream: {}
+          text/*: {}
+          image/*: {}
+          audio/*: {}
+          video/*: {}
+      responses:
+        '200':
+          description: The message has the new payload.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/EditResult'
+        '307':
+          $ref: '#/components/responses/Redirect'
+        default:
+          $ref: '#/components/responses/Error'
+    delete:
+      operationId: deleteMessage
+      tags:
+      - deletes
+      summary: Deletes one message, like a range of one seq.
+      parameters:
+      - $ref: '#/components/parameters/channel_type'
+      - $ref: '#/components/parameters/channel_id'
+      - $ref: '#/components/parameters/message_seq'
+      - $ref: '#/components/parameters/reason'
+      - $ref: '#/components/parameters/operator'
+      - $ref: '#/components/parameters/dry_run'
+      - $ref: '#/components/parameters/erase'
+      - $ref: '#/components/parameters/redirect'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The message is deleted. With `dry_run`, nothing is deleted.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+            Lethe-Applied-Index:
+              $ref: '#/components/headers/AppliedIndex'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DeleteResult'
         '307':
           $ref: '#/components/responses/Redirect'
         default:
@@ -1587,7 +1681,7 @@ paths:
       tags:
       - messages
       summary: >-
-        Streams new messages and deletes of a channel, until the client disconnects or the node stops.
+        Streams new messages, edits and deletes of a channel, until the client disconnects or the node stops.
       description: >-
         Begins at `position`, after `after_seq`, or now. Only a position also brings the deletes of messages that the
         client has already, however old it is, and the seqs that a restore has lost. Messages come in the order of their
@@ -1644,7 +1738,8 @@ paths:
       operationId: followChanges
       tags:
       - messages
-      summary: Streams the messages and deletes of all channels that match, until the client disconnects or the node stops.
+      summary: >-
+        Streams the messages, edits and deletes of all channels that match, until the client disconnects or the node stops.
       description: >-
         A client that applies the events in their order has the same messages as the cluster, however old its cursor
         was. Events come at least once: store a message in place of any with the same channel and seq. The messages of a
@@ -3470,6 +3565,9 @@ components:
         leader:
           type: integer
           format: int64
+        version:
+          type: integer
+          description: 'with `version_mismatch`: the present version of the message'
         index:
           type: integer
           format: int64
@@ -3531,6 +3629,7 @@ components:
       - unknown_history
       - conflict
       - seq_mismatch
+      - version_mismatch
       - end_beyond_last
       - client_msg_no_reused
       - batch_failed
@@ -3581,6 +3680,7 @@ components:
         unknown_history: '410: the position is of another cluster'
         conflict: '409: the request conflicts with the current state'
         seq_mismatch: '412: expected_last_seq is not the last seq'
+        version_mismatch: '412: expected_version is not the version of the message'
         end_beyond_last: '422: the range ends after the last message'
         client_msg_no_reused: '422: this client_msg_no was used with another payload'
         batch_failed: '422: another message of the atomic batch failed'
@@ -3690,6 +3790,62 @@ components:
       - duplicate
       - slot
       - log_index
+    EditRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        payload:
+          description: As in NewMessage. It can have another encoding than the old one.
+        payload_encoding:
+          $ref: '#/components/schemas/Encoding'
+        expected_version:
+          type: integer
+          minimum: 1
+          maximum: 2147483646
+          description: >-
+            The version to replace: 1 if the message was never edited. It is required, so that a late retry cannot
+            bring a replaced payload back.
+      required:
+      - payload
+      - expected_version
+    EditResult:
+      type: object
+      properties:
+        channel_type:
+          type: integer
+        channel_id:
+          type: string
+        message_seq:
+          type: integer
+          format: int64
+        version:
+          type: integer
+        edited_at:
+          type: integer
+          format: int64
+        duplicate:
+          type: boolean
+          description: An earlier request has made this version with this payload. The reply repeats its result.
+        delete_id:
+          type: string
+          description: of the old payload, for `GET /v1/deletes/{delete_id}`
+        slot:
+          type: integer
+        log_index:
+          type: integer
+          format: int64
+      required:
+      - channel_type
+      - channel_id
+      - message_seq
+      - version
+      - edited_at
+      - duplicate
+      - delete_id
+      - slot
+      - log_index
+      example: {channel_type: 2, channel_id: room-1, message_seq: 7, version: 2, edited_at: 1767225600000,
+        duplicate: false, delete_id: 7-912, slot: 7, log_index: 912}
     BatchResult:
       type: object
       properties:
@@ -3778,6 +3934,15 @@ components:
         timestamp:
           type: integer
           format: int64
+        version:
+          type: integer
+          description: Only if the message was edited. Otherwise its version is 1.
+          example: 2
+        edited_at:
+          type: integer
+          format: int64
+          description: 'with `version`: the time of the last edit, in ms since 1970'
+          example: 1767225600000
         payload: {}
         payload_encoding:
           $ref: '#/components/schemas/Encoding'
@@ -3843,6 +4008,13 @@ components:
           type: string
         messages:
           type: array
+          items:
+            $ref: '#/components/schemas/Message'
+        edited:
+          type: array
+          description: >-
+            Only with `position`. Messages that were edited since the position, as they are now, in any order. Replace those that you
+            have. They do not count towards a limit of messages.
           items:
             $ref: '#/components/schemas/Message'
         deleted:
@@ -3974,6 +4146,13 @@ components:
             Ranges can be long, and can have seqs that you never had.
           items:
             $ref: '#/components/schemas/SeqRange'
+        edited:
+          type: array
+          description: >-
+            Messages that were edited since the position, as they are now, in any order. Replace those that you
+            have. They do not count towards a limit of messages.
+          items:
+            $ref: '#/components/schemas/Message'
         messages:
           type: array
           description: >-
@@ -4248,6 +4427,12 @@ components:
             items:
               type: integer
               format: int64
+        replaced_version:
+          type: integer
+          description: >-
+            Only if this was an edit. It deleted this version of the message in `ranges`, and no message. All earlier
+            versions are purged with it.
+          example: 1
         deleted_count:
           type: integer
           format: int64
@@ -4451,6 +4636,12 @@ components:
             items:
               type: integer
               format: int64
+        replaced_version:
+          type: integer
+          description: >-
+            Only if this was an edit. It deleted this version of the message in `ranges`, and no message. All earlier
+            versions are purged with it.
+          example: 1
         deleted_count:
           type: integer
           format: int64
@@ -6079,6 +6270,12 @@ components:
             seqs:
               type: string
               description: ranges of message_seq, such as `1-100 205-205`
+            replaced_version:
+              type: integer
+              description: >-
+                Only if this was an edit. It deleted this version of the message in `seqs`, and no message. All earlier
+                versions are purged with it.
+              example: 1
             deleted_count:
               type: integer
               format: int64
@@ -6464,6 +6661,7 @@ components:
           type: string
           enum:
           - message
+          - edit
           - delete
           - forget
           - lost
@@ -6494,7 +6692,7 @@ components:
       - slot
       description: >-
         A Message with its channel. Store `slot`, `channel_number` and `message_id` with it, for the events `forget` and
-        `lost`.
+        `lost`. In the event `edit` it is an earlier message as it is now: replace it if you have it.
       properties:
         message_seq:
           type: integer
@@ -6508,6 +6706,15 @@ components:
         timestamp:
           type: integer
           format: int64
+        version:
+          type: integer
+          description: Only if the message was edited. Otherwise its version is 1.
+          example: 2
+        edited_at:
+          type: integer
+          format: int64
+          description: 'with `version`: the time of the last edit, in ms since 1970'
+          example: 1767225600000
         payload: {}
         payload_encoding:
           $ref: '#/components/schemas/Encoding'
@@ -6622,11 +6829,12 @@ components:
           type: string
           enum:
           - message
+          - edit
           - delete
           - head
           description: >-
-            message: `data` is a Message. delete: `data` is a TailDelete. head: the state of the channel,
-            sent at the start and every 15 seconds.
+            message: `data` is a Message. edit: `data` is an earlier Message as it is now; replace it if you have it.
+            delete: `data` is a TailDelete. head: the state of the channel, sent at the start and every 15 seconds.
         id:
           type: string
           description: The position after this event, for `Last-Event-ID`, a page or a sync on any node.
@@ -7603,6 +7811,10 @@ components:
       description: '`message_id`, if the reply is the payload alone'
       schema:
         type: string
+    MessageVersion:
+      description: '`version`, if the reply is the payload alone'
+      schema:
+        type: integer
     Timestamp:
       description: '`timestamp`, if the reply is the payload alone'
       schema:

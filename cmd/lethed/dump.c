@@ -92,6 +92,10 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "timestamp", row->timestamp_ms);
         put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
+        if (row->edit.log_index != 0) {
+            put_u64(line, "edit_index", row->edit.log_index);
+            put_totals(line, "excess_bytes", "excess_digest", &row->edit.excess);
+        }
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -116,6 +120,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         put_totals(line, "total_bytes", "total_digest", &row->totals_at_last);
         put_u64(line, "deleted_count", row->deleted_count);
         put_u64(line, "deleted_bytes", row->deleted_bytes);
+        put_u64(line, "edited_count", row->edited_count);
         put_u64(line, "delete_version", row->delete_version);
         jwrite_member_bytes(line, "retention", row->retention);
         buf_append_string(line, "}");

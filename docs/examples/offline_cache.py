@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A client with an offline cache in SQLite. After a sync, the cache has no deleted message, however old it was.
+"""A client with an offline cache in SQLite. After a sync, the cache has no deleted message and no replaced text,
+however old it was.
 
     offline_cache.py cache.db sync [TYPE/ID ...]   add these channels, and bring all up to date
     offline_cache.py cache.db watch                the same, and wait for changes
@@ -41,8 +42,10 @@ def channel_of(name):
 
 
 def apply(db, change):
-    """First the deletes, then the messages, and in the same transaction the position that covers both."""
+    """First the edits and deletes, then the messages, and in the same transaction the position that covers them."""
     key = (change["channel_type"], change["channel_id"])
+    db.executemany("UPDATE messages SET payload = ? WHERE type = ? AND id = ? AND seq = ?",
+                   [(json.dumps(one["payload"], ensure_ascii=False), *key, one["message_seq"]) for one in change["edited"]])
     db.executemany("DELETE FROM messages WHERE type = ? AND id = ? AND seq BETWEEN ? AND ?",
                    [(*key, *seqs) for seqs in change["deleted"]])
     db.executemany("INSERT OR REPLACE INTO messages VALUES (?, ?, ?, ?, ?)",

@@ -72,8 +72,10 @@ def start(db, resumes):
 
 def apply(db, event, data):
     """Events can come twice, so each one can be repeated."""
-    if event == "message":
+    if event in ("message", "edit"):  # a repeated message can have a newer text, too
         text = str(data["payload"].get("text", "") if isinstance(data["payload"], dict) else data["payload"])
+        db.execute("DELETE FROM messages WHERE channel_type = ? AND channel_id = ? AND seq = ? AND text != ?",
+                   (data["channel_type"], data["channel_id"], data["message_seq"], text))
         db.execute("INSERT OR IGNORE INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)",
                    (data["channel_type"], data["channel_id"], data["message_seq"], data["slot"],
                     data["channel_number"], int(data["message_id"]), text))
@@ -97,7 +99,7 @@ def read(db, cursor):
         for event in (JSON.decode(line.decode()) for line in feed if line.endswith(b"\n")):
             if event["event"] != "cursor":
                 apply(db, event["event"], event["data"])
-                has_drops |= event["event"] != "message"
+                has_drops |= event["event"] != "message" or "version" in event["data"]
             elif event["data"]["caught_up"] or time.monotonic() > until:
                 db.execute("REPLACE INTO place VALUES (1, ?)", (event["data"]["cursor"],))
                 if has_drops:

@@ -11,7 +11,8 @@ enum {
     MESSAGE_FROM_UID_MAX_BYTES = 255,
     MESSAGE_CLIENT_MSG_NO_MAX_BYTES = 128,
     MESSAGE_TOPIC_MAX_BYTES = 255,
-    MESSAGE_SALT_BYTES = 16
+    MESSAGE_SALT_BYTES = 16,
+    MESSAGE_VERSION_MAX = INT32_MAX
 };
 
 enum payload_encoding { PAYLOAD_BASE64 = 0, PAYLOAD_UTF8 = 1, PAYLOAD_JSON = 2 };
@@ -24,7 +25,14 @@ struct message_body {
     uint8_t header[3];                /* WuKongIM: no_persist, red_dot, sync_once */
     uint8_t setting;
     uint32_t expire_s;
+    uint32_t edits;     /* its version is one more */
+    uint64_t edited_ms; /* time of the last edit; 0: none */
 };
+
+static inline uint64_t message_version(const struct message_body *body)
+{
+    return (uint64_t)body->edits + 1;
+}
 
 static inline struct fields message_fields(const struct message_body *body)
 {
@@ -38,6 +46,8 @@ static inline struct fields message_fields(const struct message_body *body)
         {"header", FIELD_ARRAY, FIELD_AT(message_body, header), 0},
         {"setting", FIELD_NUMBER, FIELD_AT(message_body, setting), UINT8_MAX},
         {"expire", FIELD_NUMBER, FIELD_AT(message_body, expire_s), UINT32_MAX},
+        {"edits", FIELD_NUMBER, FIELD_AT(message_body, edits), MESSAGE_VERSION_MAX - 1},
+        {"edited_at", FIELD_NUMBER, FIELD_AT(message_body, edited_ms), INT64_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)body};
 }

@@ -16,6 +16,10 @@ static const char delete_claim[] = "Each member below states that it has checked
                                    "deleted messages any more. A signature proves who stated this. It "
                                    "does not prove that the bytes are "
                                    "gone.";
+static const char edit_claim[] =
+    "An edit has replaced the text of the message, which still exists. Each member below states that it has checked "
+    "the files of its store, and that none of them has the versions up to 'replaced_version' any more. A signature "
+    "proves who stated this. It does not prove that the bytes are gone.";
 static const char *const delete_not_claimed[] = {
     "Backups: a delete does not change them. Each node lists below those of its own that can have the messages.",
     "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
@@ -108,6 +112,8 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
     put_seqs(out, record);
+    if (delete_is_edit(&record->origin))
+        jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "already_deleted", record->already_deleted);
     jwrite_member_u64(out, "first_index", record->origin.first_index);
@@ -431,7 +437,8 @@ void document_append_body(const struct certificate *certificate, struct buf *out
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     if (first->job == NULL)
-        put_head(out, delete_format, delete_claim, delete_not_claimed, ARRAY_LEN(delete_not_claimed));
+        put_head(out, delete_format, delete_is_edit(&first->record->origin) ? edit_claim : delete_claim,
+                 delete_not_claimed, ARRAY_LEN(delete_not_claimed));
     else
         put_head(out, job_format, job_claim, job_not_claimed, ARRAY_LEN(job_not_claimed));
     put_subject(out, first);

@@ -119,6 +119,7 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     record->deleted_count = get_number(object, "deleted_count");
     record->already_deleted = get_number(object, "already_deleted");
     record->origin.first_index = get_number(object, "first_index");
+    record->origin.replaced_version = get_number(object, "replaced_version");
     record->deleted_at_ms = get_time(object, "deleted_at");
     get_texts(object, delete_origin_texts(&record->origin));
     return record;

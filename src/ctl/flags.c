@@ -39,6 +39,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("from-uid", 0, TEXT, &flags->from_uid, "UID", "sender of the message"),
         FLAG("client-msg-no", 0, TEXT, &flags->client_msg_no, "NO", "idempotency key: a message with the same NO is stored once"),
         FLAG("expected-last-seq", 0, NUMBER, &flags->expected_last_seq, "SEQ", "store only if SEQ is the channel's last seq", .is_given = &flags->has_expected_last_seq),
+        FLAG("expected-version", 0, NUMBER, &flags->expected_version, "N", "edit only if the message has this version (default: the one that it has now)", .min = 1),
         FLAG("encoding", 0, TEXT, &flags->encoding, "FORMAT", "how TEXT is encoded: utf8, json or base64 (default: utf8)"),
         FLAG("through", 0, NUMBER, &flags->through_seq, "SEQ", "delete all messages up to SEQ", .min = 1, .is_given = &flags->has_through_seq),
         FLAG("keep", 0, NUMBER, &flags->keep, "N", "delete all but the newest N", .is_given = &flags->has_keep),

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What has changed in a channel since the position of a reader. This one query serves pages, tails, sync and the feed.
  *
- * A reader that applies each answer, and asks again with `next` until `more` is false, holds no deleted message,
- * however old its position was. It first drops the seqs of `deleted` and `records`, and then stores `messages`, each in
- * place of any message with the same seq. It may be told to drop seqs that it does not hold.
+ * A reader that applies each answer, and asks again with `next` until `more` is false, holds no deleted message
+ * and no replaced text, however old its position was. It replaces the messages of `edited`, drops the seqs of `deleted`
+ * and `records`, and then stores `messages`, each in place of any message with the same seq. It may be told to replace or
+ * to drop seqs that it does not hold.
  *
  * A history is the life of a cluster between two restores. Its number is a part of the identity of the cluster
  * (node_history). Log indexes and seqs of different histories cannot be compared. A restore records in each slot the
@@ -16,18 +17,20 @@
 #define MSG_CHANGES_H
 
 #include "base/channel.h"
+#include "base/check.h"
 #include "base/err.h"
 #include "base/ranges.h"
 
 /* How much of a channel a reader knows. To begin at a known place, set the first three fields and zero the others. */
 struct msg_position {
     uint64_t history; /* 0: the reader holds nothing, and needs no earlier delete. All fields are then 0 */
-    uint64_t index;   /* it has dropped everything that was deleted up to this log index */
+    uint64_t index;   /* it has dropped everything that was deleted or replaced up to this log index */
     uint64_t seq;     /* it needs no message up to this seq */
     /* After a restore: what it holds above seq and up to this seq may be wrong. 0: nothing */
     uint64_t doubted_seq;
-    /* The delete log lacks records after index, so the reader gets all deleted intervals. It has those up to scan_seq, as
-     * they were at scan_index or later. 0: no scan has begun */
+    /* The delete log lacks records after index, so the reader gets all deleted intervals and edits. It has those up to
+     * scan_seq, as they were at scan_index or later. scan_seq 0: no scan has begun, and scan_index only keeps the reader
+     * from a replica that lacks an edit which it has */
     uint64_t scan_seq, scan_index;
 };
 
@@ -49,6 +52,7 @@ struct msg_reader {
 enum {
     MSG_READERS_MAX = 1024,
     MSG_CHANGE_RANGES_MAX = 65536, /* `deleted` of one channel has fewer */
+    MSG_CHANGE_EDITS_MAX = 1000,   /* `edited` of one channel */
     MSG_HISTORIES_MAX = 256        /* a restore forgets the oldest one if there are more */
 };
 
@@ -78,9 +82,12 @@ struct msg_change {
     bool is_changed; /* false: only `start` and `next` are set, and the old position is as good as they are */
     bool more;       /* ask again with `next`. No messages are returned while deletes are left */
 
+    const struct msg_message *edited; /* as they are now, in any order. None of them is in `messages` */
+    uint32_t edited_count;
+    uint64_t edited_index;       /* of the last of these edits */
     const struct range *deleted; /* ascending, with gaps between them; without the ranges of `records` */
     uint32_t deleted_count;
-    const struct msg_delete_record *records; /* with wants_records; by log index. after_index is not set */
+    const struct msg_delete_record *records; /* with wants_records; by log index, without edits. No after_index */
     uint32_t records_count;
     const struct msg_message *messages; /* ascending */
     uint32_t messages_count;
@@ -89,8 +96,9 @@ struct msg_change {
     uint64_t first_seq, last_seq; /* as in struct msg_page */
     uint64_t unread;              /* number of messages above read_seq that are not deleted */
 
-    /* Streams need a position for each event. After all of `deleted` it is `start`. After a record it is `start` with the
-     * record's log index. After a message it is msg_change_after. After everything it is `next`. */
+    /* Streams need a position for each event. At first it is msg_change_during. After all of `edited` and `deleted`
+     * it is `start`. After a record it is `start` with the record's log index. After a message it is msg_change_after.
+     * After everything it is `next`. */
     struct msg_position start, next;
 };
 
@@ -101,6 +109,16 @@ struct msg_changes {
     uint64_t bytes; /* counted towards max_bytes */
     uint64_t applied_index;
 };
+
+/* The position of a reader that has asked with `given`, and has applied only some of `edited` and `deleted`. */
+static inline struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given)
+{
+    if (change->edited_index > given.scan_index && !MUTANT(edit_goes_back)) {
+        given.scan_seq = 0;
+        given.scan_index = change->edited_index;
+    }
+    return given;
+}
 
 /* The position of a reader that has applied all deletes of the answer, and its messages up to seq. */
 static inline struct msg_position msg_change_after(const struct msg_change *change, uint64_t seq)

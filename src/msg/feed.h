@@ -4,7 +4,7 @@
  * A reader that applies the events in their order, and asks again with `next` until `more` is false, holds exactly the
  * messages of these channels. That is also true if it holds more than its place says, so events can be repeated.
  * The messages of a channel ascend. A delete can come before older messages. Each step reads a new snapshot, so no
- * message comes after its delete, unless the reader moves to a replica that is further behind.
+ * message comes after its delete or after a later version, unless the reader moves to a replica that is further behind.
  *
  * Plain values. Slices and arrays of answers are in the arena that the caller passes. Thread: any. */
 #ifndef MSG_FEED_H
@@ -38,6 +38,7 @@ struct feed_query {
 enum feed_event_kind {
     FEED_MESSAGE, /* channel, number, message */
     FEED_DELETE,  /* channel, ranges of seqs. From the delete log: number is its log index, and deleted_at_ms is set */
+    FEED_EDIT,    /* like FEED_MESSAGE, for a message that the reader may hold: as it is now */
     FEED_FORGET,  /* ranges of channel numbers: drop the messages that were sent with one of them */
     FEED_LOST /* number: drop the slot's messages with a higher id, which may be lost. Those that exist come again */
 };
@@ -47,7 +48,7 @@ struct msg_message;
 struct feed_event {
     uint8_t kind; /* enum feed_event_kind */
     struct channel channel;
-    uint64_t number; /* MESSAGE: of its channel, see struct channel_trace */
+    uint64_t number; /* MESSAGE, EDIT: of its channel, see struct channel_trace */
     const struct msg_message *message;
     const struct range *ranges; /* ascending; at least one */
     uint32_t ranges_count;

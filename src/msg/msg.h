@@ -180,11 +180,12 @@ MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_re
 /* Reads the rows that an encoded command needs. A committed one that cannot be applied stops its slot, so damage must
  * be found before. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode */
 MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
-/* Whether an encoded command is an append of which every message would get ERR_USER_BLOCKED now. In doubt: false. It
- * reads rows only for messages of blocked users that have a client_msg_no, and does not wait for a table. */
+/* Whether an encoded command is an edit that would get ERR_USER_BLOCKED now, or an append of which every message would.
+ * In doubt: false. For an append it reads rows only for messages of blocked users that have a client_msg_no. It does not
+ * wait for a table. */
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
-/* Whether an encoded command is an append that has a retry of a deleted message, or a message of a blocked user, now. In
- * doubt: true. */
+/* Whether an encoded command is an append or an edit that has a retry of a deleted text, or a text of a blocked user,
+ * now. In doubt: true. */
 bool msg_has_retry(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* An append, divided into such messages and the rest. */
 struct msg_screened {

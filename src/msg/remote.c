@@ -375,6 +375,8 @@ static void change_fields(struct codec *codec, struct msg_change *change)
     codec_ranges(codec, &change->deleted, &change->deleted_count, MSG_CHANGE_RANGES_MAX);
     CODEC_ARRAY(codec, change->records, change->records_count, MSG_LIST_MAX, listed_record_fields);
     CODEC_ARRAY(codec, change->messages, change->messages_count, MSG_PAGE_MAX_MESSAGES, found_message_fields);
+    CODEC_ARRAY(codec, change->edited, change->edited_count, MSG_CHANGE_EDITS_MAX, found_message_fields);
+    codec_u64(codec, &change->edited_index, INT64_MAX);
     CODEC_NUMBERS(codec, &change->gap.start, &change->gap.end, &change->first_seq, &change->last_seq, &change->unread);
     msg_position_fields(codec, &change->start);
     msg_position_fields(codec, &change->next);
@@ -392,7 +394,7 @@ static void event_fields(struct codec *codec, struct feed_event *event)
     codec_u8(codec, &event->kind, FEED_LOST);
     codec_channel(codec, &event->channel, event->kind == FEED_FORGET || event->kind == FEED_LOST);
     CODEC_NUMBERS(codec, &event->number, &event->deleted_at_ms);
-    if (event->kind == FEED_MESSAGE) {
+    if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         if (codec_is_reading(codec))
             event->message = arena_zero(codec->arena, sizeof(*event->message));
         found_message_fields(codec, (struct msg_message *)event->message);
@@ -506,6 +508,11 @@ static void result_fields(struct codec *codec, struct msg_result *result)
     delete_result_fields(codec, &result->deleted);
     if (result->kind == COMMAND_CONSUMER)
         codec_err(codec, &result->consumer_err);
+    if (result->kind == COMMAND_EDIT) {
+        codec_err(codec, &result->edited.err);
+        codec_bool(codec, &result->edited.duplicate);
+        CODEC_NUMBERS(codec, &result->edited.version, &result->edited.edited_ms, &result->edited.delete_index);
+    }
 }
 
 void msg_encode_result(struct buf *buf, const struct msg_result *result)

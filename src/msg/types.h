@@ -25,6 +25,7 @@ struct msg_append_result {
     uint64_t seq, message_id, timestamp_ms;
     uint64_t log_index;      /* of the entry that stored it; for a duplicate, an earlier one */
     bool duplicate, deleted; /* deleted: a duplicate whose message was deleted */
+    bool edited;             /* a duplicate whose message was edited; only known where it was found */
     uint64_t last_seq;       /* of the channel, after the command */
 };
 
@@ -40,6 +41,13 @@ struct msg_delete_result {
     uint64_t first_index; /* only in a preview: as in struct delete_origin */
 };
 
+struct msg_edit_result {
+    enum err err; /* OK; SEQ_NOT_FOUND, SEQ_DELETED, USER_BLOCKED, VERSION_MISMATCH: nothing has changed */
+    bool duplicate;
+    uint64_t version, edited_ms; /* of the message now; 0: there is none */
+    uint64_t delete_index;       /* with OK: log index of the delete record; for a duplicate, an earlier one */
+};
+
 /* The result of one command. Free it with msg_result_free. */
 struct msg_result {
     uint8_t kind; /* enum command_kind */
@@ -47,7 +55,8 @@ struct msg_result {
     uint64_t log_index, term;
     struct msg_append_result *appends; /* APPEND: one per message, in the order of the command */
     uint32_t appends_count;
-    struct msg_delete_result deleted; /* DELETE; FORGET: `logged` if the channel is gone */
+    struct msg_delete_result deleted; /* DELETE; FORGET: `logged` if the channel is gone; EDIT: if it took effect */
+    struct msg_edit_result edited;    /* EDIT */
     uint64_t floor;                   /* RAISE_FLOOR: the new floor */
     uint64_t removed;                 /* RAISE_FLOOR, DEDUP_GENERATION: number of rows removed */
     enum err members_err;             /* MEMBERS: OK; CONFLICT: it was based on another revision */

@@ -116,10 +116,9 @@ static enum err boot_sizes(struct node *node, slot_id slot, struct boot_run *run
     while (bad == OK && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         bad = boot_later_config(run, row, why);
-        if (row->kind == RAFT_ENTRY_DATA && command_kind_of(row->payload) == COMMAND_DELETE &&
-            !MUTANT(delete_returns_after_kill)) {
+        uint8_t kind = row->kind == RAFT_ENTRY_DATA ? command_kind_of(row->payload) : 0;
+        if ((kind == COMMAND_DELETE || kind == COMMAND_EDIT) && !MUTANT(delete_returns_after_kill))
             run->last_delete = next;
-        }
         run->sizes = alloc_grow(run->sizes, run->sizes_count, &run->sizes_capacity, sizeof(uint32_t));
         run->sizes[run->sizes_count++] = (uint32_t)row->payload.len;
         next++;

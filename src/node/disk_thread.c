@@ -41,8 +41,8 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
     /* Every node counts deletes and looks at jobs, not only where a call waits for the result. */
     uint8_t kind = command_kind_of(payload);
-    bool is_wanted =
-        entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_FORGET || kind == COMMAND_USER_DELETION;
+    bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
+                     kind == COMMAND_USER_DELETION;
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, is_wanted ? &entry->result : NULL, why);
     if (msg_has_passed_damage(node->msg))

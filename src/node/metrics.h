@@ -10,6 +10,7 @@
 /* Counters that STAT_ADD increases. */
 #define NODE_COUNTERS(X) \
     X(deletes_total, "message_delete_total", "Delete operations applied on this node.") \
+    X(edits_total, "message_edit_total", "Edits of messages applied on this node.") \
     X(range_deletes_total, "message_delete_range_total", \
       "Delete operations applied on this node that covered more than one message.") \
     X(deleted_messages_total, "messages_deleted_total", "Messages deleted on this node.") \

@@ -404,23 +404,26 @@ static enum err replay_delete(struct build *build, struct command command, struc
                      : msg_replay_delete(build->msg, build->slot, build->index, build->term, &command, &replayed, why);
 }
 
+/* The journal has no text, so an edit becomes a delete of its message. */
 static enum err delete_in(struct build *build, struct channel channel, const struct journal_record *record,
                           struct why *why)
 {
     bool erases = build->mark != NULL && record->log_index <= build->mark->state->erase_index;
-    const struct command command = {.kind = COMMAND_DELETE,
-                                    .flags = erases ? COMMAND_ERASE : 0,
-                                    .time_ms = record->deleted_at_ms,
-                                    .delete_ = {.channel = channel,
-                                                .ranges = record->ranges,
-                                                .ranges_count = record->ranges_count,
-                                                .origin = record->origin}};
+    struct command command = {.kind = COMMAND_DELETE,
+                              .flags = erases ? COMMAND_ERASE : 0,
+                              .time_ms = record->deleted_at_ms,
+                              .delete_ = {.channel = channel,
+                                          .ranges = record->ranges,
+                                          .ranges_count = record->ranges_count,
+                                          .origin = record->origin}};
+    bool is_edit = delete_is_edit(&record->origin);
+    command.delete_.origin.replaced_version = 0;
     enum err err = command_check(&command, why);
-    if (err != OK || MUTANT(restore_no_journal))
+    if (err != OK || MUTANT(restore_no_journal) || (is_edit && MUTANT(restore_skips_edits)))
         return err;
     build->report->slots[build->slot].deletes++;
     const struct msg_replayed_delete replayed = {
-        .has_counts = true, .deleted_count = record->deleted_count, .already_deleted = record->already_deleted};
+        .has_counts = !is_edit, .deleted_count = record->deleted_count, .already_deleted = record->already_deleted};
     return replay_delete(build, command, replayed, why);
 }
 
@@ -455,6 +458,7 @@ static enum err has_delete(struct build *build, const struct journal_record *rec
     store_value_init(&value);
     enum err err = store_get_delete_record(build->store, NULL, build->slot, record->log_index, &value, &row);
     *ret = err == OK && channel_may_be_equal(row.channel, record->channel) &&
+           row.origin.replaced_version == record->origin.replaced_version &&
            row.deleted_at_ms == record->deleted_at_ms && row.ranges_count == record->ranges_count &&
            memcmp(row.ranges, record->ranges, row.ranges_count * sizeof(*row.ranges)) == 0;
     store_value_done(&value);
@@ -505,6 +509,33 @@ static enum err has_channel(struct build *build, struct channel channel, bool *r
     return err;
 }
 
+/* Whether the edit took effect depends on the lost entry. So its message is deleted, unless it has a later version. */
+static enum err delete_edited(struct build *build, const struct command *command, struct why *why)
+{
+    const struct command_edit *edit = &command->edit;
+    struct store_value value;
+    struct row_message row;
+    enum err err = msg_apply_flush(build->msg, why);
+    if (err != OK)
+        return err;
+    store_value_init(&value);
+    err = store_get_message(build->store, NULL, build->slot, edit->channel, edit->seq, &value, &row);
+    store_value_done(&value);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return why_set(why, err, "cannot read a message of slot %u", build->slot);
+    if (err == ERR_NOT_FOUND || message_version(&row.body) > edit->expected_version)
+        return OK;
+    const struct range seq = {edit->seq, edit->seq};
+    struct command delete_ = {.kind = COMMAND_DELETE,
+                              .flags = command->flags,
+                              .time_ms = command->time_ms,
+                              .delete_ = {edit->channel, &seq, 1, .origin = edit->origin}};
+    delete_.delete_.origin.previous_index = delete_.delete_.origin.first_index = 0;
+    build->report->slots[build->slot].entries++;
+    build->index++;
+    return apply_command(build, &delete_, why);
+}
+
 /* Repeats an intact command under a new index. A send cannot be repeated: its seqs depend on the lost entry. The end of a
  * job is left out, because the lost entry may be one of its deletes; the job then runs again. Changes of retention are
  * repeated, so that a delete that was planned for other limits deletes nothing, as in the old cluster. */
@@ -516,13 +547,16 @@ static enum err apply_intact(struct build *build, uint64_t index, const struct c
         return OK; /* a second delete would create its channel again, if that was forgotten */
     if (command->kind == COMMAND_FORGET && !MUTANT(recover_no_forget))
         return forgotten_forget(build->forgotten, command->forget.channel, build->term, why);
+    bool is_before_mark = build->mark != NULL && index <= build->mark->log_index;
+    bool had_no_effect = is_before_mark && build->report->slots[build->slot].unknown_max == 0;
+    if (command->kind == COMMAND_EDIT)
+        return had_no_effect ? OK : delete_edited(build, command, why);
     bool is_job = command->kind == COMMAND_USER_DELETION && command->user_deletion.step != USER_DELETION_END;
     if (!is_job && command->kind != COMMAND_DELETE && command->kind != COMMAND_SET_RETENTION)
         return OK;
-    bool is_before_mark = build->mark != NULL && index <= build->mark->log_index;
     if (is_before_mark && command->kind != COMMAND_DELETE)
         return OK; /* the journal has a later state */
-    if (is_before_mark && build->report->slots[build->slot].unknown_max == 0) {
+    if (had_no_effect) {
         /* The journal has every delete that took effect, so this one must not create a channel: it may be forgotten. */
         bool is_there = false;
         enum err err = has_channel(build, command->delete_.channel, &is_there, why);

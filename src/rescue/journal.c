@@ -406,6 +406,8 @@ static enum err read_record(struct journal *journal, const struct jvalue *object
         return bad(why, "'previous_index' and 'first_index' must be before 'log_index'");
     if (!read_ranges(journal, object, ret))
         return bad(why, "'ranges' must be 1 to 10000 ascending ranges");
+    if (!read_optional(object, "replaced_version", MESSAGE_VERSION_MAX, &ret->origin.replaced_version))
+        return bad(why, "'replaced_version' is invalid");
     if (!read_counts(object, ret))
         return bad(why, "'deleted_count' and 'already_deleted' must be numbers of seqs in 'ranges'");
     ret->slot = (uint32_t)slot;

@@ -204,6 +204,23 @@ void store_put_message(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_put(batch, STORE_MESSAGES, &key);
 }
 
+void store_put_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
+                    const struct row_edit *row)
+{
+    struct store_key key;
+    assert(row->log_index != 0);
+    key_edit(&key, slot, channel, seq);
+    record_edit_encode(&batch->value, key_bytes(&key), row);
+    store_batch_put(batch, STORE_DELETE_LOG, &key);
+}
+
+void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq)
+{
+    struct store_key key;
+    key_edit(&key, slot, channel, seq);
+    store_batch_remove(batch, STORE_DELETE_LOG, &key);
+}
+
 static void remove_seqs(struct store_batch *batch, enum store_family family, uint32_t slot, struct channel channel,
                         uint64_t start, uint64_t end)
 {

@@ -19,6 +19,7 @@ enum kind {
     KIND_SLOT_DELETED,
     KIND_DELETE_LOG,
     KIND_DELETE_INDEX, /* the index of one channel, which refers to records of the delete log */
+    KIND_EDITS,
     KIND_DEDUP,
     KIND_USER_CHANNELS,
     KIND_USER_DELETIONS
@@ -50,6 +51,7 @@ struct store_iter {
     union {
         struct raftlog_entry entry;
         struct row_message message;
+        struct row_edit edit;
         struct row_channel channel;
         struct row_deleted deleted;
         struct row_delete_record delete_record;
@@ -227,9 +229,27 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
     struct store_iter *iter = iter_new(store, KIND_DELETE_INDEX);
     iter->slot = slot;
     iter->snapshot = snapshot;
-    bound_slot(iter, slot);
     key_delete_record(&iter->lower, slot, UINT64_MAX); /* the index follows the records */
     key_step(&iter->lower);
+    key_edits(&iter->upper, slot);
+    return start(iter, snapshot, STORE_DELETE_LOG);
+}
+
+struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                    struct channel channel, uint64_t from, uint64_t to)
+{
+    struct store_iter *iter = iter_new(store, KIND_EDITS);
+    key_edit(&iter->lower, slot, channel, from);
+    key_edit(&iter->upper, slot, channel, to);
+    key_step(&iter->upper);
+    return start(iter, snapshot, STORE_DELETE_LOG);
+}
+
+struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
+{
+    struct store_iter *iter = iter_new(store, KIND_EDITS);
+    bound_slot(iter, slot);
+    key_edits(&iter->lower, slot);
     return start(iter, snapshot, STORE_DELETE_LOG);
 }
 
@@ -412,6 +432,10 @@ static enum err decode(struct store_iter *iter)
     case KIND_DELETE_INDEX:
         err = decode_index(iter, key, value);
         break;
+    case KIND_EDITS:
+        err = record_edit_decode(key, value, &iter->row.edit);
+        parsed = key_edit_parse(key, &iter->seq);
+        break;
     case KIND_DEDUP:
         err = record_dedup_decode(key, value, &iter->row.dedup);
         parsed = key_dedup_parse(key, &iter->generation, &iter->channel, &iter->dedup_id);
@@ -523,6 +547,12 @@ const struct row_message *store_iter_message(struct store_iter *iter)
 {
     assert(iter->kind == KIND_MESSAGES || iter->kind == KIND_SLOT_MESSAGES);
     return &iter->row.message;
+}
+
+const struct row_edit *store_iter_edit(struct store_iter *iter)
+{
+    assert(iter->kind == KIND_EDITS);
+    return &iter->row.edit;
 }
 
 const struct row_channel *store_iter_channel_row(struct store_iter *iter)

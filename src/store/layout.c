@@ -7,7 +7,7 @@
 
 /* First byte of keys in `slots`, third byte of keys in `delete_log` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
-enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2 };
+enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3 };
 enum { USERS_DELETION = 1, USERS_CHANNEL = 2 };
 
 static void add_u8(struct store_key *key, uint8_t value)
@@ -178,6 +178,24 @@ void key_delete_index(struct store_key *ret, uint32_t slot, struct channel chann
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index)
 {
     return key.len >= 2 + 1 + 2 + 8 && parse_last_be64(key, key.len, ret_log_index);
+}
+
+void key_edits(struct store_key *ret, uint32_t slot)
+{
+    key_slot(ret, slot);
+    add_u8(ret, DELETE_LOG_EDIT);
+}
+
+void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq)
+{
+    key_edits(ret, slot);
+    add_channel(ret, channel);
+    add_be64(ret, seq);
+}
+
+bool key_edit_parse(struct bytes key, uint64_t *ret_seq)
+{
+    return key_delete_index_parse(key, ret_seq); /* it has the same form */
 }
 
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation)

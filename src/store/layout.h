@@ -51,6 +51,9 @@ void key_delete_record(struct store_key *ret, uint32_t slot, uint64_t log_index)
 bool key_delete_record_parse(struct bytes key, uint64_t *ret_log_index);
 void key_delete_index(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t log_index);
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index);
+void key_edits(struct store_key *ret, uint32_t slot); /* prefix of the index of edited messages */
+void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq);
+bool key_edit_parse(struct bytes key, uint64_t *ret_seq);
 
 /* dedup */
 void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id);

@@ -195,12 +195,33 @@ enum err record_config_decode(struct bytes key, struct bytes value, uint64_t *re
 }
 
 /* ---- messages --------------------------------------------------------------------------------- */
+static void edit_fields(struct codec *codec, void *row)
+{
+    struct row_edit *edit = row;
+    CODEC_NUMBERS(codec, &edit->log_index);
+    if (edit->log_index != 0)
+        totals_fields(codec, &edit->excess);
+}
+
+void record_edit_encode(struct buf *value, struct bytes key, const struct row_edit *row)
+{
+    encode(value, STORE_DELETE_LOG, key, edit_fields, row);
+}
+
+enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edit *ret)
+{
+    enum err err = decode(STORE_DELETE_LOG, key, value, edit_fields, ret);
+    return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
+}
+
 static void message_row_fields(struct codec *codec, void *row)
 {
     struct row_message *message = row;
     CODEC_NUMBERS(codec, &message->message_id, &message->timestamp_ms);
     totals_fields(codec, &message->totals);
     fields_codec(codec, message_fields(&message->body));
+    if (message->body.edits != 0)
+        edit_fields(codec, &message->edit);
 }
 
 void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, const struct row_message *row)
@@ -229,6 +250,7 @@ static void channel_fields(struct codec *codec, void *row)
     CODEC_NUMBERS(codec, &channel->log_index, &channel->created_ms, &channel->last_seq, &channel->last_timestamp_ms);
     totals_fields(codec, &channel->totals_at_last);
     CODEC_NUMBERS(codec, &channel->deleted_count, &channel->deleted_bytes, &channel->delete_version, &channel->number);
+    CODEC_NUMBERS(codec, &channel->edited_count);
     codec_block(codec, &channel->skipped, SIZE_MAX);
     codec_rest(codec, &channel->retention);
 }

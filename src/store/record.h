@@ -37,6 +37,8 @@ MUST_USE enum err record_config_decode(struct bytes key, struct bytes value, uin
 
 void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, const struct row_message *row);
 MUST_USE enum err record_message_decode(struct bytes key, struct bytes value, struct row_message *ret);
+void record_edit_encode(struct buf *value, struct bytes key, const struct row_edit *row);
+MUST_USE enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edit *ret);
 void record_channel_encode(struct buf *value, struct bytes key, const struct row_channel *row);
 MUST_USE enum err record_channel_decode(struct bytes key, struct bytes value, struct row_channel *ret);
 void record_deleted_encode(struct buf *value, struct bytes key, const struct row_deleted *row);

@@ -87,6 +87,8 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
     add_number(&run, row->message_id);
     add_number(&run, row->timestamp_ms);
     add_fields(&run, message_fields(&row->body));
+    if (row->edit.log_index != 0)
+        add_number(&run, row->edit.log_index);
     return end(&run, KEY_MESSAGE);
 }
 
@@ -105,6 +107,8 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     add_number(&run, row->number);
     add_slice(&run, row->retention);
     add_slice(&run, row->skipped);
+    if (row->edited_count != 0)
+        add_number(&run, row->edited_count);
     return end(&run, KEY_CHANNEL);
 }
 

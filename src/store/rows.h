@@ -12,10 +12,16 @@
 #include "base/selection.h"
 
 /* Totals of all messages of a channel up to a seq, including deleted ones. The totals of a range are the
- * difference of two rows. */
+ * difference of two rows. They count each message as it was first stored, so an edit does not change them. */
 struct totals {
     uint64_t bytes;        /* payload bytes */
     struct hash128 digest; /* sum of row_message_hash */
+};
+
+/* The last edit of a message. It is a part of the message's row, and has a copy in the index of edited messages. */
+struct row_edit {
+    uint64_t log_index;   /* 0: the message is as it was first stored, also if it came with a higher version */
+    struct totals excess; /* its bytes and its hash now, less those that the totals have for it; modulo 2^64, 2^128 */
 };
 
 struct row_message {
@@ -23,16 +29,19 @@ struct row_message {
     uint64_t timestamp_ms;
     struct message_body body;
     struct totals totals; /* up to and including this message */
+    struct row_edit edit;
 };
 
-/* Written when a channel is created, at each delete and when its settings change, but not at appends. */
+/* Written when a channel is created, at each delete and edit, and when its settings change, but not at appends. */
 struct row_channel {
     uint64_t log_index; /* of the last write of this row */
     uint64_t created_ms;
     uint64_t last_seq, last_timestamp_ms; /* at that time */
     struct totals totals_at_last;         /* at last_seq */
-    uint64_t deleted_count, deleted_bytes;
-    uint64_t delete_version; /* number of deletes applied */
+    uint64_t deleted_count;
+    uint64_t deleted_bytes;  /* the totals less the bytes of the messages; modulo 2^64, because an edit can add some */
+    uint64_t edited_count;   /* rows in the index of edited messages */
+    uint64_t delete_version; /* number of deletes and edits applied */
     struct bytes retention;  /* encoded settings; empty: none */
     struct bytes skipped;    /* encoded ranges of seqs that were never used; empty: none. They are in deleted
                               * intervals, and deleted_count includes them */
@@ -110,7 +119,7 @@ struct row_peer {
 /* Names the dedup row of a message. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
 
-/* Hash of slot, channel, seq and all fields except totals. */
+/* Hash of slot, channel, seq and all fields except totals and the excess. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);
 /* Likewise for the other rows that replicas compare. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row);

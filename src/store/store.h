@@ -25,7 +25,7 @@ enum store_family {
     STORE_MESSAGES,
     STORE_CHANNELS,
     STORE_DELETED,
-    STORE_DELETE_LOG, /* records of deletes by log index, and an index by channel */
+    STORE_DELETE_LOG, /* records of deletes by log index, an index by channel, and the index of edited messages */
     STORE_DEDUP,
     STORE_USERS, /* the channels in which each user has written, and jobs that delete a user's messages */
     STORE_FAMILIES
@@ -183,6 +183,10 @@ void store_put_message(struct store_batch *batch, uint32_t slot, struct channel 
 /* Removes rows [start, end]. */
 void store_remove_messages(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t start,
                            uint64_t end);
+/* The index of edited messages. Whoever writes or removes a message with an edit does the same here, in that batch. */
+void store_put_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
+                    const struct row_edit *row);
+void store_remove_edit(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq);
 void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_channel *row);
 void store_remove_channel(struct store_batch *batch, uint32_t slot, struct channel channel); /* only this row */
 void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_deleted *row);
@@ -297,6 +301,11 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
                                          const struct channel *channel, uint64_t from, uint64_t to);
 /* All delete records of the slot, through the index by channel. snapshot must not be NULL. */
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
+/* The index of edited messages, for the seqs in [from, to]. */
+struct store_iter *store_iter_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                    struct channel channel, uint64_t from, uint64_t to);
+/* Likewise for all channels of the slot. It does not tell the channels. */
+struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
 struct store_iter *store_iter_dedup(struct store *store, const struct store_snapshot *snapshot,
                                     uint32_t slot); /* all generations */
 /* The channels in which a user has written, after the channel after (empty id: from the beginning). from_uid empty: of all
@@ -319,6 +328,7 @@ void store_iter_skip_damaged(struct store_iter *iter);
 uint64_t store_iter_seq(const struct store_iter *iter); /* seq, start, log or entry index */
 struct channel store_iter_channel(const struct store_iter *iter);
 const struct row_message *store_iter_message(struct store_iter *iter);
+const struct row_edit *store_iter_edit(struct store_iter *iter);
 const struct row_channel *store_iter_channel_row(struct store_iter *iter);
 const struct row_deleted *store_iter_deleted_row(struct store_iter *iter);
 const struct row_delete_record *store_iter_delete_record(struct store_iter *iter);

@@ -67,6 +67,7 @@ static uint16_t flags_of_kind(uint8_t kind)
     return kind == COMMAND_APPEND   ? COMMAND_ATOMIC
            : kind == COMMAND_DELETE ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
            : kind == COMMAND_FORGET ? COMMAND_ERASE
+           : kind == COMMAND_EDIT   ? COMMAND_ERASE
                                     : 0;
 }
 
@@ -111,13 +112,32 @@ static enum err check_ranges(const struct range *ranges, uint32_t count, struct 
     return OK;
 }
 
+/* Only the state machine says that a delete was an edit. */
+static enum err check_origin(const struct delete_origin *origin, struct why *why)
+{
+    return delete_is_edit(origin) ? why_set(why, ERR_BAD_PARAMETER, "a command has a 'replaced_version'")
+                                  : fields_check(delete_origin_fields(origin), why);
+}
+
+static enum err check_edit(const struct command_edit *edit, struct why *why)
+{
+    const struct message_body text = {.payload = edit->payload, .payload_encoding = edit->payload_encoding};
+    if (edit->seq == 0 || edit->expected_version == 0 || edit->expected_version >= MESSAGE_VERSION_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "an edit needs a seq, and a version from 1 to %d",
+                       MESSAGE_VERSION_MAX - 1);
+    enum err err = channel_check(edit->channel, why);
+    if (err == OK)
+        err = fields_check(message_fields(&text), why);
+    return err == OK ? check_origin(&edit->origin, why) : err;
+}
+
 static enum err check_delete(const struct command_delete *delete_, struct why *why)
 {
     enum err err = channel_check(delete_->channel, why);
     if (err == OK)
         err = check_ranges(delete_->ranges, delete_->ranges_count, why);
     if (err == OK)
-        err = fields_check(delete_origin_fields(&delete_->origin), why);
+        err = check_origin(&delete_->origin, why);
     return err;
 }
 
@@ -141,7 +161,7 @@ static enum err check_user_deletion(const struct command_user_deletion *deletion
         selection_count_users(&deletion->selection) != 1)
         return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
     enum err err = selection_check(&deletion->selection, why);
-    return err == OK ? fields_check(delete_origin_fields(&deletion->origin), why) : err;
+    return err == OK ? check_origin(&deletion->origin, why) : err;
 }
 
 static enum err check_forget(const struct command_forget *forget, struct why *why)
@@ -153,7 +173,7 @@ static enum err check_forget(const struct command_forget *forget, struct why *wh
         if (forget->users[i].len == 0 || forget->users[i].len > MESSAGE_FROM_UID_MAX_BYTES)
             return why_set(why, ERR_BAD_PARAMETER, "a 'from_uid' has %zu bytes", forget->users[i].len);
     enum err err = channel_check(forget->channel, why);
-    return err == OK ? fields_check(delete_origin_fields(&forget->origin), why) : err;
+    return err == OK ? check_origin(&forget->origin, why) : err;
 }
 
 static enum err check_form(const struct command *command, struct why *why)
@@ -179,6 +199,8 @@ static enum err check_form(const struct command *command, struct why *why)
         return check_forget(&command->forget, why);
     case COMMAND_CONSUMER:
         return consumer_check(&command->consumer.stated, why);
+    case COMMAND_EDIT:
+        return check_edit(&command->edit, why);
     default:
         return why_set(why, ERR_BAD_PARAMETER, "unknown command kind %u", command->kind);
     }
@@ -252,6 +274,16 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
     fields_codec(codec, delete_origin_fields(&forget->origin));
 }
 
+static void edit_fields(struct codec *codec, struct command_edit *edit)
+{
+    codec_channel(codec, &edit->channel, false);
+    CODEC_NUMBERS(codec, &edit->seq, &edit->expected_version);
+    codec_fixed(codec, edit->salt, sizeof(edit->salt));
+    codec_u8(codec, &edit->payload_encoding, PAYLOAD_JSON);
+    codec_block(codec, &edit->payload, MESSAGE_PAYLOAD_MAX_BYTES);
+    fields_codec(codec, delete_origin_fields(&edit->origin));
+}
+
 static void body_fields(struct codec *codec, struct command *command)
 {
     struct command_set_retention *limits = &command->set_retention;
@@ -290,6 +322,9 @@ static void body_fields(struct codec *codec, struct command *command)
         consumer_fields(codec, &command->consumer.stated);
         CODEC_NUMBERS(codec, &command->consumer.since_index);
         codec_bool(codec, &command->consumer.removes);
+        break;
+    case COMMAND_EDIT:
+        edit_fields(codec, &command->edit);
         break;
     default:
         assert(!"a command kind without a body");

@@ -36,14 +36,15 @@ enum command_kind {
     COMMAND_USER_DELETION = 8, /* a step of a job that deletes the messages of one user */
     COMMAND_FORGET = 9,        /* removes a channel that has no messages, and its name */
     COMMAND_CONSUMER = 10,     /* creates a consumer, moves its cursor, or removes it */
-    COMMAND_KIND_LAST = COMMAND_CONSUMER
+    COMMAND_EDIT = 11,         /* replaces the payload of a message */
+    COMMAND_KIND_LAST = COMMAND_EDIT
 };
 
 enum command_flag {
     COMMAND_ATOMIC = 1,  /* APPEND: all messages or none; one part only */
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
     COMMAND_PLANNED = 4, /* DELETE: deletes nothing if the channel no longer is as planned_for says */
-    COMMAND_ERASE = 8    /* DELETE, FORGET: every node purges its files of the messages now */
+    COMMAND_ERASE = 8    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
 };
 
 /* Messages of one channel, in order. */
@@ -135,6 +136,15 @@ struct command_consumer {
     bool removes;
 };
 
+/* Changes nothing unless the message has the expected version. */
+struct command_edit {
+    struct channel channel;
+    uint64_t seq, expected_version; /* the version is below MESSAGE_VERSION_MAX */
+    struct bytes payload;
+    uint8_t payload_encoding, salt[MESSAGE_SALT_BYTES]; /* as in struct message_body */
+    struct delete_origin origin;                        /* only its texts count */
+};
+
 struct command {
     uint8_t kind;
     uint16_t flags;
@@ -149,6 +159,7 @@ struct command {
         struct command_members members;
         struct command_forget forget;
         struct command_consumer consumer;
+        struct command_edit edit;
         struct command_user_deletion user_deletion;
     };
 };
@@ -168,5 +179,11 @@ void command_set_time(struct blob *encoded, uint64_t time_ms);
 MUST_USE enum err command_decode(struct bytes encoded, struct arena *arena, struct command *ret, struct why *why);
 /* Returns the kind without decoding the body; 0 if encoded is not a command. */
 uint8_t command_kind_of(struct bytes encoded);
+
+/* Whether commands of this kind store payloads. */
+static inline bool command_stores(uint8_t kind)
+{
+    return kind == COMMAND_APPEND || kind == COMMAND_EDIT;
+}
 
 #endif

@@ -281,15 +281,18 @@ static void encode_row(struct buf *value, uint32_t kind, struct rng *rng, struct
             value, key, 3,
             &(struct row_message){message_id_of(3, 70, 2),
                                   1234567,
-                                  {text, text, text, text, "0123456789abcde", PAYLOAD_UTF8, {1, 0, 1}, 3, 60},
-                                  totals});
+                                  {text, text, text, text, "0123456789abcde", PAYLOAD_UTF8, {1, 0, 1}, 3, 60, 1, 5},
+                                  totals,
+                                  {8, totals}});
         break;
     case 6:
-        record_channel_encode(value, key, &(struct row_channel){7, 1, 300, 2, totals, 4, 400, 2, text, BYTES_NONE, 9});
+        record_channel_encode(value, key,
+                              &(struct row_channel){7, 1, 300, 2, totals, 4, 400, 1, 2, text, BYTES_NONE, 9});
         break;
     case 8:
         record_delete_record_encode(
-            value, key, &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, {text, text, text, 5, 0}, {0}});
+            value, key,
+            &(struct row_delete_record){7, 9, {2, text}, ranges, 3, 40, 2, {text, text, text, 5, 0, 1}, {0}});
         break;
     case 9:
         record_dedup_encode(value, key, &(struct row_dedup){5, 6, 7, 1});

@@ -468,14 +468,11 @@ void memdisk_compact(struct memdisk *disk, enum store_family family)
 void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, void *arg)
 {
     mutex_lock(&disk->lock);
-    const struct memtable *table = &disk->tables[STORE_MESSAGES];
     for (uint32_t i = 0; i < disk->leftovers_count; i++) {
-        struct bytes key = disk->leftovers[i].key;
-        const struct memtable_node *node = memtable_find(table, key);
-        bool is_back =
-            node != NULL && bytes_is_equal(memtable_key(node), key) && memtable_visible(node, disk->seq) != NULL;
-        if (!is_back)
-            visit(key, arg);
+        const struct leftover *leftover = &disk->leftovers[i];
+        uint64_t now = memdisk_message_version(disk, leftover->key);
+        if (now == 0 || (now > leftover->version && now != UINT64_MAX))
+            visit(leftover->key, leftover->version, arg);
     }
     mutex_unlock(&disk->lock);
 }

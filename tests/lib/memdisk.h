@@ -79,9 +79,9 @@ uint64_t memdisk_waits(struct memdisk *disk); /* number of reads that have loade
 uint64_t memdisk_bypassed(struct memdisk *disk);
 
 /* ---- purging -------------------------------------------------------------------------------- */
-/* Calls visit with the key of each removed message that no purge has removed from the files. visit must not use the
- * disk. */
-typedef void memdisk_on_leftover(struct bytes key, void *arg);
+/* Calls visit with the key of each removed or replaced message that no purge has removed from the files. visit must
+ * not use the disk. */
+typedef void memdisk_on_leftover(struct bytes key, uint64_t version, void *arg);
 void memdisk_visit_leftovers(struct memdisk *disk, memdisk_on_leftover *visit, void *arg);
 
 /* ---- damage ---------------------------------------------------------------------------------- */

@@ -54,11 +54,15 @@ struct bad_block {
     struct buf covered; /* owned: blocks of start and end of ranges that were removed since */
 };
 
-/* A removed message, whose bytes remain on a real disk until it is purged. */
+/* A removed or replaced message, whose bytes remain on a real disk until it is purged. */
 struct leftover {
     struct bytes key; /* owned */
     uint64_t seq;     /* of the removal */
+    uint64_t version; /* of the message */
 };
+
+/* The version of the message that has this key now: 0 if there is none, UINT64_MAX if its row is damaged. */
+uint64_t memdisk_message_version(const struct memdisk *disk, struct bytes key);
 
 struct memdisk {
     struct mutex lock; /* guards all below */

@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "memdisk_internal.h"
+#include "store/raw.h"
 
 enum operation { OPERATION_PUT = 1, OPERATION_DELETE = 2, OPERATION_DELETE_RANGE = 3 };
 
@@ -109,20 +110,34 @@ static void note_change(struct memdisk *disk, struct memtable *table, struct mem
     disk->changes_count++;
 }
 
-static void note_leftover(struct memdisk *disk, struct bytes key)
+uint64_t memdisk_message_version(const struct memdisk *disk, struct bytes key)
+{
+    const struct memtable_node *node = memtable_find(&disk->tables[STORE_MESSAGES], key);
+    const struct version *found =
+        node != NULL && bytes_is_equal(memtable_key(node), key) ? memtable_visible(node, disk->seq) : NULL;
+    struct store_row row;
+    if (found == NULL)
+        return 0;
+    return store_row_decode(STORE_MESSAGES, key, bytes_of(found->data, found->len), NULL, &row) == OK
+               ? message_version(&row.message.body)
+               : UINT64_MAX;
+}
+
+static void note_leftover(struct memdisk *disk, struct bytes key, uint64_t version)
 {
     disk->leftovers =
         alloc_grow(disk->leftovers, disk->leftovers_count, &disk->leftovers_capacity, sizeof(*disk->leftovers));
     disk->leftovers[disk->leftovers_count++] =
-        (struct leftover){bytes_of(alloc_copy(key.data, key.len), key.len), disk->seq};
+        (struct leftover){bytes_of(alloc_copy(key.data, key.len), key.len), disk->seq, version};
 }
 
 static void write_row(struct memdisk *disk, struct memtable *table, struct bytes key, struct bytes value,
                       bool is_delete)
 {
+    uint64_t old = table == &disk->tables[STORE_MESSAGES] ? memdisk_message_version(disk, key) : 0;
     note_change(disk, table, memtable_put(table, key, ++disk->seq, value, is_delete));
-    if (is_delete && table == &disk->tables[STORE_MESSAGES])
-        note_leftover(disk, key);
+    if (old != 0)
+        note_leftover(disk, key, old);
 }
 
 static void delete_row(struct memdisk *disk, struct memtable *table, struct bytes key)

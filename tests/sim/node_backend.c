@@ -220,6 +220,7 @@ static enum step do_drain(struct world *world, const struct words *words)
 CLIENT_VERB(do_send, clients_send)
 CLIENT_VERB(do_retry, clients_retry)
 CLIENT_VERB(do_delete, clients_delete)
+CLIENT_VERB(do_edit, clients_edit)
 CLIENT_VERB(do_retain, clients_retain)
 CLIENT_VERB(do_forget, clients_forget)
 CLIENT_VERB(do_consume, clients_consume)
@@ -540,6 +541,7 @@ static const struct {
     {"send", do_send},
     {"retry", do_retry},
     {"delete", do_delete},
+    {"edit", do_edit},
     {"retain", do_retain},
     {"read", do_read},
     {"sync", do_sync},

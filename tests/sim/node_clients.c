@@ -90,7 +90,7 @@ static bool op_is_refused(const struct op *op)
 
 static void op_check(struct op *op)
 {
-    if (op->kind != OP_SEND && op->kind != OP_DELETE)
+    if (op->kind != OP_SEND && op->kind != OP_DELETE && op->kind != OP_EDIT)
         return;
     if (op->applied > 1)
         op_fail(op, "I36: a command was applied twice");
@@ -137,8 +137,8 @@ static void op_check_deletes(struct op *op, uint64_t applied_index)
     }
     for (uint32_t i = 0; i < clients->count; i++) {
         const struct op *delete_ = clients->ops[i];
-        if (delete_->kind == OP_DELETE && delete_->slot == op->slot && delete_->at_index > applied_index &&
-            delete_->at_index <= shown)
+        if ((delete_->kind == OP_DELETE || delete_->kind == OP_EDIT) && delete_->slot == op->slot &&
+            delete_->at_index > applied_index && delete_->at_index <= shown)
             op_fail(op, "I51: a read lacks a delete that this node had shown before");
     }
 }
@@ -199,6 +199,8 @@ static void op_show_result(struct op *op)
     op->already_deleted = result->deleted.already_deleted;
     if (op->kind == OP_DELETE)
         op->first.err = result->deleted.err;
+    if (op->kind == OP_EDIT)
+        op->first = (struct msg_append_result){.err = result->edited.err, .duplicate = result->edited.duplicate};
 }
 
 static void op_answered(struct op *op, enum err err)
@@ -217,7 +219,7 @@ static void op_answered(struct op *op, enum err err)
     op_check(op);
     if (err == OK && (op->kind == OP_READ || op->kind == OP_SYNC))
         op_show_page(op);
-    else if (err == OK && (op->kind == OP_SEND || op->kind == OP_DELETE))
+    else if (err == OK && (op->kind == OP_SEND || op->kind == OP_DELETE || op->kind == OP_EDIT))
         op_show_result(op);
     if (op->kind == OP_SYNC && op->err != OK)
         readers_answered(clients->world->sim->readers, op, NULL);
@@ -476,6 +478,53 @@ enum step clients_retain(struct clients *clients, struct machine *machine, const
                               .set_retention = {.channel = op_channel(op),
                                                 .max_age_ms = words_number(words, "age", 0),
                                                 .max_messages = words_number(words, "messages", 0)}};
+    op->call.kind = NODE_CALL_COMMAND;
+    op->call.command = command_encode(&command);
+    return op_start(op, machine, words);
+}
+
+/* Sets the seq, the version and the payload of a new edit. False: the text is not valid. */
+static bool choose_edit(struct op *op, const struct words *words)
+{
+    const struct witness_channel *channel = witness_channel(op->clients->world->sim->witness, op->slot, op_channel(op));
+    uint64_t last_seq = channel == NULL ? 0 : channel->last_seq;
+    bool is_back = strncmp(words->word[3], "back:", 5) == 0;
+    if (!number_parse(words->word[3] + (is_back ? 5 : 0), &op->seq) || op->seq == 0)
+        return false;
+    op->seq = is_back ? last_seq - MIN(last_seq - (last_seq > 0), op->seq - 1) + (last_seq == 0) : op->seq;
+    op->version = op->seq > last_seq ? 1 : witness_text(&channel->messages[op->seq - 1], UINT64_MAX).version;
+    op->version = words_number(words, "version", op->version);
+    snprintf(op->payload, sizeof(op->payload), "e%llu%.*s", LLU(op->number), (int)(op->number * 7 % 30),
+             "..............................");
+    return op->version > 0 && op->version < MESSAGE_VERSION_MAX;
+}
+
+enum step clients_edit(struct clients *clients, struct machine *machine, const struct words *words)
+{
+    const struct op *first = NULL;
+    uint64_t again = words_number(words, "again", 0), back = again;
+    for (uint32_t i = clients->count; back > 0 && i > 0; i--)
+        if (clients->ops[i - 1]->kind == OP_EDIT && --back == 0)
+            first = clients->ops[i - 1];
+    if (again > 0 ? first == NULL : words->words_count < 4)
+        return again > 0 ? STEP_NOTHING : STEP_UNKNOWN;
+    struct op *op = op_new(clients, machine, words, OP_EDIT);
+    if (first != NULL) {
+        op->slot = first->slot;
+        op->seq = first->seq;
+        op->version = first->version;
+        memcpy(op->channel, first->channel, sizeof(op->channel));
+        memcpy(op->payload, first->payload, sizeof(op->payload));
+    } else if (!choose_edit(op, words)) {
+        return STEP_UNKNOWN;
+    }
+    char request[24];
+    snprintf(request, sizeof(request), "%llu", LLU(op->number));
+    struct command command = {.kind = COMMAND_EDIT,
+                              .flags = words_number(words, "erase", 0) ? COMMAND_ERASE : 0,
+                              .edit = {op_channel(op), op->seq, op->version, bytes_of_string(op->payload), PAYLOAD_UTF8,
+                                       .origin.request_id = bytes_of_string(request)}};
+    memcpy(command.edit.salt, &op->number, sizeof(op->number));
     op->call.kind = NODE_CALL_COMMAND;
     op->call.command = command_encode(&command);
     return op_start(op, machine, words);

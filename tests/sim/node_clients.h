@@ -8,7 +8,7 @@
 #include "node_witness.h"
 #include "node_sim.h"
 
-enum op_kind { OP_SEND, OP_DELETE, OP_READ, OP_TRANSFER, OP_RETAIN, OP_MEMBER, OP_USER, OP_SYNC };
+enum op_kind { OP_SEND, OP_DELETE, OP_READ, OP_TRANSFER, OP_RETAIN, OP_MEMBER, OP_USER, OP_SYNC, OP_EDIT };
 
 struct op {
     struct clients *clients;
@@ -19,6 +19,7 @@ struct op {
     char as[24], channel[24], no[24], payload[64]; /* as: its name in the scenario */
     char from[24];
     uint32_t count;
+    uint64_t seq, version; /* of an edit; version: the expected one */
     bool is_open, is_done;
     bool finalizes; /* finalizes an upgrade */
     enum err err;
@@ -54,6 +55,7 @@ enum step clients_retry(struct clients *clients, struct machine *machine, const 
 enum step clients_forget(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_retain(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_delete(struct clients *clients, struct machine *machine, const struct words *words);
+enum step clients_edit(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_read(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_sync(struct clients *clients, struct machine *machine, const struct words *words);
 enum step clients_transfer(struct clients *clients, struct machine *machine, const struct words *words);

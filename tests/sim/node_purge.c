@@ -30,7 +30,16 @@ struct search {
     uint64_t purged;
 };
 
-static void on_leftover(struct bytes key, void *arg)
+/* The log index of the last entry up to `to` that has deleted the message or a text of it; 0: none. */
+static uint64_t last_removal(const struct witness_message *message, uint64_t to)
+{
+    if (message->delete_index != 0 && message->delete_index <= to)
+        return message->delete_index;
+    struct witness_text text = witness_text(message, to);
+    return text.version > 1 ? text.index : 0;
+}
+
+static void on_leftover(struct bytes key, uint64_t version, void *arg)
 {
     const struct search *search = arg;
     const struct witness_slot *slot = &search->machine->world->sim->witness->slots[search->slot];
@@ -40,12 +49,14 @@ static void on_leftover(struct bytes key, void *arg)
     for (uint32_t c = 0; c < slot->channels_count; c++) {
         const struct witness_channel *channel = &slot->channels[c];
         for (uint64_t seq = 1; seq <= channel->last_seq; seq++) {
-            uint64_t deleted = channel->messages[seq - 1].delete_index;
+            const struct witness_message *message = &channel->messages[seq - 1];
+            struct witness_text text = witness_text(message, search->purged);
+            uint64_t deleted = text.version > version ? text.index : message->delete_index;
             key_channel_seq(&made, search->slot, channel->name, seq);
             if (deleted != 0 && deleted <= search->purged && bytes_is_equal(key, key_bytes(&made)))
                 world_fail(search->machine->world,
                            "I29: node %llu has purged slot %u up to %llu, but its tables still have "
-                           "message %llu of channel %.*s, deleted at %llu",
+                           "message %llu of channel %.*s, deleted or edited at %llu",
                            LLU(search->machine->id), search->slot, LLU(search->purged), LLU(seq),
                            (int)channel->name.id.len, (const char *)channel->name.id.data, LLU(deleted));
         }
@@ -117,25 +128,23 @@ void check_purged(struct machine *machine, slot_id slot)
 }
 
 /* ---- I30: everything that is due is purged ------------------------------------------------------------ */
-static void on_any(struct bytes key, void *arg)
+static void on_any(struct bytes key, uint64_t version, void *arg)
 {
     struct search *search = arg;
+    (void)version;
     search->purged += ((uint32_t)key.data[0] << 8 | key.data[1]) == search->slot;
 }
 
-/* The log index of the last delete that has removed a message, among the entries up to `to` that the node has applied. */
+/* The log index of the last delete or edit that has removed a text, among the entries up to `to` that the node has applied. */
 static uint64_t last_delete(struct machine *machine, slot_id slot, raft_index to)
 {
     const struct witness_slot *model = &machine->world->sim->witness->slots[slot];
     struct raft_status status;
     uint64_t last = 0;
     node_group_status(machine->node, slot, &status);
-    for (uint32_t c = 0; c < model->channels_count; c++) {
-        for (uint64_t seq = 1; seq <= model->channels[c].last_seq; seq++) {
-            uint64_t index = model->channels[c].messages[seq - 1].delete_index;
-            last = index > last && index <= status.applied && index <= to ? index : last;
-        }
-    }
+    for (uint32_t c = 0; c < model->channels_count; c++)
+        for (uint64_t seq = 1; seq <= model->channels[c].last_seq; seq++)
+            last = MAX(last, last_removal(&model->channels[c].messages[seq - 1], MIN(status.applied, to)));
     return last;
 }
 

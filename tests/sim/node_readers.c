@@ -24,7 +24,8 @@ static const char *const kinds[] = {"phone", "tail", "feed", "worker"};
 
 struct held {
     uint64_t seq, hash;
-    uint64_t message_id, channel_number; /* only the worker needs them */
+    uint64_t message_id, version;
+    uint64_t channel_number; /* only the worker needs it */
 };
 
 struct messages {
@@ -36,6 +37,7 @@ struct copy {
     struct msg_reader reader;
     struct messages held;
     struct ranges unwanted; /* gaps */
+    uint64_t seen_index;    /* the highest applied index of an answer */
 };
 
 /* The query of one reader for one slot. */
@@ -61,14 +63,14 @@ struct readers {
 };
 
 /* An entry that was never committed can have the message id of another one, so the payload counts too. */
-static struct held held_of(uint64_t seq, uint64_t message_id, struct bytes payload)
+static struct held held_of(uint64_t seq, uint64_t message_id, uint64_t version, struct bytes payload)
 {
-    return (struct held){seq, hash64_of(payload, message_id), .message_id = message_id};
+    return (struct held){seq, hash64_of(payload, message_id + version), message_id, .version = version};
 }
 
 static struct held held_of_message(const struct msg_message *message)
 {
-    return held_of(message->seq, message->message_id, message->body.payload);
+    return held_of(message->seq, message->message_id, message_version(&message->body), message->body.payload);
 }
 
 static void messages_add(struct messages *messages, struct held held)
@@ -96,6 +98,15 @@ static bool messages_has(const struct messages *messages, struct held held)
         if (messages->items[i].seq == held.seq && messages->items[i].hash == held.hash)
             return true;
     return false;
+}
+
+/* Any version of this message; NULL: none. */
+static struct held *messages_find(const struct messages *messages, struct held held)
+{
+    for (uint32_t i = 0; i < messages->count; i++)
+        if (messages->items[i].seq == held.seq && messages->items[i].message_id == held.message_id)
+            return &messages->items[i];
+    return NULL;
 }
 
 static uint64_t messages_above(const struct messages *messages, uint64_t seq)
@@ -156,7 +167,10 @@ static const struct witness_message *witnessed(const struct readers *readers, st
     if (channel == NULL || held.seq > channel->last_seq)
         return NULL;
     const struct witness_message *message = &channel->messages[held.seq - 1];
-    return held_of(held.seq, message->id, message->payload).hash == held.hash ? message : NULL;
+    if (held.version > message->edits_count + 1u)
+        return NULL;
+    struct bytes payload = held.version == 1 ? message->payload : message->edits[held.version - 2].payload;
+    return held_of(held.seq, message->id, held.version, payload).hash == held.hash ? message : NULL;
 }
 
 static void add_restored(const struct readers *readers, struct channel name, struct messages *ret)
@@ -172,7 +186,7 @@ static void add_restored(const struct readers *readers, struct channel name, str
     arena_done(&arena);
 }
 
-/* The messages that were stored up to one index, and not deleted up to another. The caller frees ret.items. */
+/* The messages that were stored up to one index, and not deleted up to another, as they were there. The caller frees ret.items. */
 static struct messages visible(const struct readers *readers, struct channel name, uint64_t stored, uint64_t deleted)
 {
     struct world *world = readers->world;
@@ -183,8 +197,9 @@ static struct messages visible(const struct readers *readers, struct channel nam
         add_restored(readers, name, &ret);
     for (uint64_t seq = 1; readers->restored == NULL && channel != NULL && seq <= channel->last_seq; seq++) {
         const struct witness_message *message = &channel->messages[seq - 1];
+        struct witness_text text = witness_text(message, deleted);
         if (message->append_index <= stored && (message->delete_index == 0 || message->delete_index > deleted))
-            messages_add(&ret, held_of(seq, message->id, message->payload));
+            messages_add(&ret, held_of(seq, message->id, text.version, text.payload));
     }
     return ret;
 }
@@ -216,8 +231,9 @@ static void check_counts(const struct answered *it)
         fail(it, "I63: a wrong unread count:", change->unread);
     if (change->gap.start != 0 && messages_above(&all, change->gap.end) != it->query->limit)
         fail(it, "I63: a gap does not leave the newest messages: it ends at seq", change->gap.end);
-    for (uint32_t i = 0; i < change->messages_count; i++) {
-        struct held sent = held_of_message(&change->messages[i]);
+    for (uint32_t i = 0; i < change->messages_count + change->edited_count; i++) {
+        struct held sent = held_of_message(i < change->messages_count ? &change->messages[i]
+                                                                      : &change->edited[i - change->messages_count]);
         const struct witness_message *known = witnessed(it->readers, it->copy->reader.channel, sent);
         if (!messages_has(&all, sent))
             fail(it, "I61: a reader gets a message that is not visible: seq", sent.seq);
@@ -228,20 +244,25 @@ static void check_counts(const struct answered *it)
     free(all.items);
 }
 
-/* A restore that lacks a delete may bring its message back, but no reader needs it. */
+/* A restore that lacks a delete or an edit may bring its text back, but no reader needs it. */
 static void check_copy(const struct answered *it)
 {
     const struct copy *copy = it->copy;
     struct channel name = copy->reader.channel;
     struct messages allowed = visible(it->readers, name, UINT64_MAX, it->through_index);
     struct messages needed = visible(it->readers, name, it->through_index, it->applied_index);
-    for (uint32_t i = 0; i < copy->held.count; i++)
-        if (!messages_has(&allowed, copy->held.items[i]))
-            fail(it, "I61: after a complete sync, a reader has the deleted or lost seq", copy->held.items[i].seq);
+    for (uint32_t i = 0; i < copy->held.count; i++) {
+        struct held held = copy->held.items[i];
+        const struct held *now = messages_find(&allowed, held);
+        if (now != NULL && held.version < now->version)
+            fail(it, "I73: after a complete sync, a reader has a replaced text of seq", held.seq);
+        else if (now == NULL || (held.version == now->version && held.hash != now->hash))
+            fail(it, "I61: after a complete sync, a reader has the deleted or lost seq", held.seq);
+    }
     for (uint32_t i = 0; i < needed.count; i++) {
         const struct witness_message *known = witnessed(it->readers, name, needed.items[i]);
         bool was_deleted = known != NULL && known->delete_index != 0;
-        if (!messages_has(&copy->held, needed.items[i]) && !ranges_has(&copy->unwanted, needed.items[i].seq) &&
+        if (messages_find(&copy->held, needed.items[i]) == NULL && !ranges_has(&copy->unwanted, needed.items[i].seq) &&
             !was_deleted)
             fail(it, "I62: after a complete sync, a reader lacks seq", needed.items[i].seq);
     }
@@ -249,11 +270,38 @@ static void check_copy(const struct answered *it)
     free(needed.items);
 }
 
+/* The position of a feed can be older than what it has. It relies on linearizable reads instead. */
+static void check_order(const struct answered *it, struct held sent)
+{
+    const struct held *old = messages_find(&it->copy->held, sent);
+    bool is_ordered = it->kind == PHONE || it->kind == TAIL || it->applied_index >= it->copy->seen_index;
+    if (old != NULL && old->version > sent.version && is_ordered && it->readers->restored == NULL)
+        fail(it, "I73: a reader gets an older version than it has of seq", sent.seq);
+    it->copy->seen_index = MAX(it->copy->seen_index, it->applied_index);
+}
+
+static void replace(const struct answered *it, const struct msg_message *message)
+{
+    struct held sent = held_of_message(message), *old = messages_find(&it->copy->held, sent);
+    check_order(it, sent);
+    tally_add(&it->readers->world->sim->events, it->kind == WORKER ? "WORKER_EDITED" : "READER_EDITED", old != NULL);
+    if (old != NULL) {
+        sent.channel_number = old->channel_number;
+        *old = sent;
+    }
+}
+
 /* Applies at most so many events. Returns whether that was all. */
 static bool apply(const struct answered *it, uint64_t events)
 {
     const struct msg_change *change = it->change;
     struct copy *copy = it->copy;
+    for (uint32_t i = 0; i < change->edited_count; i++) {
+        replace(it, &change->edited[i]);
+        copy->reader.position = msg_change_during(change, copy->reader.position);
+        if (events-- == 0)
+            return false;
+    }
     messages_drop(&copy->held, change->deleted, change->deleted_count);
     copy->reader.position = change->start;
     copy->reader.is_by_index = false;
@@ -267,6 +315,7 @@ static bool apply(const struct answered *it, uint64_t events)
         struct held held = held_of_message(&change->messages[i]);
         if (events-- == 0)
             return false;
+        check_order(it, held);
         messages_drop(&copy->held, &(struct range){held.seq, held.seq}, 1);
         messages_add(&copy->held, held);
         copy->reader.position = msg_change_after(change, held.seq);
@@ -361,9 +410,23 @@ static void apply_event(const struct answered *it, const struct feed_event *even
     if (!messages_has(&all, sent))
         fail(it, "I61: a reader gets a message that is not visible: seq", sent.seq);
     sent.channel_number = event->number;
-    if (!messages_has(held, sent))
+    if (event->kind == FEED_EDIT || messages_find(held, sent) != NULL)
+        replace(it, event->message);
+    else
         messages_add(held, sent);
+    it->copy->seen_index = MAX(it->copy->seen_index, it->applied_index);
     free(all.items);
+}
+
+/* A consumer confirms the edits up to the index of its cursor. */
+static void check_confirmed(const struct answered *it, uint64_t index)
+{
+    for (uint32_t i = 0; i < it->copy->held.count && it->readers->restored == NULL; i++) {
+        struct held held = it->copy->held.items[i];
+        const struct witness_message *known = witnessed(it->readers, it->copy->reader.channel, held);
+        if (known != NULL && witness_text(known, index).version > held.version)
+            fail(it, "I73: a cursor has passed an edit, but its reader has the replaced text of seq", held.seq);
+    }
 }
 
 static void take_step(struct readers *readers, slot_id slot, const struct feed_step *step)
@@ -376,6 +439,7 @@ static void take_step(struct readers *readers, slot_id slot, const struct feed_s
             continue;
         for (uint32_t k = 0; k < step->count; k++)
             apply_event(&it, &step->events[k]);
+        check_confirmed(&it, step->next.index);
         if (!step->more)
             check_copy(&it);
     }

@@ -138,6 +138,7 @@ static void put_deletes(struct buf *lines, slot_id slot, const struct msg_delete
                        LLU(record->ranges[k].end));
         buf_printf(lines, "],\"deleted_count\":%llu,\"already_deleted\":%llu", LLU(record->deleted_count),
                    LLU(record->already_deleted));
+        jwrite_member_u64(lines, "replaced_version", record->origin.replaced_version);
         buf_printf(lines, ",\"channel_number\":%llu,\"channel_hash\":%u,\"forgets\":%s}\n", LLU(record->trace.number),
                    record->trace.hash, record->trace.is_last ? "true" : "false");
     }
@@ -287,13 +288,20 @@ static void check_channel(struct rescue_run *run, slot_id slot, const struct wit
     for (uint64_t seq = 1; seq <= want->last_seq; seq++) {
         const struct witness_message *message = &want->messages[seq - 1];
         bool is_known = message->append_index <= common;
-        bool is_deleted = message->delete_index != 0 && message->delete_index <= deleted_through;
+        struct witness_text text = witness_text(message, common);
+        bool lacks_text = witness_text(message, deleted_through).version > text.version;
+        bool is_deleted = lacks_text || (message->delete_index != 0 && message->delete_index <= deleted_through);
         while (shown < page.messages_count && page.messages[shown].seq < seq)
             shown++;
         bool is_shown = shown < page.messages_count && page.messages[shown].seq == seq &&
                         page.messages[shown].message_id == message->id;
         known += is_known || is_deleted;
         visible += is_known && !is_deleted;
+        tally_add(&world->sim->events, "RESTORE_DELETES_EDITED", lacks_text && is_known);
+        if (is_shown && (lacks_text || message_version(&page.messages[shown].body) < text.version ||
+                         (is_exact && !witness_text_fits(text, &page.messages[shown].body))))
+            world_fail(world, "I72: a restore shows a replaced text of seq %llu of '%c' in slot %u", LLU(seq),
+                       want->name.id.data[0], slot);
         if (is_shown && is_deleted)
             world_fail(world, "I42: a restore shows seq %llu of '%c' in slot %u, deleted by %llu", LLU(seq),
                        want->name.id.data[0], slot, LLU(message->delete_index));
@@ -340,14 +348,17 @@ static const struct covered *newest_journal(const struct rescue_run *run, slot_i
     return ret;
 }
 
-/* A retry of a message that the newest journal has as deleted stores nothing, even if the source never had it. */
+/* A retry of a message that the newest journal has as deleted or edited stores nothing, even if the source never had it. */
 static void check_retries(struct rescue_run *run, slot_id slot, uint64_t index)
 {
     const struct covered *newest = newest_journal(run, slot);
     const struct witness_slot *at = &run->world->sim->witness->slots[slot];
     for (const struct witness_dedup *row = at->dedup; row < at->dedup + at->dedup_count; row++) {
         const struct witness_message *first = &row->channel->messages[row->seq - 1];
-        if (first->delete_index <= newest->floor || first->delete_index > newest->through || first->has_expired)
+        struct witness_text text = witness_text(first, newest->through);
+        bool is_edited = text.version > 1 && text.index > newest->floor;
+        if (!is_edited &&
+            (first->delete_index <= newest->floor || first->delete_index > newest->through || first->has_expired))
             continue;
         const struct message_body message = {
             .payload = row->payload, .from_uid = row->from_uid, .client_msg_no = row->client_msg_no};

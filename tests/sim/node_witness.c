@@ -194,7 +194,7 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
 {
     const struct witness_dedup *dedup = find_dedup(&witness->slots[slot], channel, message);
     if (dedup != NULL && channel->messages[dedup->seq - 1].delete_index == 0 &&
-        !bytes_is_equal(dedup->payload, message->payload)) {
+        channel->messages[dedup->seq - 1].edits_count == 0 && !bytes_is_equal(dedup->payload, message->payload)) {
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
     } else if (dedup != NULL) {
         const struct witness_message *first = &channel->messages[dedup->seq - 1];
@@ -258,7 +258,8 @@ static bool is_outdated(const struct witness_channel *channel, const struct comm
         return false;
     for (uint64_t i = 0; i < channel->last_seq; i++) {
         messages += channel->messages[i].delete_index == 0;
-        bytes += channel->messages[i].delete_index == 0 ? channel->messages[i].payload.len : 0;
+        bytes +=
+            channel->messages[i].delete_index == 0 ? witness_text(&channel->messages[i], UINT64_MAX).payload.len : 0;
     }
     return (messages < then->messages || bytes < then->bytes || now->max_age_ms != then->max_age_ms ||
             now->max_messages != then->max_messages || now->max_bytes != then->max_bytes);
@@ -364,6 +365,8 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
         apply_generation(witness, slot, index, command);
     else if (command->kind == COMMAND_FORGET && witness_apply_forget(witness, slot, index, &command->forget))
         add_record(&witness->slots[slot], index, 0);
+    else if (command->kind == COMMAND_EDIT && witness_apply_edit(witness, slot, index, command))
+        add_record(&witness->slots[slot], index, 0);
     else if (command->kind == COMMAND_SET_RETENTION)
         apply_limits(witness, slot, index, command);
     else if (command->kind == COMMAND_USER_DELETION)
@@ -431,7 +434,7 @@ void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_
 static bool page_message_fits(const struct witness_message *want, const struct msg_message *got)
 {
     return got->message_id == want->id && got->timestamp_ms == want->timestamp_ms &&
-           bytes_is_equal(got->body.payload, want->payload) && bytes_is_equal(got->body.from_uid, want->from_uid) &&
+           bytes_is_equal(got->body.from_uid, want->from_uid) &&
            bytes_is_equal(got->body.client_msg_no, want->client_msg_no);
 }
 
@@ -469,6 +472,9 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
             world_fail(world, "I19: node %llu does not show seq %llu at index %llu", LLU(node), LLU(seq), LLU(at));
         else if (is_shown && !page_message_fits(want, &page->messages[shown]))
             world_fail(world, "I12: node %llu shows another message as seq %llu", LLU(node), LLU(seq));
+        else if (is_shown && !witness_text_fits(witness_text(want, at), &page->messages[shown].body))
+            world_fail(world, "I72: node %llu shows another text of seq %llu than version %llu at index %llu",
+                       LLU(node), LLU(seq), LLU(witness_text(want, at).version), LLU(at));
         if ((is_deleted && !witness_is_forgotten(want, at)) != is_in(page->deleted, page->deleted_count, seq))
             world_fail(world, "I20: node %llu does not explain seq %llu at index %llu", LLU(node), LLU(seq), LLU(at));
         if (is_shown && page->messages[shown].timestamp_ms < newest_ms)
@@ -508,6 +514,10 @@ void witness_result(struct witness *witness, slot_id slot, const struct msg_resu
         fits = want->err == got->err && want->logged == got->logged && want->deleted_count == got->deleted_count &&
                want->already_deleted == got->already_deleted && want->last_seq == got->last_seq &&
                (!want->logged || want->first_seq == got->first_seq);
+    if (fits && result->kind == COMMAND_EDIT)
+        fits = entry->edited.err == result->edited.err && entry->edited.duplicate == result->edited.duplicate &&
+               entry->edited.version == result->edited.version && entry->edited.edited_ms == result->edited.edited_ms &&
+               entry->edited.delete_index == result->edited.delete_index;
     if (!fits)
         world_fail(world, "I35: the answer to op %llu differs from the result of index %llu", LLU(op),
                    LLU(result->log_index));

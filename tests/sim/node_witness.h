@@ -9,12 +9,20 @@
 #include "node_sim.h"
 #include "wire/command.h"
 
+/* One version of a message. */
+struct witness_text {
+    uint64_t index, version, edited_ms; /* index: of the entry that stored it */
+    struct bytes payload;
+};
+
 struct witness_message {
     uint64_t append_index, delete_index; /* delete_index 0: not deleted */
     uint64_t forget_index;               /* when its channel was forgotten; 0: never */
     bool has_expired;                    /* retention has deleted it */
     uint64_t id, timestamp_ms;
-    struct bytes payload, from_uid, client_msg_no;
+    struct bytes payload, from_uid, client_msg_no; /* payload: the first one */
+    struct witness_text *edits;                    /* in the arena */
+    uint32_t edits_count, edits_capacity;
 };
 
 struct witness_channel {
@@ -62,6 +70,7 @@ struct witness_entry {
     struct msg_append_result *appends; /* expected results for clients */
     uint32_t appends_count;
     struct msg_delete_result deleted;
+    struct msg_edit_result edited;
 };
 
 /* Of cluster time; with the time between two looks at the clocks. */
@@ -125,6 +134,11 @@ uint32_t witness_users_of(const struct witness_channel *channel, struct bytes re
 bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index, const struct command_forget *command);
 /* I60: no row has the name of a channel that was forgotten up to this index, and not used since. */
 void witness_check_forgotten(struct witness *witness, struct store *store, slot_id slot, uint64_t index);
+/* node_edits.c: the version that a message has at this index, or had when it was deleted. */
+struct witness_text witness_text(const struct witness_message *message, uint64_t index);
+bool witness_text_fits(struct witness_text want, const struct message_body *got);
+/* Returns whether the edit took effect. */
+bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);

@@ -284,6 +284,23 @@ static void draw_retry(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+/* Most edits are of the newest messages, which few deletes have reached, and which get several of them. */
+static void draw_edit(struct rng *rng, struct buf *line, void *state)
+{
+    buf_printf(line, "edit %u", any_node(rng, state));
+    if (one_in(rng, 5)) {
+        buf_printf(line, " again=%u", (unsigned)rng_between(rng, 1, 5));
+    } else {
+        buf_printf(line, " %c", any_channel(rng));
+        buf_printf(line, " back:%u", (unsigned)rng_between(rng, 1, one_in(rng, 3) ? 30 : 3));
+    }
+    if (one_in(rng, 12))
+        buf_printf(line, " version=%u", (unsigned)rng_between(rng, 1, 3));
+    buf_append_string(line, one_in(rng, 6) ? " erase=1" : "");
+    draw_timeout(rng, line);
+    buf_put_u8(line, '\n');
+}
+
 static void draw_delete(struct rng *rng, struct buf *line, void *state)
 {
     const struct drawn *d = state;
@@ -863,6 +880,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {16, draw_send},
         {6, draw_retry},
         {7, draw_delete},
+        {9, draw_edit},
         {2, draw_user},
         {2, draw_forget_channel},
         {3, draw_consume},
@@ -919,6 +937,7 @@ static const struct generator generator = {
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "
             "disk_full old_data_directory new_data_directory ANSWERED "
             "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE READER_RESTORED "
+            "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED RESTORE_DELETES_EDITED "
             "rolling ROLLED "
             "REFUSED UNKNOWN",
 };

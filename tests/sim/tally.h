@@ -6,7 +6,7 @@
 
 #include <stdint.h>
 
-enum { TALLY_MAX = 128, TALLY_NAME_MAX = 24 };
+enum { TALLY_MAX = 192, TALLY_NAME_MAX = 24 };
 
 struct tally {
     struct {

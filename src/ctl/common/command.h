@@ -36,6 +36,7 @@ struct ctl_flags {
     const char *keys, *salt;
     const char *cursor, *slots;
     bool is_from_start, is_confirmed;
+    uint64_t expected_version; /* 0: not given */
     struct flag_list logs, data_dirs;
 };
 
@@ -95,6 +96,7 @@ int ctl_run_node_list(struct ctl *ctl);
 int ctl_run_slots(struct ctl *ctl);
 int ctl_run_leader_transfer(struct ctl *ctl);
 int ctl_run_send(struct ctl *ctl);
+int ctl_run_edit(struct ctl *ctl);
 int ctl_run_channels(struct ctl *ctl);
 int ctl_run_get(struct ctl *ctl);
 int ctl_run_delete(struct ctl *ctl);

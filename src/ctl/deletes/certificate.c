@@ -239,8 +239,13 @@ static void print_origin(const struct delete_origin *origin, struct buf *out)
 
 static void print_delete(const struct msg_delete_record *record, struct buf *out)
 {
-    buf_printf(out, "delete:    %u-%llu, %llu messages of channel %u/", record->slot,
-               (unsigned long long)record->log_index, (unsigned long long)record->deleted_count, record->channel.type);
+    buf_printf(out, "delete:    %u-%llu, ", record->slot, (unsigned long long)record->log_index);
+    if (delete_is_edit(&record->origin))
+        buf_printf(out, "the text up to version %llu of an edited message",
+                   (unsigned long long)record->origin.replaced_version);
+    else
+        buf_printf(out, "%llu messages", (unsigned long long)record->deleted_count);
+    buf_printf(out, " of channel %u/", record->channel.type);
     client_append_plain(record->channel.id, out);
     if (record->already_deleted > 0)
         buf_printf(out, ", and %llu that were deleted before", (unsigned long long)record->already_deleted);

@@ -69,7 +69,10 @@ static void add_row(struct client_table *table, const json_t *record)
     client_table_addf(table, "%llu/%s", (unsigned long long)jtree_get_u64(record, "channel_type", 0),
                       jtree_get_text(record, "channel_id", "?"));
     client_table_add(table, buf_bytes(&ranges));
-    ctl_add_u64(table, record, "deleted_count");
+    if (json_object_get(record, "replaced_version") != NULL)
+        client_table_addf(table, "version %llu", (unsigned long long)jtree_get_u64(record, "replaced_version", 0));
+    else
+        ctl_add_u64(table, record, "deleted_count");
     ctl_add_text(table, record, "reason");
     ctl_add_text(table, record, "delete_id");
     ctl_add_text(table, record, "request_id");

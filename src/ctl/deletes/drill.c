@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* erase-drill: plants random values, erases them, and searches the data directories for their bytes. It first shows that
  * the search finds them. The values are payloads that are deleted in every way, a payload that is refused, one of a
- * blocked user, the names of a user and a channel, and a client_msg_no. After the erasure, the first message and that of
- * the blocked user are sent once more. The last search also looks for hashes of the payloads. */
+ * blocked user, the names of a user and a channel, and a client_msg_no. The first message is edited twice, and its earlier
+ * versions must be gone while the other messages are still there. After the erasure, the first message and that of the
+ * blocked user are sent once more. The last search also looks for hashes of the payloads. */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "client/url.h"
@@ -14,6 +15,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum {
     PER_FORM = 10, /* messages that each form of a delete removes */
@@ -22,6 +24,7 @@ enum {
     OLD_MESSAGES = 60,  /* sent before the others: those that `before` and the forms before it delete */
     REFUSED = MESSAGES, /* the values after the payloads of the messages */
     BLOCKED,
+    EDITED, /* version 2 of the first message */
     PAYLOADS,
     USER = PAYLOADS,
     CHANNEL,
@@ -271,18 +274,19 @@ static int wait_until_purged(struct drill *drill)
 
 /* ---- the user ------------------------------------------------------------------------------------ */
 
-static int wait_for_certificate(const struct drill *drill, const char *job)
+/* kind: "job" or "delete" */
+static int wait_for_certificate(const struct drill *drill, const char *kind, const char *id)
 {
     uint64_t until_ms = clock_mono_ms() + drill->ctl->flags.wait_ms;
     struct buf path = BUF_INIT;
     json_t *certificate = NULL;
-    buf_printf(&path, "/v1/jobs/%s/certificate", job);
+    buf_printf(&path, "/v1/%ss/%s/certificate", kind, id);
     while (ctl_ask(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
         ctl_sleep_ms(RETRY_MS);
-    int code =
-        certificate != NULL
-            ? CTL_OK
-            : ctl_fail(CTL_NOT_YET, "job %s has no certificate yet: 'lethectl certificate get %s' says why", job, job);
+    int code = certificate != NULL
+                   ? CTL_OK
+                   : ctl_fail(CTL_NOT_YET, "%s %s has no certificate yet: 'lethectl certificate get %s' says why", kind,
+                              id, id);
     json_decref(certificate);
     buf_done(&path);
     return code;
@@ -310,15 +314,71 @@ static int erase_user(const struct drill *drill)
     int code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
     const char *job = jtree_get_text(reply, "id", "");
     if (code == CTL_OK)
-        code = wait_for_certificate(drill, job);
+        code = wait_for_certificate(drill, "job", job);
     if (code == CTL_OK)
         code = send_values(drill, 0, 1, 1, &sent_ms);
     if (code == CTL_OK)
-        code = wait_for_certificate(drill, job);
+        code = wait_for_certificate(drill, "job", job);
     if (code == CTL_OK && !drill->ctl->is_json)
         code = ctl_write(
             bytes_of_string("erased the sender and the channel, repeated a message, and got a certificate\n"));
     json_decref(reply);
+    return code;
+}
+
+/* ---- editing ------------------------------------------------------------------------------------ */
+
+/* Replaces this version of the first message. Only the second edit erases, so that the search can find the first. */
+static int edit_first(struct drill *drill, unsigned version, struct bytes payload)
+{
+    struct buf body = BUF_INIT;
+    json_t *reply = NULL;
+    buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", version);
+    base64_append(&body, payload);
+    buf_append_string(&body, "\"}");
+    int code =
+        send_to(drill, CLIENT_PUT, version == 1 ? "/messages/1" : "/messages/1?erase=true", buf_string(&body), &reply);
+    buf_clear(&drill->delete_id);
+    buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
+    json_decref(reply);
+    buf_done(&body);
+    return code;
+}
+
+static int search_versions(const struct drill *drill)
+{
+    const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
+    uint8_t versions[2][PAYLOAD_BYTES];
+    memcpy(versions[0], drill->values[0], PAYLOAD_BYTES);
+    memcpy(versions[1], drill->values[EDITED], PAYLOAD_BYTES);
+    struct ctl_search *search = ctl_search_new((const uint8_t *)versions, ARRAY_LEN(versions), PAYLOAD_BYTES);
+    int code = CTL_OK;
+    for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
+        struct ctl_found found = {.place = BUF_INIT};
+        code = search_dir(search, dirs->items[i], &found);
+        if (code == CTL_OK && found.payloads > 0)
+            code = ctl_fail(CTL_REFUSED, "an earlier version of an edited message is in %s", buf_string(&found.place));
+        buf_done(&found.place);
+    }
+    ctl_search_free(search);
+    return code;
+}
+
+/* The retry of the send puts version 1 into the Raft logs again. */
+static int erase_versions(struct drill *drill)
+{
+    uint64_t sent_ms;
+    int code = edit_first(drill, 2, bytes_of_string("edited"));
+    if (code == CTL_OK)
+        code = send_values(drill, 0, 1, 1, &sent_ms);
+    if (code == CTL_OK)
+        code = wait_for_certificate(drill, "delete", buf_string(&drill->delete_id));
+    if (code == CTL_OK)
+        code = search_versions(drill);
+    if (code == CTL_OK)
+        json_object_set_new(drill->json, "earlier_versions", jtree_u64(0));
+    if (code == CTL_OK && !drill->ctl->is_json)
+        code = ctl_write(bytes_of_string("edited a message twice, repeated its send, and found no earlier version\n"));
     return code;
 }
 
@@ -330,6 +390,8 @@ static int run(struct drill *drill)
     ctl_sleep_ms(RETRY_MS); /* the others must have a later time */
     if (code == CTL_OK)
         code = send_values(drill, OLD_MESSAGES, NEW_MESSAGES + 1, NEW_MESSAGES, &drill->newer_ms);
+    if (code == CTL_OK)
+        code = edit_first(drill, 1, bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
     if (code != CTL_OK)
         return code;
     if (search_all(drill, false) != CTL_OK)
@@ -337,6 +399,7 @@ static int run(struct drill *drill)
                         "the messages were not found before the delete: name data "
                         "directories of nodes with channel %d/%s",
                         drill->channel.type, drill->id);
+    code = erase_versions(drill);
     for (unsigned form = 0; form < FORMS && code == CTL_OK; form++)
         code = delete_with(drill, form);
     if (code == CTL_OK)

@@ -42,6 +42,8 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
         if (len < text.len)
             buf_append_string(out, "...");
     }
+    if (client_json_find(message, "edited_at") != NULL)
+        buf_append_string(out, " (edited)");
     arena_done(&decoded);
     buf_done(&json);
 }

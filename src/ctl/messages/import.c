@@ -328,7 +328,7 @@ static void write_line(struct import *import, const struct jvalue *node, bool is
     buf_clear(line);
     buf_append_string(line, "{");
     JSON_EACH (member, node) {
-        if (words_has("message_seq message_id timestamp", member->key) ||
+        if (words_has("message_seq message_id timestamp version edited_at", member->key) ||
             (import->is_channel_fixed && words_has("channel_type channel_id", member->key)) ||
             (!is_numbered && words_has("client_msg_no", member->key)))
             continue;

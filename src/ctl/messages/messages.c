@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* send, channels. */
+/* send, edit, channels. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -54,6 +54,21 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
     return CTL_OK;
 }
 
+/* word: the payload, or - for standard input. */
+static int begin_body(struct ctl *ctl, const char *word, struct buf *body)
+{
+    struct buf text = BUF_INIT;
+    int code = CTL_OK;
+    if (strcmp(word, "-") == 0)
+        code = read_stdin(&text);
+    else
+        buf_append_string(&text, word);
+    if (code == CTL_OK)
+        code = append_payload(ctl, buf_bytes(&text), body);
+    buf_done(&text);
+    return code;
+}
+
 static int show_sent(struct ctl *ctl, struct client_reply *reply)
 {
     struct jvalue *node = NULL;
@@ -78,18 +93,12 @@ int ctl_run_send(struct ctl *ctl)
 {
     struct ctl_channel channel;
     struct why why = {0};
-    struct buf path = BUF_INIT, body = BUF_INIT, text = BUF_INIT;
+    struct buf path = BUF_INIT, body = BUF_INIT;
     struct client_reply reply;
     client_reply_init(&reply);
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
-    int code = CTL_OK;
-    if (strcmp(ctl->words[1], "-") == 0)
-        code = read_stdin(&text);
-    else
-        buf_append_string(&text, ctl->words[1]);
-    if (code == CTL_OK)
-        code = append_payload(ctl, buf_bytes(&text), &body);
+    int code = begin_body(ctl, ctl->words[1], &body);
     if (code == CTL_OK) {
         if (ctl->flags.from_uid != NULL)
             jwrite_member_text(&body, "from_uid", ctl->flags.from_uid);
@@ -111,7 +120,77 @@ int ctl_run_send(struct ctl *ctl)
     client_reply_done(&reply);
     buf_done(&path);
     buf_done(&body);
-    buf_done(&text);
+    return code;
+}
+
+/* ---- edit ------------------------------------------------------------------------------------ */
+
+static int get_version(struct ctl *ctl, const char *path, uint64_t *ret)
+{
+    struct jvalue *message = NULL;
+    int code = ctl_get_messages(ctl, path, &message);
+    *ret = client_json_u64(message, "version", 1);
+    client_json_free(message);
+    return code;
+}
+
+static int show_edited(struct ctl *ctl, struct client_reply *reply)
+{
+    json_t *node = NULL;
+    struct why why = {0};
+    struct buf out = BUF_INIT;
+    if (jtree_parse(buf_bytes(&reply->body), &node, &why) != OK)
+        return ctl_fail(CTL_REFUSED, "%s: the reply is not valid: %s", reply->server, why.text);
+    if (ctl->is_json)
+        ctl_append_tree(ctl, node, NULL, &out);
+    else
+        buf_printf(&out, "version %llu%s, delete %s\n", (unsigned long long)jtree_get_u64(node, "version", 0),
+                   jtree_get_bool(node, "duplicate", false) ? ", already stored" : "",
+                   jtree_get_text(node, "delete_id", "?"));
+    json_decref(node);
+    return ctl_write_take(&out);
+}
+
+int ctl_run_edit(struct ctl *ctl)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    struct ctl_channel channel;
+    struct why why = {0};
+    uint64_t seq, end, version = flags->expected_version;
+    if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK ||
+        ctl_parse_range(ctl->words[1], &seq, &end, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (seq != end)
+        return ctl_fail(CTL_USAGE, "edit needs one seq, not a range");
+    struct buf path = BUF_INIT, body = BUF_INIT;
+    struct client_reply reply;
+    client_reply_init(&reply);
+    ctl_channel_path(&channel, "/messages", &path);
+    buf_printf(&path, "/%llu", (unsigned long long)seq);
+    int code = begin_body(ctl, ctl->words[2], &body);
+    if (code == CTL_OK && version == 0)
+        code = get_version(ctl, buf_string(&path), &version);
+    if (code == CTL_OK) {
+        jwrite_member_u64(&body, "expected_version", version);
+        buf_append_string(&body, "}");
+        const char *const options[][2] = {{"erase", flags->is_erasing ? "true" : NULL},
+                                          {"reason", flags->reason},
+                                          {"operator", flags->operator_name}};
+        for (size_t i = 0; i < ARRAY_LEN(options); i++)
+            if (options[i][1] != NULL)
+                client_url_append_query(&path, options[i][0], options[i][1]);
+        const struct client_request request = {.method = CLIENT_PUT,
+                                               .path = buf_string(&path),
+                                               .content_type = "application/json",
+                                               .body = buf_bytes(&body),
+                                               .may_repeat = true};
+        code = ctl_call(ctl, &request, &reply);
+    }
+    if (code == CTL_OK)
+        code = show_edited(ctl, &reply);
+    client_reply_done(&reply);
+    buf_done(&path);
+    buf_done(&body);
     return code;
 }
 

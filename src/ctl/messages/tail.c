@@ -20,13 +20,10 @@ struct tail {
     int code;
 };
 
-static void show_message(struct tail *tail, const struct jvalue *message)
+static void write_message(struct tail *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
     struct buf out = BUF_INIT;
-    if (seq <= tail->seq)
-        return;
-    tail->seq = seq;
     if (tail->ctl->is_json) {
         buf_append_bytes(&out, message->raw);
     } else {
@@ -41,6 +38,15 @@ static void show_message(struct tail *tail, const struct jvalue *message)
     }
     buf_append_string(&out, "\n");
     tail->code = ctl_write_take(&out);
+}
+
+static void show_message(struct tail *tail, const struct jvalue *message)
+{
+    uint64_t seq = client_json_u64(message, "message_seq", 0);
+    if (seq <= tail->seq)
+        return;
+    tail->seq = seq;
+    write_message(tail, message);
 }
 
 static void show_gap(struct tail *tail, const struct ctl_item *gap)
@@ -119,7 +125,7 @@ static int show_newest(struct tail *tail)
 
 /* ---- the stream ----------------------------------------------------------------------------------- */
 
-/* {"event":"message|delete|head","id":"...","data":{...}}; the stream resumes after the id. */
+/* {"event":"message|edit|delete|head","id":"...","data":{...}}; the stream resumes after the id. */
 static void take_event(struct tail *tail)
 {
     struct jvalue *event = NULL;
@@ -132,6 +138,8 @@ static void take_event(struct tail *tail)
     const struct jvalue *data = client_json_find(event, "data");
     if (strcmp(kind, "message") == 0)
         show_message(tail, data);
+    else if (strcmp(kind, "edit") == 0 && data != NULL)
+        write_message(tail, data);
     else if (strcmp(kind, "delete") == 0)
         show_gap(tail, &(struct ctl_item){client_json_u64(data, "start_seq", 0), client_json_u64(data, "end_seq", 0),
                                           "deleted", data});

@@ -154,6 +154,8 @@ static void status_look(struct request *req)
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
     delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
+    if (delete_is_edit(&record->origin))
+        jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
     jwrite_member_u64(out, "slot", req->slot);
@@ -279,6 +281,8 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "start_seq", count == 0 ? 0 : ranges[0].start);
     jwrite_member_u64(out, "end_seq", count == 0 ? 0 : ranges[count - 1].end);
     delete_reply_write_ranges(out, "ranges", ranges, count);
+    if (delete_is_edit(&record->origin))
+        jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "already_deleted", record->already_deleted);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
@@ -315,7 +319,7 @@ static void write_csv_head(struct buf *out)
     buf_append_string(out, "delete_id,channel_type,channel_id,ranges,deleted_count,deleted_at,log_index");
     for (uint32_t i = 0; i < given.count; i++)
         buf_printf(out, ",%s", given.table[i].name);
-    buf_append_string(out, "\r\n");
+    buf_append_string(out, ",replaced_version\r\n");
 }
 
 static void write_csv_record(struct buf *out, const struct msg_delete_record *record)
@@ -331,6 +335,9 @@ static void write_csv_record(struct buf *out, const struct msg_delete_record *re
     struct fields given = delete_origin_given(&record->origin);
     for (uint32_t i = 0; i < given.count; i++)
         write_csv_text(out, *fields_bytes(given, i));
+    buf_put_u8(out, ',');
+    if (delete_is_edit(&record->origin))
+        jwrite_u64(out, record->origin.replaced_version);
     buf_append_string(out, "\r\n");
 }
 

@@ -373,6 +373,14 @@ void delete_range_run(struct request *req)
     start(req, state, err, &why);
 }
 
+void delete_one_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct delete_state *state = new_state(req);
+    set_range(req, state, req->number, req->number);
+    start(req, state, read_parameters(req, state, &why), &why);
+}
+
 void delete_run(struct request *req)
 {
     struct why why = {.err = OK};

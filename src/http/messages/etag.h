@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The ETag of a channel. It consists of the last seq and the number of deletes, so every append and every
- * delete changes it. A write with If-Match succeeds only if the client has seen the current state. */
+/* The ETag of a channel. It consists of the last seq and the number of deletes and edits, so every
+ * write changes it. A write with If-Match succeeds only if the client has seen the current state. */
 #ifndef HTTP_ETAG_H
 #define HTTP_ETAG_H
 

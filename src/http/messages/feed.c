@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/changes sends the messages and deletes of all channels that match a filter. msg/feed.h decides what to send
+/* GET /v1/changes sends the messages, edits and deletes of all channels that match a filter. msg/feed.h decides what to send
  * for a slot. This file decides which slots to read.
  *
  * Nothing is queued for a client. When it can take more data, a round reads some of the slots that have news, with one
@@ -83,10 +83,13 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
 
 static void write_event(struct request *req, uint32_t slot, const struct feed_event *event)
 {
-    static const char *const names[] = {
-        [FEED_MESSAGE] = "message", [FEED_DELETE] = "delete", [FEED_FORGET] = "forget", [FEED_LOST] = "lost"};
+    static const char *const names[] = {[FEED_MESSAGE] = "message",
+                                        [FEED_DELETE] = "delete",
+                                        [FEED_EDIT] = "edit",
+                                        [FEED_FORGET] = "forget",
+                                        [FEED_LOST] = "lost"};
     struct buf *out = event_begin(req, names[event->kind], BYTES_NONE);
-    if (event->kind == FEED_MESSAGE) {
+    if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         payload_write_message(out, event->message);
         out->len--; /* its object continues */
         write_channel(out, event->channel);

@@ -16,7 +16,9 @@ request_handler sync_run, tail_run, feed_run, export_run;
 /* retention.c */
 request_handler retention_get_run, retention_put_run, retention_delete_run;
 /* deletes.c */
-request_handler delete_range_run, delete_run, delete_channel_run;
+request_handler delete_range_run, delete_one_run, delete_run, delete_channel_run;
+/* edit.c */
+request_handler edit_run;
 /* delete_log.c */
 request_handler delete_status_run, delete_certificate_run, channel_deletes_run, deletes_run;
 /* certificate.c */

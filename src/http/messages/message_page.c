@@ -36,7 +36,9 @@ struct page_state {
      * before; history 0: none */
     bool has_position;
     struct msg_reader reader;
-    struct msg_position position; /* of this page */
+    struct msg_position position;     /* of this page */
+    const struct msg_message *edited; /* with has_position */
+    uint32_t edited_count;
 };
 
 enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_FLAGS };
@@ -283,9 +285,19 @@ static void write_ranges(struct buf *buf, const char *name, const struct range *
     buf_put_u8(buf, ']');
 }
 
-/* The ETag of a page is made of the first seq, the last seq and the number of its messages. That is
- * enough, because messages never change. */
-static void set_tag(struct request *req, const struct msg_page *page)
+/* After a restore, a version can be given again, but not with the same time. */
+static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
+{
+    for (const struct msg_message *at = messages; count > 0; at++, count--)
+        if (at->body.edits != 0)
+            hash =
+                hash64_of(bytes_of((uint64_t[]){at->seq, at->body.edits, at->body.edited_ms}, 3 * sizeof(hash)), hash);
+    return hash;
+}
+
+/* The ETag of a page is made of the first seq, the last seq and the number of its messages, and of their edits. Nothing
+ * else changes a message. */
+static void set_tag(struct request *req, const struct page_state *state, const struct msg_page *page)
 {
     uint64_t parts[8] = {page->first_seq, page->last_seq, page->messages_count,
                          page->more,      page->next_seq, (uint64_t)req->accepts};
@@ -298,6 +310,7 @@ static void set_tag(struct request *req, const struct msg_page *page)
         hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
     for (uint32_t i = 0; i < page->messages_count && page->deleted_count > 0; i++)
         hash = hash * 31 + page->messages[i].seq;
+    hash = add_edits(add_edits(hash, page->messages, page->messages_count), state->edited, state->edited_count);
     snprintf(req->etag, sizeof(req->etag), "W/\"%016llx\"", (unsigned long long)hash);
 }
 
@@ -335,13 +348,9 @@ static void write_json(struct request *req, const struct page_state *state, cons
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
-    buf_append_string(out, ",\"messages\":[");
-    for (uint32_t i = 0; i < page->messages_count; i++) {
-        if (i > 0)
-            buf_put_u8(out, ',');
-        payload_write_message(out, &page->messages[i]);
-    }
-    buf_put_u8(out, ']');
+    payload_write_messages(out, "messages", page->messages, page->messages_count);
+    if (state->has_position)
+        payload_write_messages(out, "edited", state->edited, state->edited_count);
     write_ranges(out, "deleted", page->deleted, page->deleted_count);
     if (page->damaged_count > 0)
         write_ranges(out, "damaged", page->damaged, page->damaged_count);
@@ -461,6 +470,8 @@ static enum err get_changes(struct request *req, struct page_state *state, struc
                               .more = change->more,
                               .applied_index = answer.applied_index};
     state->position = change->next;
+    state->edited = change->edited;
+    state->edited_count = change->edited_count;
     state->must_answer |= change->is_changed;
     return OK;
 }
@@ -583,7 +594,7 @@ static void messages_read(struct request *req)
         return;
     }
     reply_set_applied(req, page.applied_index);
-    set_tag(req, &page);
+    set_tag(req, state, &page);
     if (reply_is_unchanged(req))
         return;
     if (req->accepts == MEDIA_NDJSON)
@@ -617,11 +628,13 @@ void messages_run(struct request *req)
 /* ---- a single message ------------------------------------------------------------------------ */
 static void write_raw(struct request *req, const struct msg_message *message)
 {
-    char *numbers = arena_alloc(&req->arena, 48);
+    char *numbers = arena_alloc(&req->arena, 72);
     snprintf(numbers, 24, "%llu", (unsigned long long)message->message_id);
     snprintf(numbers + 24, 24, "%llu", (unsigned long long)message->timestamp_ms);
     reply_header(req, "Lethe-Message-Id", numbers);
     reply_header(req, "Lethe-Timestamp", numbers + 24);
+    snprintf(numbers + 48, 24, "%llu", (unsigned long long)message_version(&message->body));
+    reply_header(req, "Lethe-Message-Version", numbers + 48);
     buf_append_bytes(&req->out, message->body.payload);
     reply_send(req, 200, MEDIA_RAW);
 }
@@ -652,7 +665,7 @@ static void message_read(struct request *req)
         return;
     }
     struct msg_message message = answer.message;
-    snprintf(req->etag, sizeof(req->etag), "\"%llu%s\"", (unsigned long long)message.message_id,
+    snprintf(req->etag, sizeof(req->etag), "\"%llu%s\"", (unsigned long long)add_edits(message.message_id, &message, 1),
              req->accepts == MEDIA_RAW ? "r" : "");
     if (reply_is_unchanged(req))
         return;

@@ -43,6 +43,12 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     at = buf->data + buf->len;
     at = LITERAL_PUT(at, ",\"timestamp\":");
     at = digits_put(at, message->timestamp_ms);
+    if (message->body.edits != 0) {
+        at = LITERAL_PUT(at, ",\"version\":");
+        at = digits_put(at, message_version(&message->body));
+        at = LITERAL_PUT(at, ",\"edited_at\":");
+        at = digits_put(at, message->body.edited_ms);
+    }
     at = LITERAL_PUT(at, ",\"payload\":");
     buf->len = (size_t)(at - buf->data);
     switch (message->body.payload_encoding) {
@@ -60,4 +66,16 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
         PUT(buf, "\",\"payload_encoding\":\"base64\"}");
         break;
     }
+}
+
+void payload_write_messages(struct buf *buf, const char *name, const struct msg_message *messages, uint32_t count)
+{
+    jwrite_key(buf, name);
+    buf_put_u8(buf, '[');
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0)
+            buf_put_u8(buf, ',');
+        payload_write_message(buf, &messages[i]);
+    }
+    buf_put_u8(buf, ']');
 }

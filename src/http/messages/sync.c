@@ -234,13 +234,8 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     jwrite_member_u64(out, "last_seq", change->last_seq);
     jwrite_member_u64(out, "unread", change->unread);
     delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);
-    buf_append_string(out, ",\"messages\":[");
-    for (uint32_t i = 0; i < change->messages_count; i++) {
-        if (i > 0)
-            buf_put_u8(out, ',');
-        payload_write_message(out, &change->messages[i]);
-    }
-    buf_put_u8(out, ']');
+    payload_write_messages(out, "edited", change->edited, change->edited_count);
+    payload_write_messages(out, "messages", change->messages, change->messages_count);
     if (change->gap.start != 0)
         buf_printf(out, ",\"gap\":[%llu,%llu]", (unsigned long long)change->gap.start,
                    (unsigned long long)change->gap.end);

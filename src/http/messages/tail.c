@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET .../messages:tail sends new messages and deletes of a channel, as Server-Sent Events or NDJSON.
+/* GET .../messages:tail sends new messages, edits and deletes of a channel, as Server-Sent Events or NDJSON.
  *
  * Nothing is queued for a client. The server only keeps its position (msg/changes.h). When the client can take more
  * data, the changes since then are read from this node's store. So a slow client needs the memory of one part. A client
@@ -71,8 +71,15 @@ static void send_record(struct request *req, const struct msg_delete_record *rec
 
 static void send_change(struct request *req, struct tail *tail, const struct msg_change *change)
 {
+    struct msg_position during = msg_change_during(change, tail->reader.position);
+    for (uint32_t i = 0; i < change->edited_count; i++) {
+        bool is_last = i + 1 == change->edited_count && change->deleted_count + change->records_count == 0;
+        payload_write_message(begin_event(req, "edit", is_last ? msg_change_after(change, change->start.seq) : during),
+                              &change->edited[i]);
+        event_end(req);
+    }
     for (uint32_t i = 0; i < change->deleted_count; i++)
-        send_range(req, change->deleted[i], i + 1 < change->deleted_count ? tail->reader.position : change->start);
+        send_range(req, change->deleted[i], i + 1 < change->deleted_count ? during : change->start);
     for (uint32_t i = 0; i < change->records_count; i++)
         send_record(req, &change->records[i], change->start);
     for (uint32_t i = 0; i < change->messages_count; i++) {

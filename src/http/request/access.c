@@ -151,12 +151,12 @@ enum err access_check_role(struct request *req, unsigned role, struct why *why)
     return check(req, role, why);
 }
 
-/* Whether the caller may use the route for all channels whose ids begin with prefix. type -1: of all types. */
-static bool covers(const struct request *req, int type, struct bytes prefix)
+/* Whether the caller has one of the roles for all channels whose ids begin with prefix. type -1: of all types. */
+static bool covers(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
         const struct token_grant *grant = &req->caller.grants[i];
-        if ((grant->role & req->route->access) == 0)
+        if ((grant->role & roles) == 0)
             continue;
         if (!grant->is_limited || (grant->type == type && bytes_has_prefix(prefix, grant->prefix)))
             return true;
@@ -164,9 +164,17 @@ static bool covers(const struct request *req, int type, struct bytes prefix)
     return req->http->access->path == NULL || MUTANT(any_channel);
 }
 
+enum err access_check_channel_role(struct request *req, unsigned role, struct why *why)
+{
+    if (covers(req, role, req->channel.type, req->channel.id))
+        return OK;
+    return why_set(why, ERR_FORBIDDEN, "the token '%s' does not have the role %s for this channel",
+                   req->caller.name == NULL ? "" : req->caller.name, token_role_names(role, &req->arena));
+}
+
 enum err access_check_channel(struct request *req, struct channel channel, struct why *why)
 {
-    if (covers(req, channel.type, channel.id))
+    if (covers(req, req->route->access, channel.type, channel.id))
         return OK;
     return why_set(why, ERR_FORBIDDEN, "the token '%s' does not allow access to this channel",
                    req->caller.name == NULL ? "" : req->caller.name);
@@ -175,7 +183,7 @@ enum err access_check_channel(struct request *req, struct channel channel, struc
 enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
 {
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    if (covers(req, (int)selection->channel_types - 1, prefix))
+    if (covers(req, req->route->access, (int)selection->channel_types - 1, prefix))
         return OK;
     return why_set(why, ERR_FORBIDDEN,
                    "the token '%s' is limited to some channels: name their type, and a prefix or an id among them",
@@ -184,7 +192,7 @@ enum err access_check_selection(struct request *req, const struct selection *sel
 
 bool access_is_unlimited(const struct request *req)
 {
-    return covers(req, -1, BYTES_NONE);
+    return covers(req, req->route->access, -1, BYTES_NONE);
 }
 
 bool access_is_outdated(const struct request *req)

@@ -491,7 +491,8 @@ async function drawDeletes() {
     { name: "Time (UTC)", of: (row) => time(row.record.deleted_at) },
     { name: "Channel", class: "wrap", of: (row) => channelLink(row.record) },
     { name: "Seqs", class: "wrap", of: (row) => rangesText(row.record) },
-    { name: "Messages", class: "num", of: (row) => count(row.record.deleted_count) },
+    { name: "Messages", class: "num", of: (row) => row.record.replaced_version
+      ? "edit of version " + row.record.replaced_version : count(row.record.deleted_count) },
   ], shown, "No deletes in the last year."));
 }
 
@@ -563,7 +564,8 @@ function pageItems(page, isLast) {
   const found = page.messages.map((message) => ({ start: message.message_seq, end: message.message_seq, node: el("article", { class: "message" },
     el("div", { class: "head" }, el("b", {}, "#" + message.message_seq), el("span", {}, message.from_uid || "no sender"),
       el("time", { datetime: new Date(message.timestamp).toISOString() }, time(message.timestamp) + " UTC"),
-      el("span", {}, "id " + message.message_id)),
+      el("span", {}, "id " + message.message_id),
+      el("span", {}, message.version ? "version " + message.version + ", edited " + time(message.edited_at) + " UTC" : "")),
     el("pre", {}, decodePayload(message).slice(0, 4000))) }));
   for (const [ranges, what] of [[page.deleted, "deleted"], [page.damaged || [], "damaged"]])
     for (const range of ranges)

@@ -98,14 +98,16 @@ static uint64_t timestamp_for(const struct head *head, uint64_t time_ms)
     return time_ms >= head->last_timestamp_ms ? time_ms : head->last_timestamp_ms + 1;
 }
 
-void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct row_dedup *row, bool deleted)
+void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit)
 {
+    const struct row_dedup *row = &hit->row;
     result->seq = row->seq;
     result->message_id = message_id_of(slot, row->log_index, row->position);
     result->timestamp_ms = row->timestamp_ms;
     result->log_index = row->log_index;
     result->duplicate = true;
-    result->deleted = deleted;
+    result->deleted = hit->deleted;
+    result->edited = hit->edited;
 }
 
 static void store_message(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
@@ -155,7 +157,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
             return;
         }
         if (hit->found) {
-            append_set_duplicate(result, slot->id, &hit->row, hit->deleted);
+            append_set_duplicate(result, slot->id, hit);
             return;
         }
     }
@@ -240,7 +242,7 @@ static void fail_atomic(uint32_t slot, const struct plan *plan)
             continue;
         if (plan->hits != NULL && plan->hits[i].found) {
             const struct dedup_hit *hit = &plan->hits[i];
-            append_set_duplicate(result, slot, &hit->row, hit->deleted);
+            append_set_duplicate(result, slot, hit);
         } else {
             result->err = ERR_BATCH_FAILED;
         }
@@ -255,13 +257,18 @@ static void set_last_seqs(const struct command_append *append, const struct plan
             plan->results[position++].last_seq = plan->parts[p].head->last_seq;
 }
 
+bool append_is_retry(const struct msg_append_result *result)
+{
+    return result->deleted || (result->edited && !MUTANT(retry_of_edited_stays)) || result->err == ERR_USER_BLOCKED;
+}
+
 /* The Raft log has payloads that no delete will find. A duplicate of a stored message is purged with that message. */
 static void mark_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct plan *plan)
 {
     bool has_refused = false, has_deleted = false;
     for (uint32_t i = 0; i < plan->messages_count; i++) {
         has_refused |= plan->results[i].err != OK;
-        has_deleted |= plan->results[i].deleted || plan->results[i].err == ERR_USER_BLOCKED;
+        has_deleted |= append_is_retry(&plan->results[i]);
     }
     if ((has_refused || has_deleted) && !MUTANT(unstored_stays))
         store_put_mark(msg->batch, slot, has_deleted ? STORE_SLOT_RETRIED : STORE_SLOT_REMAINS,

@@ -4,7 +4,7 @@
  * Such a message has a dedup row (seq, log index, position) with the key (generation, channel, hash of from_uid and
  * client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore stores nothing,
  * and its result is `duplicate` and `deleted`. The row must not tell what was deleted, so the payload of a retry is
- * compared with the stored message. After the delete, any payload counts as a retry.
+ * compared with the stored message. After a delete or an edit, any payload counts as a retry.
  *
  * New rows belong to the newest generation. A lookup searches all live generations, newest first. The command
  * DEDUP_GENERATION starts a new generation. It drops a generation if the next one started at least one window
@@ -105,13 +105,13 @@ static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_
 /* Sets hit->deleted if the message of the dedup row was deleted. */
 static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hit *hit, struct why *why)
 {
-    if (head->row.deleted_count == 0)
-        return OK;
     if (head->deleted_batch_no == msg->batch_no) {
         enum err err = msg_apply_flush(msg, why);
         if (err != OK)
             return err;
     }
+    if (head->row.deleted_count == 0)
+        return OK;
     struct row_deleted interval;
     enum err err =
         store_find_deleted_before(msg->store, msg->snapshot, head->slot, head->channel, hit->row.seq, &interval);
@@ -123,7 +123,7 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
     return OK;
 }
 
-/* Sets hit->reused. The message of the row is stored, and not deleted. */
+/* Sets hit->reused and hit->edited. The message of the row is stored, and not deleted. */
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
 {
@@ -133,7 +133,8 @@ static enum err compare_payload(struct msg *msg, const struct head *head, struct
     if (err != OK)
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                        "cannot read the message of a dedup row of slot %u", head->slot);
-    hit->reused = !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
+    hit->edited = first.edit.log_index != 0;
+    hit->reused = !hit->edited && !hash128_is_equal(payload_hash(first.body.payload), payload_hash(payload));
     return OK;
 }
 
@@ -143,7 +144,7 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     *ret = (struct dedup_hit){.id = row_dedup_id(head->channel, message->from_uid, message->client_msg_no)};
     dedup_find_fresh(msg, message, ret);
     if (ret->found)
-        return OK; /* a delete of its message would have written the batch */
+        return OK; /* a delete or an edit of its message would have written the batch */
     if (absent_has(msg, ret->id))
         return OK;
     enum err err = find_stored(msg, slot, head->channel, ret, why);

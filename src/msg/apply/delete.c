@@ -5,7 +5,7 @@
  * the fence, and the message rows are removed. A fence stores the running totals of the channel before its
  * start and at its end. They come from the old interval at that edge, or from one message row. The bytes and
  * the digest of the removed messages are a difference of totals: deleting 10,000 messages reads two rows and
- * writes one range tombstone.
+ * writes one range tombstone. The totals do not have edits, so each edited message adds a step (edit.c).
  *
  * The command also writes the channel row and one delete record. The channel row stores last_seq, which must
  * not decrease when the newest messages are deleted.
@@ -40,6 +40,7 @@ struct removal {
     uint64_t dropped_bytes;
     uint64_t deleted_count, already_deleted, deleted_bytes;
     uint32_t steps, steps_max;
+    struct edits edits;
 };
 
 /* The ranges of the command, cut at last_seq. Ranges that touch are joined. */
@@ -85,8 +86,8 @@ static enum err read_totals_after(struct msg *msg, const struct head *head, uint
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq + 1, &msg->value, &next);
     if (err == OK) {
         struct hash128 hash = row_message_hash(head->slot, head->channel, seq + 1, &next);
-        ret->bytes = next.totals.bytes - next.body.payload.len;
-        ret->digest = hash128_sub(next.totals.digest, hash);
+        ret->bytes = next.totals.bytes - next.body.payload.len + next.edit.excess.bytes;
+        ret->digest = hash128_add(hash128_sub(next.totals.digest, hash), next.edit.excess.digest);
     }
     return err;
 }
@@ -247,6 +248,15 @@ static void put_fences(struct msg *msg, struct slot *slot, struct head *head, st
     head->deleted_batch_no = msg->batch_no;
 }
 
+void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
+{
+    store_put_delete_record(msg->batch, slot->id, record);
+    recent_add_delete(msg->recent, slot->id, record->log_index, record->channel);
+    slot_add(slot, row_delete_record_hash(slot->id, record));
+    slot->state.delete_records++;
+    slot->state_changed = true;
+}
+
 static void put_record(struct msg *msg, struct slot *slot, const struct head *head, const struct entry *entry,
                        const struct normal *normal, const struct removal *removal)
 {
@@ -263,11 +273,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct head *he
         record.deleted_count = entry->replayed->deleted_count;
         record.already_deleted = entry->replayed->already_deleted;
     }
-    store_put_delete_record(msg->batch, slot->id, &record);
-    recent_add_delete(msg->recent, slot->id, entry->index, head->channel);
-    slot_add(slot, row_delete_record_hash(slot->id, &record));
-    slot->state.delete_records++;
-    slot->state_changed = true;
+    delete_put_record(msg, slot, &record);
 }
 
 static void set_result(const struct entry *entry, const struct head *head, const struct normal *normal,
@@ -300,8 +306,8 @@ static enum err merge_ranges(struct msg *msg, const struct head *head, struct ra
                              struct removal *removal, struct why *why)
 {
     struct intervals intervals = {0};
-    enum err err = OK;
     uint32_t count = *ret_count, done = 0;
+    enum err err = edits_find(msg, head, ranges, &count, removal->steps_max / 2, &removal->edits, why);
     removal->fences = arena_alloc(&msg->arena, count * sizeof(*removal->fences));
     removal->gone = arena_alloc(&msg->arena, count * sizeof(*removal->gone));
     if (head->row.deleted_count > 0) {
@@ -338,6 +344,7 @@ static enum err remove_ranges(struct msg *msg, struct slot *slot, struct head *h
     if (err != OK)
         return err;
     put_fences(msg, slot, head, removal);
+    removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, normal->ranges[normal->count - 1].end);
     head->row.delete_version++;
     for (uint32_t i = 0; i < normal->count; i++) {
         removal->already_deleted -= skipped_in(head->row.skipped, normal->ranges[i]);

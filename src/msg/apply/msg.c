@@ -131,6 +131,8 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
         return forget_apply(msg, slot, entry, why);
     case COMMAND_CONSUMER:
         return consumer_apply(msg, slot, entry, why);
+    case COMMAND_EDIT:
+        return edit_apply(msg, slot, entry, why);
     }
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }

@@ -56,6 +56,8 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:
         return consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
+    case COMMAND_EDIT:
+        return edit_foresee(NULL, reader, &slot, &command->edit, &(enum err){OK}, &(bool){false}, why);
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, id, command->raise_floor.floor, why);
     case COMMAND_DEDUP_GENERATION:
@@ -165,8 +167,32 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_appe
     return ret;
 }
 
+static enum err foresee_edit(struct msg *msg, uint32_t slot, struct bytes encoded, enum err *ret, bool *ret_is_retry)
+{
+    struct msg reader;
+    struct command command;
+    struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
+    reader_open(&reader, msg->store);
+    enum err err = command_decode(encoded, &reader.arena, &command, NULL);
+    if (err == OK)
+        err = edit_foresee(msg, &reader, &state, &command.edit, ret, ret_is_retry, NULL);
+    reader_close(&reader);
+    return err;
+}
+
+static bool is_blocked_edit(struct msg *msg, uint32_t slot, struct bytes encoded)
+{
+    enum err verdict = OK;
+    bool was_forbidden = store_forbid_waiting(true);
+    bool is_known = foresee_edit(msg, slot, encoded, &verdict, &(bool){false}) == OK && !store_would_have_waited();
+    store_forbid_waiting(was_forbidden);
+    return is_known && verdict == ERR_USER_BLOCKED;
+}
+
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
+    if (users_have_blocks(msg) && command_kind_of(encoded) == COMMAND_EDIT)
+        return is_blocked_edit(msg, slot, encoded);
     if (!users_have_blocks(msg) || command_kind_of(encoded) != COMMAND_APPEND)
         return false;
     struct arena arena;
@@ -181,6 +207,9 @@ bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 
 bool msg_has_retry(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
+    bool is_retry = false;
+    if (command_kind_of(encoded) == COMMAND_EDIT)
+        return foresee_edit(msg, slot, encoded, &(enum err){OK}, &is_retry) != OK || is_retry;
     if (command_kind_of(encoded) != COMMAND_APPEND)
         return false;
     struct msg reader;

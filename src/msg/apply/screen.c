@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps retries of deleted messages, and messages of blocked users, out of the Raft log: while a node has one in its
+/* Keeps retries of deleted or edited messages, and messages of blocked users, out of the Raft log: while a node has one in its
  * files, it signs no certificate.
  *
  * Such a message stores nothing and does not change the results of the others, except that a blocked user fails an atomic
@@ -11,11 +11,6 @@
 
 #define NO_SOURCE UINT32_MAX
 
-static bool is_retry(const struct msg_append_result *result)
-{
-    return result->deleted || result->err == ERR_USER_BLOCKED;
-}
-
 /* As settle_message. *ret stays zero if the message might be stored. A new message needs only the filters of the tables. */
 static enum err foresee(const struct msg *msg, struct msg *reader, struct slot *slot, struct channel channel,
                         const struct message_body *message, struct msg_append_result *ret)
@@ -26,7 +21,7 @@ static enum err foresee(const struct msg *msg, struct msg *reader, struct slot *
     if (hit.reused)
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
     else if (hit.found)
-        append_set_duplicate(ret, slot->id, &hit.row, hit.deleted);
+        append_set_duplicate(ret, slot->id, &hit);
     else if (user_is_known_blocked(msg, slot->id, message->from_uid))
         ret->err = ERR_USER_BLOCKED;
     return err;
@@ -45,7 +40,7 @@ enum err screen_foresee(const struct msg *msg, struct msg *reader, struct slot *
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++) {
             struct msg_append_result *one = &ret->appends[ret->appends_count++];
             err = foresee(msg, reader, slot, part->channel, &part->messages[m], one);
-            *ret_has_retry |= is_retry(one);
+            *ret_has_retry |= append_is_retry(one);
         }
     }
     return err;
@@ -103,7 +98,8 @@ static void find_sources(const struct command_append *all, const struct command_
     screened->sources = arena_alloc(&result->arena, result->appends_count * sizeof(*screened->sources));
     for (uint32_t p = 0, at = 0, kept = 0; p < all->parts_count; p++)
         for (uint32_t m = 0; m < all->parts[p].messages_count; m++, at++)
-            screened->sources[at] = is_retry(&result->appends[at]) ? find_channel(rest, all->parts[p].channel) : kept++;
+            screened->sources[at] =
+                append_is_retry(&result->appends[at]) ? find_channel(rest, all->parts[p].channel) : kept++;
 }
 
 static void encode_rest(const struct command *command, struct arena *arena, struct msg_screened *screened)
@@ -119,7 +115,7 @@ static void encode_rest(const struct command *command, struct arena *arena, stru
         *part = all->parts[p];
         part->messages = next;
         for (uint32_t m = 0; m < all->parts[p].messages_count; m++)
-            if (!is_retry(one++))
+            if (!append_is_retry(one++))
                 *next++ = all->parts[p].messages[m];
         part->messages_count = (uint32_t)(next - part->messages);
         rest.append.parts_count += part->messages_count > 0;
@@ -155,7 +151,7 @@ void msg_screened_add(struct msg_screened *screened, const struct msg_result *of
     for (uint32_t i = 0; i < result->appends_count; i++) {
         uint32_t source = screened->sources[i];
         assert(source == NO_SOURCE || source < of_rest->appends_count);
-        if (!is_retry(&result->appends[i]))
+        if (!append_is_retry(&result->appends[i]))
             result->appends[i] = of_rest->appends[source];
         else if (source != NO_SOURCE)
             result->appends[i].last_seq = of_rest->appends[source].last_seq;

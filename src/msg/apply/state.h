@@ -72,7 +72,7 @@ struct head {
     struct totals totals;                 /* running totals at last_seq */
     uint64_t first_deleted_end;           /* end of the interval that starts at 1; 0: none */
     uint64_t batch_no;                    /* msg->batch_no when rows of this channel last changed */
-    uint64_t deleted_batch_no;            /* likewise for its deleted intervals */
+    uint64_t deleted_batch_no;            /* likewise for its deleted intervals, or a message that was edited */
     uint8_t id_bytes[];
 };
 
@@ -183,6 +183,7 @@ struct dedup_hit {
     struct row_dedup row;
     bool deleted; /* its message was deleted */
     bool reused;  /* its message has another payload. Never with `deleted`: nothing is left to compare with */
+    bool edited;  /* its message was edited. Likewise never with `reused` */
 };
 /* Searches the open batch, then the store. May write the open batch. */
 MUST_USE enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const struct message_body *message,
@@ -218,7 +219,8 @@ MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const stru
                                struct why *why);
 /* Whether no message has a known client_msg_no. In doubt: false. */
 bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct command_append *append);
-void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct row_dedup *row, bool deleted);
+void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit);
+bool append_is_retry(const struct msg_append_result *result); /* its payload may be one that was deleted */
 bool append_is_mismatch(const struct command_part *part, const struct head *head); /* its conditions do not hold */
 /* Fills ret->appends for the messages that would not be stored now. *ret_has_retry: as msg_has_retry */
 MUST_USE enum err screen_foresee(const struct msg *msg, struct msg *reader, struct slot *slot,
@@ -233,6 +235,28 @@ MUST_USE enum err delete_skip(struct msg *msg, struct slot *slot, uint64_t index
                               uint64_t through_seq, uint64_t time_ms, struct why *why);
 /* Skips the seqs up to base, in a channel that has used none. Reads nothing. The caller puts the row. */
 void delete_skip_base(struct msg *msg, struct slot *slot, struct head *head, uint64_t base);
+/* Adds a record to the delete log. */
+void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
+/* edit.c */
+MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+/* Reads the rows that edit_apply would read. *ret has the error that it would get; blocks are those that msg knows
+ * without reading. msg NULL: none. *ret_is_retry: its payload may be one that was deleted. */
+MUST_USE enum err edit_foresee(const struct msg *msg, struct msg *reader, struct slot *slot,
+                               const struct command_edit *edit, enum err *ret, bool *ret_is_retry, struct why *why);
+/* The edited messages that a delete removes. */
+struct edits {
+    struct edited {
+        uint64_t seq;
+        struct totals excess;
+    } *items; /* in msg->arena; ascending */
+    uint32_t count, capacity;
+};
+/* Finds those in the ranges. After about steps_max of them, *count and the last range become smaller. Only reads. */
+MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count,
+                             uint32_t steps_max, struct edits *ret, struct why *why);
+/* Removes those up to last_seq from the index, the digest and the counts of head. Returns the excess of their bytes. */
+uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
+                      uint64_t last_seq);
 /* forget.c. After these functions, the open batch must be written before the next entry is applied. */
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Adds the record of a forgotten channel that this store never had, and keeps its seqs from being used again. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Estimates how much a delta and a full install of a slot would send. This takes a few seeks per channel, which
  * is little compared with the transfer. Payload bytes come from running totals. They are exact unless messages
- * since the base were deleted in more than INTERVALS_MAX places. The other bytes of a row are a constant. */
+ * since the base were deleted in more than INTERVALS_MAX places, or edited. The other bytes of a row are a constant. */
 #include "msg/install/installing.h"
 
 enum {
@@ -39,7 +39,7 @@ static enum err measure_suffix(struct estimate *estimate, uint64_t first, uint64
     if (err != OK)
         return source_fault(estimate->source, err, "messages", why);
     uint64_t count = view->last_seq - first + 1;
-    uint64_t bytes = view->totals.bytes - (row.totals.bytes - row.body.payload.len);
+    uint64_t bytes = view->totals.bytes - (row.totals.bytes - row.body.payload.len + row.edit.excess.bytes);
     if (view->row.deleted_count > 0) {
         struct store_iter *iter =
             store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, first, MSG_SEQ_MAX, false);

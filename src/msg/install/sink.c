@@ -130,6 +130,8 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         break;
     case STORE_MESSAGES:
         sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
+        if (row->message.edit.log_index != 0)
+            store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
         break;
     case STORE_CHANNELS:
         sink->run.state.channels++;

@@ -9,7 +9,8 @@
  * before messages). A source must send each key once; otherwise the digest differs at the end.
  *
  * A received interval replaces all existing intervals inside it and the messages between them. The digest of the
- * messages in such a gap is the difference between the totals of its last message row and those at its start.
+ * messages in such a gap is the difference between the totals of its last message row and those at its start,
+ * plus the excess of its edited messages.
  * Existing intervals are replaced in steps of INTERVALS_PER_STEP to keep batches small. After each step, the store
  * has one valid interval for the part that is done. */
 #include <string.h>
@@ -185,6 +186,17 @@ static enum err drop_gap(struct msg_sink *sink, struct channel channel, uint64_t
     return OK;
 }
 
+static enum err drop_edits(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to, struct why *why)
+{
+    struct store_iter *iter = store_iter_edits(sink->store, NULL, sink->slot, channel, from, to);
+    while (store_iter_next(iter)) {
+        sink_sub(sink, store_iter_edit(iter)->excess.digest);
+        store_remove_edit(sink->batch, sink->slot, channel, store_iter_seq(iter));
+    }
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : sink_fault(sink, err, "index of edited messages", why);
+}
+
 /* Removes one step of the existing intervals inside fence, and the messages between them. The part of the fence
  * that is done ends at *ret_end, with the totals *ret_at_end. */
 static enum err absorb(struct msg_sink *sink, struct channel channel, const struct row_deleted *fence,
@@ -221,9 +233,10 @@ static enum err absorb(struct msg_sink *sink, struct channel channel, const stru
         *ret_end = fence->end;
         *ret_at_end = fence->at_end;
     }
-    if (err == OK && last != 0)
-        store_remove_messages(sink->batch, sink->slot, channel, first, last);
-    return err;
+    if (err != OK || last == 0)
+        return err;
+    store_remove_messages(sink->batch, sink->slot, channel, first, last);
+    return drop_edits(sink, channel, first, last, why);
 }
 
 static enum err merge_interval(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
@@ -320,6 +333,11 @@ static enum err is_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struc
     return OK;
 }
 
+static uint64_t changed_index(const struct row_message *row)
+{
+    return MAX(message_id_log_index(row->message_id), row->edit.log_index);
+}
+
 static enum err merge_message(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                               struct why *why)
 {
@@ -333,7 +351,7 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
         struct row_message own;
         err = store_get_message(sink->store, NULL, sink->slot, row->channel, row->number, &sink->value, &own);
         if (err == OK) {
-            if (message_id_log_index(own.message_id) >= message_id_log_index(row->message.message_id))
+            if (changed_index(&own) >= changed_index(&row->message))
                 return OK;
             sink_sub(sink, row_message_hash(sink->slot, row->channel, row->number, &own));
         } else if (err != ERR_NOT_FOUND) {
@@ -341,6 +359,8 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
         }
     }
     sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
+    if (row->message.edit.log_index != 0)
+        store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }
@@ -440,6 +460,16 @@ static enum err read_channel_at(struct store *store, const struct store_row *row
     return err == OK ? store_find_message_before(store, NULL, row->slot, row->channel, seq, value, &seq, &own) : err;
 }
 
+static enum err read_edits(struct store *store, const struct store_row *row, struct store_value *value)
+{
+    if (row->family == STORE_MESSAGES)
+        return store_get_message(store, NULL, row->slot, row->channel, row->number, value, &(struct row_message){0});
+    struct store_iter *iter = store_iter_edits(store, NULL, row->slot, row->channel, row->number, row->deleted.end);
+    while (store_iter_next(iter))
+        continue;
+    return store_iter_done(iter);
+}
+
 /* The first reads of sink_merge for the row. */
 static enum err read_own(struct store *store, const struct store_row *row, struct store_value *value)
 {
@@ -474,6 +504,8 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
         err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &extra, &row);
         if (err != OK || row.slot >= msg->slot_count)
             break;
+        if (row.family == STORE_DELETED || (row.family == STORE_MESSAGES && row.message.edit.log_index != 0))
+            err = read_edits(msg->store, &row, &value);
         if (row.family == STORE_MESSAGES && channel_is_equal(row.channel, last))
             continue;
         last = row.family == STORE_MESSAGES ? row.channel : last;

@@ -7,7 +7,7 @@
  *   RECORDS  the delete records in (A, T]
  *   CHANGES  for each changed channel, in key order:
  *     INTERVALS  the deleted intervals that cover a range deleted in (A, T], or seqs that the first message skipped
- *     MESSAGES   the message rows above A, each with its dedup row
+ *     MESSAGES   the older message rows that were edited since; then those above A, each with its dedup row
  *     ROW        the channel row
  *     NAMES      dedup rows above A whose messages were deleted since. No message row leads to them, so they are
  *                found by a scan.
@@ -147,7 +147,7 @@ static enum err load_window(struct msg_source *source, struct channel channel, u
         store_iter_delete_log(source->store, source->snapshot, source->slot, &channel, source->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        for (uint32_t i = 0; i < record->ranges_count; i++) {
+        for (uint32_t i = 0; i < record->ranges_count && !delete_is_edit(&record->origin); i++) {
             add_start(changes, record->ranges[i].start);
             if (record->ranges[i].end > changes->max_end)
                 changes->max_end = record->ranges[i].end;
@@ -271,6 +271,27 @@ static enum err feed_pending_name(struct feed *feed, struct channel channel, str
     return err;
 }
 
+static enum err feed_edited(struct feed *feed, struct channel channel, struct why *why)
+{
+    struct msg_source *source = feed->source;
+    struct store_iter *iter = store_iter_edits(source->store, source->snapshot, source->slot, channel,
+                                               feed->at.number + 1, source->changes.below);
+    enum err err = OK;
+    while (err == OK && !feed->is_full && store_iter_next(iter)) {
+        struct store_row row = {
+            .family = STORE_MESSAGES, .slot = source->slot, .channel = channel, .number = store_iter_seq(iter)};
+        if (store_iter_edit(iter)->log_index <= source->base || MUTANT(delta_without_edits))
+            continue;
+        err = store_get_message(source->store, source->snapshot, source->slot, channel, row.number, &source->value,
+                                &row.message);
+        if (err == OK && feed_add_row(feed, &row))
+            feed->at.number = row.number;
+    }
+    enum err done = store_iter_done(iter);
+    err = err == OK ? done : err;
+    return err == OK ? OK : source_fault(source, err, "edited messages", why);
+}
+
 static enum err feed_messages(struct feed *feed, struct channel channel, struct why *why)
 {
     struct msg_source *source = feed->source;
@@ -382,6 +403,9 @@ static enum err feed_channel(struct feed *feed, const struct row_channel *row, s
     }
     if (err == OK && feed->at.part == PART_NAME && !feed->is_full)
         err = feed_pending_name(feed, channel, why);
+    if (err == OK && feed->at.part == PART_MESSAGES && !feed->is_full && row->edited_count > 0 &&
+        row->log_index > source->base)
+        err = feed_edited(feed, channel, why);
     if (err == OK && feed->at.part == PART_MESSAGES && !feed->is_full) {
         err = feed_messages(feed, channel, why);
         if (err == OK && !feed->is_full)

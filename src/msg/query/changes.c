@@ -4,16 +4,19 @@
  *   1. A position of an earlier history goes back to the last message that both histories have.
  *   2. Deletes come from the delete log. If records after the position were collected, they come from the deleted
  *      intervals, which are permanent. The records of a forgotten channel have lost its name, but all their seqs are in
- *      the interval that starts at 1, or the channel is gone.
+ *      the interval that starts at 1, or the channel is gone. Edits come the same way: from their delete records, or
+ *      from the index of edited messages. A message is sent only for its last edit, so the position is never older than
+ *      what the reader has.
  *   3. Messages come from a page.
  *
- * The channel row is written by each delete. So two point reads show that a channel has not changed. */
+ * The channel row is written by each delete and edit. So two point reads show that a channel has not changed. */
 #include <stdlib.h>
 
 #include "msg/query/view.h"
 
 enum {
     RECORDS_MAX = 2000, /* that one answer reads for a channel */
+    SKIPPED_SHARE = 16, /* of the bytes of a message that is read and not returned, one in this many counts */
     ITEM_BYTES = 128    /* what a changed channel or a record counts towards max_bytes, without its ranges */
 };
 
@@ -35,6 +38,8 @@ struct asking {
     struct msg_change *change;
     struct msg_position at;
     bool is_restored;
+    struct msg_message *edited; /* change->edited */
+    uint32_t edited_capacity;
     struct pile deleted, recorded; /* the latter: ranges of change->records */
 };
 
@@ -97,7 +102,8 @@ static void drop(struct asking *asking, uint64_t start, uint64_t end)
 
 static bool is_full(const struct asking *asking)
 {
-    return asking->bytes >= asking->max_bytes || asking->deleted.count + asking->recorded.count >= MSG_PAGE_MAX_DELETED;
+    return asking->bytes >= asking->max_bytes || asking->change->edited_count >= MSG_CHANGE_EDITS_MAX ||
+           asking->deleted.count + asking->recorded.count >= MSG_PAGE_MAX_DELETED;
 }
 
 /* ---- where the reader is ------------------------------------------------------------------------ */
@@ -206,6 +212,39 @@ static enum err drop_all(struct asking *asking, struct why *why)
     return err;
 }
 
+/* Adds the message if the entry at `index` was its last edit. Later seqs come as messages, unless a gap hides them. */
+static enum err take_edit(struct asking *asking, uint64_t seq, uint64_t index)
+{
+    struct view *view = &asking->view;
+    struct msg_change *change = asking->change;
+    struct row_message row;
+    if ((seq > asking->at.seq && !asking->query->newest) || MUTANT(changes_without_edits))
+        return OK;
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? OK : err;
+    asking->bytes += row.edit.log_index == index ? message_bytes(&row) : message_bytes(&row) / SKIPPED_SHARE;
+    if (row.edit.log_index != index)
+        return OK;
+    if (change->edited_count == asking->edited_capacity)
+        asking->edited = arena_grow(asking->arena, asking->edited, change->edited_count, &asking->edited_capacity,
+                                    sizeof(*asking->edited));
+    message_copy(asking->arena, seq, &row, &asking->edited[change->edited_count++]);
+    change->edited = asking->edited;
+    change->edited_index = MAX(change->edited_index, index);
+    return OK;
+}
+
+/* An edit after scan_index comes after the scan. But a reader that stops at through_index needs it now, because it may
+ * have replaced an earlier one. */
+static enum err scan_edit(struct asking *asking, uint64_t seq, uint64_t index)
+{
+    const struct msg_position *at = &asking->at;
+    bool is_due = index > at->index && (index <= at->scan_index || asking->query->through_index != 0);
+    asking->bytes += sizeof(struct range);
+    return is_due && !MUTANT(scan_without_edits) ? take_edit(asking, seq, index) : OK;
+}
+
 static enum err scan_intervals(struct asking *asking, struct why *why)
 {
     struct view *view = &asking->view;
@@ -215,20 +254,34 @@ static enum err scan_intervals(struct asking *asking, struct why *why)
         at->scan_index = view->applied.index;
     struct store_iter *iter =
         store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, from, MSG_SEQ_MAX, false);
-    while (!asking->change->more && store_iter_next(iter)) {
-        const struct row_deleted *row = store_iter_deleted_row(iter);
+    struct store_iter *edits = NULL;
+    if (view->row.edited_count > 0)
+        edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, from, MSG_SEQ_MAX);
+    bool has_interval = store_iter_next(iter), has_edit = edits != NULL && store_iter_next(edits);
+    enum err err = OK;
+    while (err == OK && (has_interval || has_edit)) {
         asking->change->more = at->scan_seq >= from && is_full(asking);
-        if (!asking->change->more) {
+        if (asking->change->more)
+            break;
+        if (has_interval && (!has_edit || store_iter_seq(iter) < store_iter_seq(edits))) {
+            const struct row_deleted *row = store_iter_deleted_row(iter);
             drop(asking, MAX(row->start, from), row->end);
             at->scan_seq = row->end;
+            has_interval = store_iter_next(iter);
+        } else {
+            at->scan_seq = store_iter_seq(edits);
+            err = scan_edit(asking, at->scan_seq, store_iter_edit(edits)->log_index);
+            has_edit = store_iter_next(edits);
         }
     }
     if (!asking->change->more) {
         at->index = at->scan_index;
         at->scan_seq = at->scan_index = 0;
     }
-    enum err err = store_iter_done(iter);
-    return err == OK ? OK : view_fault(view, err, "deleted intervals", from, why);
+    enum err of_intervals = store_iter_done(iter), of_edits = store_iter_done(edits);
+    if (err == OK)
+        err = of_intervals != OK ? of_intervals : of_edits;
+    return err == OK ? OK : view_fault(view, err, "deleted intervals and edits", from, why);
 }
 
 static void take_record(struct asking *asking, const struct row_delete_record *row, uint32_t *capacity)
@@ -257,20 +310,29 @@ static enum err read_records(struct asking *asking, struct why *why)
         return OK;
     struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel,
                                                     asking->at.index + 1, asking->through_index);
-    for (uint32_t seen = 0; !asking->change->more && store_iter_next(iter); seen++) {
-        asking->change->more = seen == RECORDS_MAX || (seen > 0 && is_full(asking));
-        if (!asking->change->more) {
-            take_record(asking, store_iter_delete_record(iter), &capacity);
-            asking->at.index = store_iter_delete_record(iter)->log_index;
-        }
+    enum err err = OK;
+    for (uint32_t seen = 0; err == OK && store_iter_next(iter); seen++) {
+        const struct row_delete_record *row = store_iter_delete_record(iter);
+        asking->change->more = seen == RECORDS_MAX || (seen > 0 && is_full(asking)) ||
+                               asking->change->edited_count == MSG_CHANGE_EDITS_MAX;
+        if (asking->change->more)
+            break;
+        if (delete_is_edit(&row->origin) && row->ranges_count > 0)
+            err = take_edit(asking, row->ranges[0].start, row->log_index);
+        else
+            take_record(asking, row, &capacity);
+        asking->at.index = row->log_index;
     }
-    enum err err = store_iter_done(iter);
-    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+    enum err done = store_iter_done(iter);
+    if (err != OK)
+        return why_set(why, err, "cannot read an edited message of slot %u", view->slot);
+    return done == OK ? OK : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
 }
 
 static bool has_deletes(const struct asking *asking)
 {
-    return asking->view.row.deleted_count > 0 && asking->view.row.log_index > asking->at.index;
+    const struct row_channel *row = &asking->view.row;
+    return row->deleted_count + row->edited_count > 0 && row->log_index > asking->at.index;
 }
 
 /* Drops what the delete log does not show. */
@@ -295,7 +357,7 @@ static enum err read_deletes(struct asking *asking, struct why *why)
 {
     struct msg_position *at = &asking->at;
     enum err err = drop_unrecorded(asking, why);
-    if (!asking->change->more)
+    if (!asking->change->more && at->scan_seq != 0)
         at->scan_seq = at->scan_index = 0;
     asking->change->start = *at;
     if (err == OK && !asking->change->more && has_deletes(asking))
@@ -394,6 +456,20 @@ static enum err count_unread(struct asking *asking, uint64_t read_seq, uint64_t 
 
 /* ---- one reader --------------------------------------------------------------------------------- */
 
+/* Only with `newest` can a message be in both lists. */
+static void drop_edits_of_messages(struct asking *asking)
+{
+    struct msg_change *change = asking->change;
+    uint32_t kept = 0;
+    if (change->messages_count == 0)
+        return;
+    struct range sent = {change->messages[0].seq, change->messages[change->messages_count - 1].seq};
+    for (uint32_t i = 0; i < change->edited_count; i++)
+        if (asking->edited[i].seq < sent.start || asking->edited[i].seq > sent.end)
+            asking->edited[kept++] = asking->edited[i];
+    change->edited_count = kept;
+}
+
 static enum err finish(struct asking *asking, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = asking->change;
@@ -403,9 +479,14 @@ static enum err finish(struct asking *asking, const struct msg_reader *reader, s
     if (asking->recorded.count > 0)
         asking->deleted = pile_without(&asking->deleted, &asking->recorded, asking->arena);
     at->doubted_seq = at->doubted_seq > at->seq ? at->doubted_seq : 0;
+    if (at->scan_seq == 0 && at->scan_index <= at->index)
+        at->scan_index = 0;
+    if (change->start.scan_seq == 0 && change->edited_index > change->start.index)
+        change->start = msg_change_during(change, change->start);
+    drop_edits_of_messages(asking);
     change->next = *at;
     change->is_changed = reader->position.history != at->history || change->more || asking->deleted.count > 0 ||
-                         change->records_count > 0 || at->seq > change->start.seq;
+                         change->records_count > 0 || change->edited_count > 0 || at->seq > change->start.seq;
     if (!change->is_changed)
         return OK;
     asking->bytes += ITEM_BYTES;
@@ -442,6 +523,8 @@ static enum err answer_reader(struct asking *asking, const struct msg_reader *re
     *ret = (struct msg_change){.start = *given, .next = *given};
     asking->change = ret;
     asking->deleted = asking->recorded = (struct pile){0};
+    asking->edited = NULL;
+    asking->edited_capacity = 0;
     asking->is_restored = given->history != history && given->history != 0;
     asking->at = given->history != 0 ? *given : (struct msg_position){history, .index = asking->through_index};
     ret->is_behind =

@@ -8,6 +8,7 @@
  *   - intervals neither overlap nor touch;
  *   - timestamps and message ids do not decrease;
  *   - the counts of the channel row are correct;
+ *   - the index of edited messages has these messages, and no others;
  *   - the user of each message has a row for the channel.
  *
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
@@ -30,6 +31,7 @@ struct check {
     msg_on_check_progress *on_progress; /* may be NULL */
     void *arg;
     uint64_t bytes, told_bytes;
+    uint64_t edited;             /* messages with an edit */
     uint64_t users[CHECK_USERS]; /* hashes of pairs (channel, user) whose row was found */
 };
 
@@ -48,6 +50,8 @@ struct walk {
     struct totals totals;
     uint64_t last_timestamp_ms, last_message_id;
     uint64_t deleted_count, deleted_bytes, previous_end;
+    struct store_iter *edits; /* owned; NULL: no message had an edit so far */
+    uint64_t edited_count;
     bool row_point_seen; /* the last_seq of the channel row was reached */
 };
 
@@ -158,6 +162,23 @@ static void walk_interval(struct check *check, struct walk *walk)
     load_interval(walk);
 }
 
+static void walk_edit(struct check *check, struct walk *walk, uint64_t seq, const struct row_edit *edit)
+{
+    if (walk->edits == NULL)
+        walk->edits = store_iter_edits(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX);
+    if (!store_iter_next(walk->edits) || store_iter_seq(walk->edits) != seq ||
+        store_iter_edit(walk->edits)->log_index != edit->log_index ||
+        !totals_is_equal(store_iter_edit(walk->edits)->excess, edit->excess))
+        report_inconsistency(check, walk->channel, "the index lacks the edit of message %" PRIu64, seq);
+    if (edit->log_index > walk->row.log_index)
+        report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
+    walk->totals.bytes -= edit->excess.bytes;
+    walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
+    walk->deleted_bytes -= edit->excess.bytes;
+    walk->edited_count++;
+    check->edited++;
+}
+
 static void walk_message(struct check *check, struct walk *walk, uint64_t seq, const struct row_message *row,
                          struct hash128 hash)
 {
@@ -169,6 +190,8 @@ static void walk_message(struct check *check, struct walk *walk, uint64_t seq, c
     }
     if (seq > walk->next_seq)
         report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
+    if (row->edit.log_index != 0)
+        walk_edit(check, walk, seq, &row->edit);
     walk->totals.bytes += row->body.payload.len;
     walk->totals.digest = hash128_add(walk->totals.digest, hash);
     if (!totals_is_equal(walk->totals, row->totals)) {
@@ -199,8 +222,14 @@ static enum err end_walk(struct check *check, struct walk *walk, struct why *why
     }
     if (walk->row.log_index > check->applied.index)
         report_inconsistency(check, walk->channel, "the channel row is above the applied index");
-    enum err err = store_iter_done(walk->intervals);
-    walk->intervals = NULL;
+    if (walk->edited_count != walk->row.edited_count) {
+        report_inconsistency(check, walk->channel, "%" PRIu64 " edited messages, the channel row says %" PRIu64,
+                             walk->edited_count, walk->row.edited_count);
+    }
+    enum err err = store_iter_done(walk->intervals), of_edits = store_iter_done(walk->edits);
+    walk->intervals = walk->edits = NULL;
+    if (of_edits != OK)
+        return fault(check, of_edits, "index of edited messages", why);
     return err == OK ? OK : fault(check, err, "deleted intervals", why);
 }
 
@@ -315,22 +344,21 @@ static enum err check_intervals(struct check *check, struct why *why)
     return err != OK || done == OK ? err : fault(check, done, "deleted intervals", why);
 }
 
-/* The index by channel is not a part of the digest. One scan also meets blocks that have only removed rows. */
-static enum err check_delete_index(struct check *check, struct why *why)
+/* An index is not a part of the digest. One scan also meets blocks that have only removed rows. Ends iter. */
+static enum err check_index(struct check *check, struct store_iter *iter, uint64_t rows, const char *name,
+                            struct why *why)
 {
     enum err err = OK;
     uint64_t count = 0;
-    struct store_iter *iter = store_iter_delete_index(check->store, check->snapshot, check->slot);
     while (err == OK && store_iter_next(iter)) {
         count++;
         err = count_bytes(check, 0, why);
     }
     enum err done = store_iter_done(iter);
-    if (err == OK && done == OK && count != check->ret->delete_records) {
-        report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records, the index has %" PRIu64,
-                             check->ret->delete_records, count);
-    }
-    return err != OK || done == OK ? err : fault(check, done, "index of the delete log", why);
+    if (err == OK && done == OK && count != rows)
+        report_inconsistency(check, (struct channel){0}, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
+                             rows);
+    return err != OK || done == OK ? err : fault(check, done, name, why);
 }
 
 static enum err check_delete_log(struct check *check, const struct slot_state *state, struct why *why)
@@ -463,7 +491,11 @@ static enum err run_check(struct check *check, struct why *why)
     if (err == OK)
         err = check_delete_log(check, &state, why);
     if (err == OK)
-        err = check_delete_index(check, why);
+        err = check_index(check, store_iter_delete_index(check->store, check->snapshot, check->slot),
+                          check->ret->delete_records, "index of the delete log", why);
+    if (err == OK)
+        err = check_index(check, store_iter_slot_edits(check->store, check->snapshot, check->slot), check->edited,
+                          "index of edited messages", why);
     if (err == OK)
         err = check_dedup(check, &state, why);
     if (err == OK)

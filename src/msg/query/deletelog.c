@@ -98,7 +98,7 @@ static enum err collect_channels(struct retries_walk *walk, struct msg_deletes *
         const struct row_channel *row = store_iter_channel_row(iter);
         struct channel channel = store_iter_channel(iter);
         ret->next = (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
-        if (row->deleted_count > 0 && row->log_index > walk->state->generations[0].id)
+        if (row->deleted_count + row->edited_count > 0 && row->log_index > walk->state->generations[0].id)
             err = retries_collect(walk, ret->next, (struct msg_retries_at){0});
         ret->more |= ++seen == SEEN_MAX;
         if (row->retention.len == 0)

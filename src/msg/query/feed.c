@@ -9,7 +9,7 @@
  *
  * If the delete log was collected, the scan repairs the reader instead:
  *
- *   CHANNELS  as above, with the deleted intervals of each channel that has changed.
+ *   CHANNELS  as above, with the deleted intervals and the edits of each channel that has changed.
  *   NUMBERS   if a channel was forgotten: all numbers that no channel has. This comes last, so that it includes the
  *             channels that are forgotten during the scan. */
 #include <stdlib.h>
@@ -66,11 +66,46 @@ static bool may_match(struct feed_filter filter, struct channel channel)
     return feed_filter_matches(filter, channel);
 }
 
+static bool has_edit(const struct walk *walk, uint64_t message_id)
+{
+    for (uint32_t i = 0; i < walk->count; i++)
+        if (walk->events[i].kind == FEED_EDIT && walk->events[i].message->message_id == message_id)
+            return true;
+    return false;
+}
+
+/* A reader that has passed an edit confirms that the old text is gone. So it gets the message as it is now, or its
+ * delete, even if a later record will tell the same. */
+static enum err add_edit(struct walk *walk, struct channel channel, uint64_t seq, struct why *why)
+{
+    struct view *view = &walk->view;
+    struct row_message row;
+    enum err err = view_move(view, keep_channel(walk, channel), why);
+    if (err != OK)
+        return err;
+    err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    if (err == ERR_NOT_FOUND) {
+        add_event(walk, (struct feed_event){FEED_DELETE, view->channel, .ranges_count = 1,
+                                            .ranges = keep_ranges(walk, &(struct range){seq, seq}, 1)});
+        return OK;
+    }
+    if (err != OK)
+        return view_fault(view, err, "a message", seq, why);
+    if (has_edit(walk, row.message_id) || MUTANT(feed_without_edits))
+        return OK;
+    struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
+    message_copy(walk->arena, seq, &row, message);
+    add_event(walk, (struct feed_event){FEED_EDIT, view->channel, view->row.number, .message = message});
+    return OK;
+}
+
 /* A record loses its name only while its channel is empty, so the reader can drop all that it has of the channel. */
-static void add_record(struct walk *walk, const struct row_delete_record *row)
+static enum err add_record(struct walk *walk, const struct row_delete_record *row, struct why *why)
 {
     if (!may_match(walk->query->filter, row->channel))
-        return;
+        return OK;
+    if (row->channel.id.len > 0 && delete_is_edit(&row->origin) && row->ranges_count > 0)
+        return add_edit(walk, row->channel, row->ranges[0].start, why);
     if (row->channel.id.len > 0) {
         add_event(walk, (struct feed_event){.kind = FEED_DELETE,
                                             .channel = keep_channel(walk, row->channel),
@@ -83,6 +118,7 @@ static void add_record(struct walk *walk, const struct row_delete_record *row)
         add_event(walk,
                   (struct feed_event){.kind = FEED_FORGET, .ranges = keep_ranges(walk, &number, 1), .ranges_count = 1});
     }
+    return OK;
 }
 
 /* ---- following the recent changes --------------------------------------------------------------- */
@@ -123,12 +159,11 @@ static enum err follow_delete(struct walk *walk, uint64_t index, struct why *why
     struct view *view = &walk->view;
     struct row_delete_record row;
     enum err err = store_get_delete_record(view->store, view->snapshot, view->slot, index, &view->scrap, &row);
-    if (err == OK)
-        add_record(walk, &row);
-    else if (err != ERR_NOT_FOUND) /* a FORGET that leaves work for the next one has no record */
+    if (err != OK && err != ERR_NOT_FOUND) /* a FORGET that leaves work for the next one has no record */
         return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+    err = err == OK ? add_record(walk, &row, why) : OK;
     walk->at.index = index;
-    return OK;
+    return err;
 }
 
 static enum err follow_messages(struct walk *walk, const struct recent_change *change, struct why *why)
@@ -187,15 +222,16 @@ static enum err scan_records(struct walk *walk, struct why *why)
             ? NULL
             : store_iter_delete_log(view->store, view->snapshot, view->slot, NULL, after + 1, scan->target);
     bool more = false;
-    for (uint32_t seen = 1; !more && iter != NULL && store_iter_next(iter); seen++) {
-        add_record(walk, store_iter_delete_record(iter));
+    enum err err = OK;
+    for (uint32_t seen = 1; err == OK && !more && iter != NULL && store_iter_next(iter); seen++) {
+        err = add_record(walk, store_iter_delete_record(iter), why);
         scan->number = store_iter_seq(iter);
         more = is_full(walk) || seen == walk->query->max_items;
     }
     if (!more)
         begin_phase(walk, FEED_CHANNELS);
-    enum err err = store_iter_done(iter);
-    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", view->slot);
+    enum err done = store_iter_done(iter);
+    return err != OK || done == OK ? err : why_set(why, done, "cannot read the delete log of slot %u", view->slot);
 }
 
 static struct store_iter *open_channels(struct walk *walk, struct feed_filter filter, struct channel after)
@@ -255,6 +291,8 @@ static void add_change(struct walk *walk, struct channel channel, uint64_t numbe
     if (walk->at.scan.repairs && change->deleted_count > 0)
         add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
                                             .ranges_count = change->deleted_count});
+    for (uint32_t i = 0; walk->at.scan.repairs && i < change->edited_count; i++)
+        add_event(walk, (struct feed_event){FEED_EDIT, channel, number, .message = &change->edited[i]});
     for (uint32_t i = 0; i < change->messages_count; i++)
         add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
     walk->at.at = channel;

@@ -45,7 +45,7 @@ static enum err find_delete_index(struct view *view, uint64_t seq, uint64_t *ret
         store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel, from, UINT64_MAX);
     while (*ret_index == 0 && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        for (uint32_t i = 0; i < record->ranges_count; i++) {
+        for (uint32_t i = 0; i < record->ranges_count && !delete_is_edit(&record->origin); i++) {
             if (record->ranges[i].start <= seq && seq <= record->ranges[i].end) {
                 *ret_index = record->log_index;
                 break;

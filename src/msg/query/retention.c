@@ -95,30 +95,79 @@ static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint6
     return OK;
 }
 
-/* Finds the lowest seq such that the visible messages through it have at least `excess` bytes; 0: none. */
+/* The deleted intervals and the edited messages of a channel, in order. The totals do not tell their bytes. */
+struct breaks {
+    struct store_iter *intervals, *edits; /* owned */
+    bool has_interval, has_edit;
+    uint32_t edits_count;           /* so far */
+    struct range seqs;              /* of the current one */
+    uint64_t before, at_end, bytes; /* the totals around it, and what it has now */
+};
+
+/* ERR_NOT_FOUND: there is no other. */
+static enum err next_break(struct view *view, struct breaks *at)
+{
+    if (at->has_interval && (!at->has_edit || store_iter_seq(at->intervals) < store_iter_seq(at->edits))) {
+        const struct row_deleted *interval = store_iter_deleted_row(at->intervals);
+        at->seqs = (struct range){interval->start, interval->end};
+        at->before = interval->before_start.bytes;
+        at->at_end = interval->at_end.bytes;
+        at->bytes = 0;
+        at->has_interval = store_iter_next(at->intervals);
+        return OK;
+    }
+    if (!at->has_edit)
+        return ERR_NOT_FOUND;
+    struct row_message row;
+    uint64_t seq = store_iter_seq(at->edits);
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scrap, &row);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    at->seqs = (struct range){seq, seq};
+    at->bytes = row.body.payload.len;
+    at->at_end = row.totals.bytes;
+    at->before = at->at_end - at->bytes + row.edit.excess.bytes;
+    at->edits_count++;
+    at->has_edit = store_iter_next(at->edits);
+    return OK;
+}
+
+/* Finds the lowest seq such that the visible messages through it have at least `excess` bytes; 0: none. It stops earlier
+ * if these have many edits. */
 static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq, struct why *why)
 {
+    enum { EDITS_MAX = 2000 };
     uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
-    struct store_iter *iter =
-        store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, 1, view->last_seq, false);
-    while (store_iter_next(iter)) {
-        const struct row_deleted *interval = store_iter_deleted_row(iter);
-        uint64_t run = interval->start > from ? interval->before_start.bytes - base : 0;
+    struct breaks at = {.intervals =
+                            store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, 1, to, false)};
+    if (view->row.edited_count > 0)
+        at.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, 1, to);
+    at.has_interval = store_iter_next(at.intervals);
+    at.has_edit = at.edits != NULL && store_iter_next(at.edits);
+    enum err err = OK;
+    *ret_seq = 0;
+    while (*ret_seq == 0 && (err = next_break(view, &at)) == OK) {
+        uint64_t run = at.seqs.start > from ? at.before - base : 0;
         if (run >= excess) {
-            to = interval->start - 1;
-            total = interval->before_start.bytes;
+            to = at.seqs.start - 1;
+            total = at.before;
             break;
         }
-        excess -= run;
-        from = interval->end + 1;
-        base = interval->at_end.bytes;
+        if (run + at.bytes >= excess || at.edits_count == EDITS_MAX)
+            *ret_seq = at.seqs.end;
+        excess -= run + at.bytes;
+        from = at.seqs.end + 1;
+        base = at.at_end;
     }
-    enum err err = store_iter_done(iter);
-    if (err != OK)
-        return view_fault(view, err, "deleted intervals", from, why);
-    *ret_seq = 0;
-    if (from > to || total - base < excess)
-        return OK; /* inconsistent counts: msg_recompute reports them */
+    enum err of_intervals = store_iter_done(at.intervals), of_edits = store_iter_done(at.edits);
+    if (err == OK || err == ERR_NOT_FOUND)
+        err = of_intervals != OK ? of_intervals : of_edits;
+    if (err != OK) {
+        *ret_seq = 0;
+        return view_fault(view, err, "deleted intervals and edits", from, why);
+    }
+    if (*ret_seq != 0 || from > to || total - base < excess)
+        return OK; /* msg_recompute reports inconsistent counts */
     return find_in_run(view, from, to, base, excess, ret_seq, why);
 }
 

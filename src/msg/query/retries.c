@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The dedup rows of deleted messages, for the journal. Without them, a retry after a restore would store a message again
- * that is newer than the backup.
+ * that is newer than the backup. A restore deletes a message that was edited, so these count, too.
  *
  * Only channels with a recent delete are read. Deletes by retention do not count: they can cover nearly all messages,
  * and retention deletes such a message again. */

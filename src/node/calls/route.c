@@ -73,13 +73,13 @@ static void route_propose(struct group *group, struct node_call *call)
     }
     /* Of single disks, only the leader's own one counts. Other nodes forward appends to a leader that
      * may have space. */
-    if (space_refuses_appends(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
+    if (space_refuses_appends(group) && command_stores(command_kind_of(blob_bytes(call->command)))) {
         struct why why;
         space_explain(group, &why);
         waiter_finish(node, call, ERR_DISK_FULL, why.text);
         return;
     }
-    if (group->is_undecided && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
+    if (group->is_undecided && command_stores(command_kind_of(blob_bytes(call->command)))) {
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return;
     }

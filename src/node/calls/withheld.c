@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A slot that a damaged row has stopped still answers local reads, so that its data can be rescued. Its log can have
- * deletes that were acknowledged, and that it cannot apply again. Their messages are removed from answers. */
+ * deletes and edits that were acknowledged, and that it cannot apply again. Their messages are removed from answers. */
 #include <stdatomic.h>
 #include <stdlib.h>
 
@@ -47,11 +47,17 @@ void withheld_load(struct group *group)
         struct raftlog_entry entry;
         struct command command;
         err = store_get_entry(node->store, group->slot, i, &value, &entry);
-        if (err == OK && entry.kind == RAFT_ENTRY_DATA && command_kind_of(entry.payload) == COMMAND_DELETE) {
-            arena_clear(&arena);
-            if (command_decode(entry.payload, &arena, &command, NULL) == OK) /* else it deletes nothing */
-                add_delete(node->calls, &command.delete_);
-        }
+        uint8_t kind = err == OK && entry.kind == RAFT_ENTRY_DATA ? command_kind_of(entry.payload) : 0;
+        arena_clear(&arena);
+        if ((kind != COMMAND_DELETE && kind != COMMAND_EDIT) ||
+            command_decode(entry.payload, &arena, &command, NULL) != OK) /* then it deletes nothing */
+            continue;
+        if (kind == COMMAND_DELETE)
+            add_delete(node->calls, &command.delete_);
+        else
+            add_delete(node->calls,
+                       &(struct command_delete){command.edit.channel, .ranges_count = 1,
+                                                .ranges = &(struct range){command.edit.seq, command.edit.seq}});
     }
     arena_done(&arena);
     store_value_done(&value);
@@ -116,6 +122,10 @@ static void filter_changes(struct calls *calls, const struct msg_changes_query *
         kept[i].messages =
             filter(ranges_of(calls, query->readers[i].channel, false), kept[i].messages, &count, removed, arena);
         kept[i].messages_count = (uint32_t)count;
+        count = kept[i].edited_count;
+        kept[i].edited =
+            filter(ranges_of(calls, query->readers[i].channel, false), kept[i].edited, &count, removed, arena);
+        kept[i].edited_count = (uint32_t)count;
     }
     changes->items = kept;
 }

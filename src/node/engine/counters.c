@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counters and histograms. */
 #include "node/engine/engine.h"
+#include "wire/command.h"
 
 void stat_observe(struct stat_histogram *histogram, uint64_t us)
 {
@@ -30,7 +31,9 @@ void stats_appends(struct node *node, const struct msg_result *result, uint64_t 
 void stats_deletes(struct node *node, const struct msg_result *result)
 {
     const struct msg_delete_result *deleted = &result->deleted;
-    if (deleted->logged) {
+    if (deleted->logged && result->kind == COMMAND_EDIT) {
+        STAT_ADD(node, edits_total, 1);
+    } else if (deleted->logged) {
         STAT_ADD(node, deletes_total, 1);
         STAT_ADD(node, range_deletes_total, deleted->deleted_count + deleted->already_deleted > 1);
         STAT_ADD(node, deleted_messages_total, deleted->deleted_count);

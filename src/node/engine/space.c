@@ -287,7 +287,7 @@ void space_seen(struct node *node, const struct space_seen *seen)
 static bool is_append(const struct raft_entry *entry)
 {
     return entry->kind == RAFT_ENTRY_DATA && entry->payload != NULL &&
-           command_kind_of(blob_bytes(entry->payload)) == COMMAND_APPEND;
+           command_stores(command_kind_of(blob_bytes(entry->payload)));
 }
 
 /* Whether nothing commits without this replica. at: the first append that was refused here. */

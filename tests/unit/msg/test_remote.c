@@ -621,7 +621,8 @@ START_TEST(largest_result_fits_a_call)
     static struct msg_append_result appends[ENTRY_MESSAGES_MAX];
     struct buf buf = BUF_INIT;
     for (uint32_t i = 0; i < ENTRY_MESSAGES_MAX; i++)
-        appends[i] = (struct msg_append_result){ERR_CLIENT_MSG_NO_REUSED, MANY, MANY, MANY, MANY, true, true, MANY};
+        appends[i] =
+            (struct msg_append_result){ERR_CLIENT_MSG_NO_REUSED, MANY, MANY, MANY, MANY, true, true, true, MANY};
     struct range *many = calloc(DELETE_RANGES_MAX, sizeof(*many));
     ck_assert_ptr_nonnull(many);
     for (uint64_t i = 0; i < DELETE_RANGES_MAX; i++)

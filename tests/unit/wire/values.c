@@ -266,6 +266,16 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->consumer.since_index = gen_number(rng);
         ret->consumer.removes = gen_bool(rng);
         break;
+    case COMMAND_EDIT:
+        ret->flags = gen_bool(rng) ? COMMAND_ERASE : 0;
+        ret->edit.channel = gen_channel(rng, arena);
+        ret->edit.seq = gen_number(rng) | 1;
+        ret->edit.expected_version = rng_between(rng, 1, MESSAGE_VERSION_MAX - 1);
+        ret->edit.payload = gen_bytes(rng, arena, 0, 300);
+        ret->edit.payload_encoding = (uint8_t)rng_below(rng, PAYLOAD_JSON + 1);
+        ret->edit.salt[rng_below(rng, MESSAGE_SALT_BYTES)] = 7;
+        ret->edit.origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
+        break;
     case COMMAND_FORGET: {
         static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
         ret->forget.channel = gen_channel(rng, arena);
@@ -576,6 +586,13 @@ bool same_command(const struct command *a, const struct command *b)
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == OK &&
                a->consumer.since_index == b->consumer.since_index &&
                a->consumer.stated.index == b->consumer.stated.index && a->consumer.removes == b->consumer.removes;
+    case COMMAND_EDIT:
+        return channel_is_equal(a->edit.channel, b->edit.channel) && a->edit.seq == b->edit.seq &&
+               a->edit.expected_version == b->edit.expected_version &&
+               bytes_is_equal(a->edit.payload, b->edit.payload) &&
+               a->edit.payload_encoding == b->edit.payload_encoding &&
+               memcmp(a->edit.salt, b->edit.salt, MESSAGE_SALT_BYTES) == 0 &&
+               bytes_is_equal(a->edit.origin.reason, b->edit.origin.reason);
     case COMMAND_FORGET:
         return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
                a->forget.users_count == b->forget.users_count && a->forget.has_more_users == b->forget.has_more_users &&

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* PUT .../messages/{seq}: replaces the payload of a message.
+ *
+ * The log decides. But a linearizable read comes first, so that the payload of an edit that cannot succeed stays out of
+ * the Raft log: it may be a deleted one, and would delay certificates until the next purge. */
+#include <string.h>
+
+#include "http/messages/handlers.h"
+#include "http/messages/message_input.h"
+#include "http/request/access.h"
+#include "http/request/json_fields.h"
+#include "http/request/reply.h"
+#include "text/jwrite.h"
+
+static enum err read_json(struct request *req, struct message_input *item, struct command_edit *edit, struct why *why)
+{
+    const struct jvalue *body;
+    if (query_has(&req->query, "expected_version"))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'expected_version' is only allowed in the query if the body is not JSON");
+    enum err err = jvalue_parse(req->body, 1, &req->arena, &body, why);
+    if (err != OK || message_input_read_json(req, body, false, item) != OK)
+        return err;
+    return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, NULL, why);
+}
+
+static enum err read_command(struct request *req, struct command *ret, struct why *why)
+{
+    struct command_edit *edit = &ret->edit;
+    struct message_input item = {.err = OK};
+    bool erases = false;
+    enum err err = OK;
+    if (req->body_form != BODY_IS_RAW)
+        err = read_json(req, &item, edit, why);
+    else if (message_input_read_raw(req, &item) == OK)
+        err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
+    if (item.err != OK) {
+        *why = *item.why;
+        return item.err;
+    }
+    if (err == OK && edit->expected_version == 0)
+        err = why_set(why, ERR_BAD_PARAMETER, "'expected_version' is missing: it is 1 if the message was never edited");
+    if (err == OK)
+        err = query_bool(&req->query, "erase", &erases, why);
+    if (err == OK)
+        err = query_texts(&req->query, delete_origin_given(&edit->origin), why);
+    ret->kind = COMMAND_EDIT;
+    ret->flags = erases ? COMMAND_ERASE : 0;
+    edit->channel = req->channel;
+    edit->seq = req->number;
+    edit->payload = item.message.payload;
+    edit->payload_encoding = item.message.payload_encoding;
+    memcpy(edit->salt, item.message.salt, sizeof(edit->salt));
+    edit->origin.request_id = bytes_of_string(req->id);
+    return err == OK ? command_check(ret, why) : err;
+}
+
+static void refuse(struct request *req, enum err err, uint64_t version)
+{
+    struct why why = {.err = OK};
+    if (err == ERR_VERSION_MISMATCH)
+        why_set(&why, err, "'expected_version' does not match: the version is %llu", (unsigned long long)version);
+    reply_problem_begin(req, err, &why);
+    if (err == ERR_VERSION_MISMATCH)
+        jwrite_member_u64(&req->out, "version", version);
+    reply_problem_end(req);
+}
+
+static void write_result(struct request *req, const struct msg_edit_result *result)
+{
+    struct buf *out = &req->out;
+    buf_put_u8(out, '{');
+    jwrite_member_u64(out, "channel_type", req->channel.type);
+    jwrite_member_string(out, "channel_id", req->channel.id);
+    jwrite_member_u64(out, "message_seq", req->number);
+    jwrite_member_u64(out, "version", result->version);
+    jwrite_member_u64(out, "edited_at", result->edited_ms);
+    jwrite_member_bool(out, "duplicate", result->duplicate);
+    buf_printf(out, ",\"delete_id\":\"%u-%llu\"", req->slot, (unsigned long long)result->delete_index);
+    jwrite_member_u64(out, "slot", req->slot);
+    jwrite_member_u64(out, "log_index", result->delete_index);
+    buf_put_u8(out, '}');
+    reply_send(req, 200, MEDIA_JSON);
+}
+
+static void edit_done(struct request *req)
+{
+    struct msg_result *result = req->call.result;
+    reply_set_applied(req, req->call.applied_index);
+    if (reply_calls_error(req))
+        return;
+    if (result->edited.err != OK)
+        refuse(req, result->edited.err, result->edited.version);
+    else
+        write_result(req, &result->edited);
+    msg_result_free(result);
+}
+
+static void message_read(struct request *req)
+{
+    const struct command *command = req->state;
+    const struct command_edit *edit = &command->edit;
+    struct msg_answer answer;
+    struct why why = {.err = OK};
+    if (reply_calls_error(req))
+        return;
+    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    uint64_t version = message_version(&answer.message.body);
+    bool is_repeated =
+        version == edit->expected_version + 1 && bytes_is_equal(answer.message.body.payload, edit->payload);
+    if (version != edit->expected_version && !is_repeated) {
+        refuse(req, ERR_VERSION_MISMATCH, version);
+        return;
+    }
+    request_prepare_command(req, &req->call, req->slot, command_encode(command));
+    request_wait_calls(req, &req->call, 1, edit_done);
+}
+
+void edit_run(struct request *req)
+{
+    struct why why = {.err = OK};
+    struct command *command = req->state = arena_zero(&req->arena, sizeof(*command));
+    enum err err = access_check_channel_role(req, ROLE_WRITE, &why);
+    if (err == OK)
+        err = read_command(req, command, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    request_ask(req, MSG_QUERY_MESSAGE)->number = req->number;
+    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, message_read);
+}

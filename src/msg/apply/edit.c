@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* EDIT: replaces the payload of a message. The old one is deleted: the edit has a delete record, which leads purges,
+ * certificates, readers and restores to it.
+ *
+ * The message row is written again, with a new salt. Its running totals stay, because later rows continue them. What the
+ * message now has more than the totals say is its excess. The index of edited messages has a copy of it, so that a delete
+ * need not read messages, and tells deltas and readers which messages have changed.
+ *
+ * The result is, in this order:
+ *   1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
+ *   2. A duplicate if the last edit has replaced the expected version with this payload.
+ *   3. USER_BLOCKED if the user of the message may not send.
+ *   4. VERSION_MISMATCH if the message has another version. So a late retry cannot bring a replaced payload back.
+ *   5. The payload is replaced. */
+#include <string.h>
+
+#include "msg/apply/users.h"
+
+/* The message of an edit. */
+struct target {
+    struct head *head;
+    struct row_message row; /* in msg->value; zero: there is none */
+    struct msg_edit_result result;
+};
+
+static enum err read_fault(const struct head *head, enum err err, uint64_t seq, struct why *why)
+{
+    return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
+                   "cannot read message %" PRIu64 " of channel %u/'%.*s' in slot %u", seq, head->channel.type,
+                   (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
+}
+
+/* Sets the result for the first two cases. May write the open batch. */
+static enum err look_up(struct msg *msg, struct slot *slot, const struct command_edit *edit, struct target *ret,
+                        struct why *why)
+{
+    *ret = (struct target){.result.err = ERR_SEQ_NOT_FOUND};
+    enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
+    const struct head *head = ret->head;
+    if (err == OK && head_is_changed(msg, head))
+        err = msg_apply_flush(msg, why);
+    if (err != OK || edit->seq > head->last_seq)
+        return err;
+    struct row_deleted interval;
+    err = head->row.deleted_count == 0
+              ? ERR_NOT_FOUND
+              : store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &interval);
+    ret->result.err = ERR_SEQ_DELETED;
+    if (err == OK && interval.end >= edit->seq)
+        return OK;
+    if (err == OK || err == ERR_NOT_FOUND)
+        err = store_get_message(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &msg->value, &ret->row);
+    if (err != OK)
+        return read_fault(head, err, edit->seq, why);
+    const struct message_body *body = &ret->row.body;
+    ret->result = (struct msg_edit_result){.version = message_version(body), .edited_ms = body->edited_ms};
+    ret->result.duplicate = ret->row.edit.log_index != 0 && ret->result.version == edit->expected_version + 1 &&
+                            body->payload_encoding == edit->payload_encoding &&
+                            bytes_is_equal(body->payload, edit->payload);
+    ret->result.delete_index = ret->result.duplicate ? ret->row.edit.log_index : 0;
+    return OK;
+}
+
+static void judge(struct msg_edit_result *result, const struct command_edit *edit, bool is_blocked)
+{
+    if (result->err != OK || result->duplicate)
+        return;
+    if (is_blocked)
+        result->err = ERR_USER_BLOCKED;
+    else if (result->version != edit->expected_version && !MUTANT(edit_any_version))
+        result->err = ERR_VERSION_MISMATCH;
+}
+
+/* Whether the payload of a refused edit may have been stored once. If the version that it would have made is the present
+ * one or a later one, it was not. */
+static bool is_retry(const struct msg_edit_result *result, const struct command_edit *edit)
+{
+    return result->err != OK && (result->err != ERR_VERSION_MISMATCH || result->version > edit->expected_version + 1);
+}
+
+static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct target *target)
+{
+    const struct command_edit *edit = &entry->command->edit;
+    const struct row_message *old = &target->row;
+    struct head *head = target->head;
+    struct row_message row = *old;
+    row.body.payload = edit->payload;
+    row.body.payload_encoding = edit->payload_encoding;
+    memcpy(row.body.salt, edit->salt, sizeof(row.body.salt));
+    row.body.edits++;
+    row.body.edited_ms = MAX(entry->command->time_ms, MAX(old->timestamp_ms, old->body.edited_ms));
+    row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX);
+    row.edit.log_index = entry->index;
+    uint64_t more_bytes = (uint64_t)edit->payload.len - old->body.payload.len;
+    struct hash128 change = hash128_sub(row_message_hash(slot->id, head->channel, edit->seq, &row),
+                                        row_message_hash(slot->id, head->channel, edit->seq, old));
+    row.edit.excess.bytes += more_bytes;
+    row.edit.excess.digest = hash128_add(row.edit.excess.digest, change);
+    store_put_message(msg->batch, slot->id, head->channel, edit->seq, &row);
+    store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
+    slot_add(slot, change);
+    head->row.deleted_bytes -= more_bytes;
+    head->row.edited_count += old->edit.log_index == 0;
+    head->row.delete_version++;
+    head->deleted_batch_no = msg->batch_no;
+    head_put_row(msg, slot, head, entry->index);
+    target->result = (struct msg_edit_result){
+        .version = message_version(&row.body), .edited_ms = row.body.edited_ms, .delete_index = entry->index};
+}
+
+static void put_record(struct msg *msg, struct slot *slot, const struct entry *entry, const struct row_message *old)
+{
+    const struct command_edit *edit = &entry->command->edit;
+    struct row_delete_record record = {.log_index = entry->index,
+                                       .deleted_at_ms = entry->command->time_ms,
+                                       .channel = edit->channel,
+                                       .ranges = &(struct range){edit->seq, edit->seq},
+                                       .ranges_count = 1,
+                                       .origin = edit->origin};
+    record.origin.previous_index = 0;
+    record.origin.first_index = message_id_log_index(old->message_id); /* it covers all earlier versions */
+    record.origin.replaced_version = message_version(&old->body);
+    delete_put_record(msg, slot, &record);
+    if (entry->result != NULL)
+        entry->result->deleted = (struct msg_delete_result){
+            .logged = true, .deleted_bytes = old->body.payload.len, .deleted_at_ms = record.deleted_at_ms};
+}
+
+enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
+{
+    const struct command_edit *edit = &entry->command->edit;
+    struct target target;
+    enum err err = look_up(msg, slot, edit, &target, why);
+    if (err != OK)
+        return err;
+    struct msg_edit_result *result = &target.result;
+    judge(result, edit, user_is_blocked(slot, target.row.body.from_uid));
+    if (result->err == OK && !result->duplicate) {
+        replace(msg, slot, entry, &target);
+        put_record(msg, slot, entry, &target.row);
+    }
+    /* No delete record leads to the payload of a refused edit. That of a duplicate is purged with its message. */
+    if (result->err != OK && !MUTANT(refused_edit_stays))
+        store_put_mark(msg->batch, slot->id, is_retry(result, edit) ? STORE_SLOT_RETRIED : STORE_SLOT_REMAINS,
+                       (struct row_mark){entry->index, entry->command->time_ms});
+    if ((entry->command->flags & COMMAND_ERASE) != 0 && result->delete_index > slot->state.erase)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, result->delete_index);
+    if (entry->result != NULL)
+        entry->result->edited = *result;
+    return OK;
+}
+
+enum err edit_foresee(const struct msg *msg, struct msg *reader, struct slot *slot, const struct command_edit *edit,
+                      enum err *ret, bool *ret_is_retry, struct why *why)
+{
+    struct target target;
+    enum err err = look_up(reader, slot, edit, &target, why);
+    if (err != OK)
+        return err;
+    judge(&target.result, edit, msg != NULL && user_is_known_blocked(msg, slot->id, target.row.body.from_uid));
+    *ret = target.result.err;
+    *ret_is_retry = is_retry(&target.result, edit);
+    return OK;
+}
+
+/* ---- deletes of edited messages ---------------------------------------------------------------- */
+
+/* Adds the edits from ranges[*at] on, until one is between the ranges. Moves *at to the range after that one. */
+static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count, uint32_t *at,
+                          uint32_t count_max, struct edits *edits)
+{
+    struct store_iter *iter = store_iter_edits(msg->store, msg->snapshot, head->slot, head->channel, ranges[*at].start,
+                                               ranges[*count - 1].end);
+    bool is_found;
+    while ((is_found = store_iter_next(iter))) {
+        uint64_t seq = store_iter_seq(iter);
+        while (ranges[*at].end < seq)
+            ++*at;
+        if (seq < ranges[*at].start)
+            break;
+        if (edits->count == edits->capacity)
+            edits->items = arena_grow(&msg->arena, edits->items, edits->count, &edits->capacity, sizeof(*edits->items));
+        edits->items[edits->count++] = (struct edited){seq, store_iter_edit(iter)->excess};
+        if (edits->count == count_max) {
+            ranges[*at].end = seq;
+            *count = ++*at;
+            break;
+        }
+    }
+    *at = is_found ? *at : *count;
+    return store_iter_done(iter);
+}
+
+enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count, uint32_t steps_max,
+                    struct edits *ret, struct why *why)
+{
+    enum { STEPS_OF_SEEK = 5 };
+    enum err err = OK;
+    for (uint32_t at = 0, seeks = 0; err == OK && at < *count && head->row.edited_count > 0; seeks++)
+        if (seeks == steps_max / STEPS_OF_SEEK && at > 0)
+            *count = at;
+        else
+            err = add_edits(msg, head, ranges, count, &at, steps_max, ret);
+    return err == OK ? OK : why_set(why, err, "cannot read the index of edited messages of slot %u", head->slot);
+}
+
+uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
+                      uint64_t last_seq)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < edits->count && edits->items[i].seq <= last_seq; i++) {
+        store_remove_edit(msg->batch, slot->id, head->channel, edits->items[i].seq);
+        if (!MUTANT(delete_keeps_excess))
+            slot_sub(slot, edits->items[i].excess.digest);
+        bytes += edits->items[i].excess.bytes;
+        head->row.edited_count--;
+    }
+    head->row.deleted_bytes += bytes;
+    return bytes;
+}
