@@ -2484,7 +2484,7 @@ paths:
             schema:
               $ref: '#/components/schemas/AddNodeRequest'
             example:
-              id: 4
+              name: host4
               address: host4:11110
       responses:
         '200':
@@ -2813,8 +2813,9 @@ paths:
       - admin
       summary: Lists the active alarms of this node.
       description: >-
-        `nospace`, `slow_disk` and `clock_wrong` end when their cause is gone. `diverged`, `corrupt` and `other_cluster` remain
-        until they are cleared, also after a restart. `overdue` has the oldest item of each kind of background work that is late.
+        `nospace`, `slow_disk` and `clock_wrong` end when their cause is gone. `diverged`, `corrupt`, `other_cluster` and
+        `node_replaced` remain until they are cleared, also after a restart.
+        `overdue` has the oldest item of each kind of background work that is late.
       parameters:
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -3696,7 +3697,7 @@ components:
         starting: '503: this node is starting'
         draining: '503: this node is stopping'
         node_removed: '503: this node was removed from the cluster'
-        new_data_directory: '503: the cluster knows this node id with a different data directory'
+        new_data_directory: '503: the cluster knows this node with a different data directory'
         old_data_directory: '503: this node''s data directory is an outdated copy'
         too_stale: '503: this node has not applied the requested log index yet'
         proven_lost: '503: another leader replaced the command before it was committed'
@@ -4947,6 +4948,11 @@ components:
         id:
           type: integer
           format: int64
+          description: belongs to the data directory of the node
+        name:
+          type: string
+          description: >-
+            `node.name`; empty for a single node without one. While a node replaces itself, two members have its name.
         state:
           type: string
           enum:
@@ -4992,6 +4998,7 @@ components:
           description: reason why the last handshake with the node failed; absent if it succeeded
       required:
       - id
+      - name
       - state
       - address
       - http_address
@@ -5007,10 +5014,10 @@ components:
     AddNodeRequest:
       type: object
       properties:
-        id:
-          type: integer
-          minimum: 1
-          maximum: 65535
+        name:
+          type: string
+          pattern: ^[A-Za-z0-9_-]{1,63}$
+          description: '`node.name` of the new node. The cluster chooses its id.'
         address:
           type: string
           description: host:port at which the new node listens for other nodes
@@ -5024,11 +5031,11 @@ components:
           type: integer
           minimum: 1
           maximum: 65535
-          description: node that leaves in the same step; it may be down
+          description: id of the node that leaves in the same step. It may be down, and only then may have the same name.
         dry_run:
           type: boolean
       required:
-      - id
+      - name
       - address
     Placement:
       type: object
@@ -5066,6 +5073,8 @@ components:
             properties:
               id:
                 type: integer
+              name:
+                type: string
               state:
                 type: string
                 enum:
@@ -5083,6 +5092,7 @@ components:
                 type: integer
             required:
             - id
+            - name
             - state
             - learner
             - zone
@@ -5995,6 +6005,7 @@ components:
           - slow_disk
           - clock_wrong
           - other_cluster
+          - node_replaced
         node:
           type: integer
         active:

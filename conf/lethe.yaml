@@ -8,9 +8,9 @@
 
 # This node and its data.
 node:
-  # Unique id of this node. The id of a removed node cannot be used again.
-  # Must be a whole number, from 1 to 65535. Cannot be changed later.
-  #id: 1
+  # Name of this node in cluster.members. Empty: the first label of the host name. A node that is alone needs no name, and may change it.
+  # Must be a string. Applied by a restart.
+  #name: ""
   # Data directory of this node. It is created if it does not exist.
   # Must be a string. Applied by a restart.
   #data_dir: "lethe-data"
@@ -83,9 +83,12 @@ cluster:
   # Host and port at which the other nodes reach this node. Empty: its address in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # This node and the other nodes of the cluster, as ID@HOST:PORT. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.
+  # This node and the other nodes of the cluster, as [NAME@]HOST:PORT. NAME defaults to the first label of HOST. All nodes can have the same list. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.
   # Must be a list. Applied by a restart.
   #members: []
+  # Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.
+  # Must be true or false. Applied by a reload (SIGHUP).
+  #auto_replace: true
   # Number of replicas of each slot. A cluster with fewer nodes has one replica per node.
   # Must be a whole number, from 1 to 7 replicas. Cannot be changed later.
   #replica_count: 3
@@ -113,7 +116,7 @@ cluster:
     # PEM file with the CA certificates that sign the certificates of the nodes.
     # Must be a string. Applied by a restart.
     #authority: ""
-    # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). It is read again when it changes. Empty: no TLS between nodes.
+    # PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NAME (cluster.id and node.name). It is read again when it changes. Empty: no TLS between nodes.
     # Must be a string. Applied by a restart.
     #certificate: ""
     # PEM file with the private key of the certificate, without a passphrase.

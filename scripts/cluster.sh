@@ -92,7 +92,7 @@ start() {
     started="$started $1"
     [ -x "$lethed" ] || die "$lethed does not exist: run make, or set LETHED"
     # shellcheck disable=SC2086  # FLAGS is several words
-    "$lethed" --node-id "$1" --data-dir "$dir/$1" \
+    "$lethed" --node-name "$1" --data-dir "$dir/$1" \
         --cluster-members "$(members)" --cluster-listen "127.0.0.1:$((peer_port + $1 - 1))" \
         --http-listen "$(http_of "$1")" ${FLAGS:-} >>"$dir/$1.log" 2>&1 </dev/null &
     echo $! >"$dir/$1.pid"

@@ -150,7 +150,7 @@ static int run(int argc, char **argv, struct config *config)
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(config->warnings.items[i]));
-    log_info("lethed", "starting", "version=%s node=%llu data_dir=%s", LETHE_VERSION, (unsigned long long)config->id,
+    log_info("lethed", "starting", "version=%s name=%s data_dir=%s", LETHE_VERSION, LOG_QUOTED(config->name),
              LOG_QUOTED(config->data_dir));
 
     reload_watch_files(&running);
@@ -168,7 +168,7 @@ static int run(int argc, char **argv, struct config *config)
         err = http_start(&http_options, running.node, &running.http, &why);
     }
     if (err == OK) {
-        log_info("lethed", "serving", "http=%s", http_address(running.http));
+        log_info("lethed", "serving", "http=%s node=%u", http_address(running.http), (unsigned)node_self(running.node));
         notify_manager(NOTIFY_READY);
         wait_for_stop(&signals, &running);
         log_info("lethed", "stopping");

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* lethed restore and lethed recover: the command lines of src/rescue.
  *
- *   lethed restore --from BACKUP --data-dir NEW --node-id 1 --journal deletes.ndjson
+ *   lethed restore --from BACKUP --data-dir NEW --journal deletes.ndjson
  *   lethed recover --survey DIR...
  *   lethed recover --commit --lost 2,3 --data-dir DIR --into NEW
  *
@@ -84,11 +84,11 @@ static bool parse_restore(int argc, char **argv, struct rescue_arguments *to, in
     const struct flag flags[] = {
         FLAG("from", 0, TEXT, &to->dirs, "BACKUP", "directory of a backup; can be repeated for other nodes", .set = add_path),
         FLAG("data-dir", 0, TEXT, &to->into, "NEW", "data directory to create, or an empty one to fill"),
-        FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node", .min = 1, .max = UINT16_MAX),
+        FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: that of the first backup)", .min = 1, .max = UINT16_MAX),
         SHARED_FLAGS(to),
     };
     const struct subcommand command = {
-        "usage: lethed restore --from BACKUP --data-dir NEW --node-id N --journal FILE [FLAG ...]\n\n"
+        "usage: lethed restore --from BACKUP --data-dir NEW --journal FILE [FLAG ...]\n\n"
         "Creates the data directory of a new cluster of one node from backups.\n",
         flags, ARRAY_LEN(flags), NULL};
     arguments_init(to);
@@ -167,9 +167,8 @@ static void print_report(const struct rescue_options *options, const struct resc
                "been committed\n",
                report->dropped);
     printf("  report: %s\n"
-           "Next, start node %" PRIu64 " with this data directory, and the other nodes of "
-           "'cluster.members' with empty ones.\n",
-           path, (uint64_t)options->node_id);
+           "Next, start one node of 'cluster.members' with this data directory, and the others with empty ones.\n",
+           path);
 }
 
 static int build(const char *name, struct rescue_options *options)
@@ -201,7 +200,8 @@ static struct rescue_options options_of(const struct rescue_arguments *arguments
     return (struct rescue_options){.sources = sources,
                                    .sources_count = arguments->dirs.count,
                                    .data_dir = arguments->into,
-                                   .node_id = (node_id)arguments->node_id,
+                                   .node_id =
+                                       arguments->node_id != 0 ? arguments->node_id : sources[0].identity.node_id,
                                    .address = arguments->address,
                                    .http_address = arguments->http_address,
                                    .journals = arguments->journals.items,
@@ -222,8 +222,8 @@ int lethed_restore(int argc, char **argv)
     int code = LETHED_OK;
     if (!parse_restore(argc, argv, &arguments, &code))
         return code;
-    if (arguments.dirs.count == 0 || arguments.into == NULL || arguments.node_id == 0)
-        return subcommand_refuse(argv[0], "--from, --data-dir and --node-id are required; see --help");
+    if (arguments.dirs.count == 0 || arguments.into == NULL)
+        return subcommand_refuse(argv[0], "--from and --data-dir are required; see --help");
     enum err err = rescue_open(arguments.dirs.items, arguments.dirs.count, &sources, &why);
     if (err != OK)
         return fail(argv[0], err, &why);
@@ -280,8 +280,6 @@ static int commit(struct rescue_arguments *arguments, const struct rescue_source
         return fail("recover", err, &why);
     if (!is_confirmed(arguments, sources))
         return LETHED_CANNOT_START;
-    if (arguments->node_id == 0)
-        arguments->node_id = sources[0].identity.node_id;
     struct rescue_options options = options_of(arguments, sources);
     options.cause = "recovery";
     return build("recover", &options);

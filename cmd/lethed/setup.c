@@ -39,9 +39,9 @@ void setup_members(const struct config *config, struct node_member *members)
 {
     for (size_t i = 0; i < config->members_count; i++) {
         const struct config_member *from = &config->members[i];
-        bool is_self = from->id == config->id;
+        bool is_self = strcmp(from->name, config->name) == 0;
         bool is_advertised = is_self && config->cluster_advertise[0] != '\0';
-        members[i].id = from->id;
+        memcpy(members[i].name, from->name, sizeof(members[i].name));
         snprintf(members[i].address, sizeof(members[i].address), "%s",
                  is_advertised ? config->cluster_advertise : from->address);
         snprintf(members[i].http_address, sizeof(members[i].http_address), "%s",

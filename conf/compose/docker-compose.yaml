@@ -49,7 +49,7 @@ services:
     <<: *node
     environment:
       <<: *environment
-      LETHE_NODE_ID: "1"
+      LETHE_NODE_NAME: "1"
       LETHE_CLUSTER_MEMBERS: 1@peer1:11110,2@peer2:11110,3@peer3:11110
       # For redirects: the address at which clients on this machine reach the node.
       LETHE_HTTP_ADVERTISE: 127.0.0.1:${LETHE_PORT1:-5001}
@@ -63,7 +63,7 @@ services:
     <<: *node
     environment:
       <<: *environment
-      LETHE_NODE_ID: "2"
+      LETHE_NODE_NAME: "2"
       LETHE_CLUSTER_MEMBERS: 1@peer1:11110,2@peer2:11110,3@peer3:11110
       LETHE_HTTP_ADVERTISE: 127.0.0.1:${LETHE_PORT2:-5002}
     ports: ["127.0.0.1:${LETHE_PORT2:-5002}:5001"]
@@ -76,7 +76,7 @@ services:
     <<: *node
     environment:
       <<: *environment
-      LETHE_NODE_ID: "3"
+      LETHE_NODE_NAME: "3"
       LETHE_CLUSTER_MEMBERS: 1@peer1:11110,2@peer2:11110,3@peer3:11110
       LETHE_HTTP_ADVERTISE: 127.0.0.1:${LETHE_PORT3:-5003}
     ports: ["127.0.0.1:${LETHE_PORT3:-5003}:5001"]

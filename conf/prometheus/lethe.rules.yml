@@ -256,6 +256,13 @@ groups:
           summary: "{{ $labels.instance }} has the data of another cluster than the nodes that call it"
           description: "It refuses writes. It may have started without its volume."
           runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-belongs-to-another-cluster
+      - alert: LetheNodeReplaced
+        expr: lethe_alarms{kind="node_replaced"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost its data directory, and has replaced itself"
+          description: "The old volume may still have messages that were deleted since."
+          runbook_url: file:///usr/share/doc/lethe/operations.md#a-node-has-replaced-itself
       - alert: LetheClockWrong
         expr: lethe_alarms{kind="clock_wrong"} > 0
         for: 5m

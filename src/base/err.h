@@ -55,7 +55,7 @@
     X(STARTING, "starting", REFUSED, "this node is starting")                                                          \
     X(DRAINING, "draining", REFUSED, "this node is stopping")                                                          \
     X(REMOVED, "node_removed", REFUSED, "this node was removed from the cluster")                                      \
-    X(NEW_DIRECTORY, "new_data_directory", REFUSED, "the cluster knows this node id with a different data directory")  \
+    X(NEW_DIRECTORY, "new_data_directory", REFUSED, "the cluster knows this node with a different data directory")     \
     X(OLD_DIRECTORY, "old_data_directory", REFUSED, "this node's data directory is an outdated copy")                  \
     X(TOO_STALE, "too_stale", REFUSED, "this node has not applied the requested log index yet")                        \
     X(PROVEN_LOST, "proven_lost", REFUSED, "another leader replaced the command before it was committed")              \

@@ -4,7 +4,7 @@
  *
  *   file   --config FILE or LETHE_CONFIG; keys as printed by --print-config; unknown keys are errors
  *   env    LETHE_ and the key in capitals, with underscores for dots: LETHE_HTTP_LISTEN. With the suffix
- *          _FILE, the value is read from that file. LETHE_CLUSTER_NODE_ID also sets node.id
+ *          _FILE, the value is read from that file
  *   flags  --http-listen X, --http-listen=X, --set http.listen=X; --data-dir is --node-data-dir
  *
  * Only cmd/lethed calls this module; it passes plain structs of options to the others. Thread: main. */
@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/name.h"
 #include "base/why.h"
 #include "config/options.h"
 
@@ -29,14 +30,14 @@ enum config_source { CONFIG_DEFAULT, CONFIG_FILE, CONFIG_ENV, CONFIG_FLAG };
 
 /* One of cluster.members. */
 struct config_member {
-    uint64_t id;
+    char name[NAME_SIZE];
     char *address; /* owned; host:port */
 };
 
 struct config {
     CONFIG_TABLE(CONFIG_FIELD, CONFIG_FIELD, CONFIG_FIELD) /* strings and lists are owned */
     enum config_source sources[CONFIG_OPTIONS_COUNT];
-    struct config_member *members; /* owned; cluster.members, parsed and sorted by id */
+    struct config_member *members; /* owned; cluster.members, parsed and sorted by name */
     size_t members_count;
     struct config_list warnings; /* one sentence each */
     char *file;                  /* owned; path of the configuration file, or NULL */

@@ -30,8 +30,6 @@ static bool is_name(const char *name, size_t len, const char *wanted)
 /* The option that a variable of this name sets, or CONFIG_OPTIONS_COUNT. */
 static enum config_option find_option(const char *name, size_t len)
 {
-    if (is_name(name, len, "LETHE_CLUSTER_NODE_ID"))
-        return CONFIG_OPTION_id;
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         char wanted[NAME_MAX_BYTES];
         env_name(config_table_rows[i].key, wanted);

@@ -44,8 +44,8 @@ struct config_list {
 
 #define CONFIG_TABLE(NODE, HTTP, MAIN) \
     /* field, key, type, default, min, max, unit, change, help */ \
-    NODE(id, "node.id", NUMBER, 1, 1, 65535, "", CREATION, \
-      "Unique id of this node. The id of a removed node cannot be used again.") \
+    NODE(name, "node.name", TEXT, "", 0, 63, "", RESTART, \
+      "Name of this node in cluster.members. Empty: the first label of the host name. A node that is alone needs no name, and may change it.") \
     NODE(data_dir, "node.data_dir", TEXT, "lethe-data", 1, 4096, "", RESTART, \
       "Data directory of this node. It is created if it does not exist.") \
     NODE(zone, "node.zone", TEXT, "", 0, 64, "", RESTART, \
@@ -89,7 +89,9 @@ struct config_list {
     MAIN(cluster_advertise, "cluster.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which the other nodes reach this node. Empty: its address in cluster.members.") \
     MAIN(cluster_members, "cluster.members", LIST, {0}, 0, 64, "", RESTART, \
-      "This node and the other nodes of the cluster, as ID@HOST:PORT. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.") \
+      "This node and the other nodes of the cluster, as [NAME@]HOST:PORT. NAME defaults to the first label of HOST. All nodes can have the same list. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.") \
+    NODE(auto_replace, "cluster.auto_replace", BOOL, true, 0, 1, "", RELOAD, \
+      "Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.") \
     NODE(replica_count, "cluster.replica_count", NUMBER, 3, 1, 7, "replicas", CREATION, \
       "Number of replicas of each slot. A cluster with fewer nodes has one replica per node.") \
     NODE(slot_count, "cluster.slot_count", NUMBER, 64, 1, 4096, "slots", CREATION, \
@@ -108,7 +110,7 @@ struct config_list {
     NODE(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the CA certificates that sign the certificates of the nodes.") \
     NODE(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
-      "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NODE (cluster.id and node.id). It is read again when it changes. Empty: no TLS between nodes.") \
+      "PEM file with the certificate of this node. It must contain the URI lethe://CLUSTER/NAME (cluster.id and node.name). It is read again when it changes. Empty: no TLS between nodes.") \
     NODE(cluster_tls_key, "cluster.tls.key", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the private key of the certificate, without a passphrase.") \
     NODE(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \

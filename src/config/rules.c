@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* Splits "host:port" or "[v6]:port"; *ret_host is borrowed from address. */
 static enum err split_address(const char *address, struct bytes *ret_host, struct why *why)
@@ -62,22 +63,20 @@ static enum err check_addresses(const struct config *config, struct why *why)
     return err;
 }
 
-/* "3@host:11110" */
+/* "a@host:11110" or "host:11110" */
 static enum err parse_member(const char *text, struct config_member *ret_member, struct why *why)
 {
-    const char *at = strchr(text, '@');
-    uint64_t id = 0;
-    if (at == NULL || !number_parse(bytes_of(text, (size_t)(at - text)), UINT64_MAX, &id))
-        return why_set(why, ERR_BAD_CONFIG, "member '%s' is not id@host:port", text);
-    if (id < 1 || id > UINT16_MAX)
-        return why_set(why, ERR_BAD_CONFIG, "member '%s': the id must be from 1 to 65535", text);
+    const char *address = NULL;
+    struct why fault = {0};
     struct bytes host;
-    enum err err = split_address(at + 1, &host, why);
+    if (name_split_member(text, ret_member->name, &address, &fault) != OK)
+        return why_set(why, ERR_BAD_CONFIG, "member %s", fault.text);
+    enum err err = split_address(address, &host, why);
     if (err != OK) {
         why_wrap(why, "member '%s'", text);
         return err;
     }
-    *ret_member = (struct config_member){.id = id, .address = alloc_string(at + 1)};
+    ret_member->address = alloc_string(address);
     return OK;
 }
 
@@ -104,40 +103,57 @@ static void derive_addresses(struct config *config, const char *own)
         set_address(&config->http_advertise, host, config->listen);
 }
 
-static int by_id(const void *a, const void *b)
+static int by_name(const void *a, const void *b)
 {
-    uint64_t left = ((const struct config_member *)a)->id;
-    uint64_t right = ((const struct config_member *)b)->id;
-    return left < right ? -1 : left > right;
+    return name_compare(((const struct config_member *)a)->name, ((const struct config_member *)b)->name);
+}
+
+/* Finds this node among the members, and sets 'node.name' if it is empty. */
+static enum err find_self(struct config *config, struct why *why)
+{
+    char host[256] = "";
+    bool is_set = config->name[0] != '\0';
+    if (gethostname(host, sizeof(host) - 1) != 0)
+        host[0] = '\0';
+    host[strcspn(host, ".")] = '\0';
+    for (size_t i = 0; i < config->members_count; i++) {
+        const struct config_member *member = &config->members[i];
+        if (strcmp(member->name, is_set ? config->name : host) == 0 || (!is_set && config->members_count == 1)) {
+            config_table_set_string(&config->name, member->name);
+            derive_addresses(config, member->address);
+            return OK;
+        }
+    }
+    if (is_set)
+        return why_set(why, ERR_BAD_CONFIG, "'node.name' is '%s', but 'cluster.members' has no such member",
+                       config->name);
+    return why_set(why, ERR_BAD_CONFIG,
+                   "'cluster.members' has no member with the name of this host, '%.63s': set 'node.name'", host);
 }
 
 static enum err parse_members(struct config *config, struct why *why)
 {
     size_t count = config->cluster_members.count;
+    if (config->name[0] != '\0' && !name_is_valid(bytes_of_string(config->name)))
+        return why_set(why, ERR_BAD_CONFIG, "'node.name' must have " NAME_RULE ", not '%s'", config->name);
     if (count == 0)
         return OK;
     config->members = alloc_array(count, sizeof(*config->members));
-    const char *own = NULL;
     for (size_t i = 0; i < count; i++) {
         struct config_member *member = &config->members[i];
         enum err err = parse_member(config->cluster_members.items[i], member, why);
         if (err != OK)
             return err;
         config->members_count++;
-        own = member->id == config->id ? member->address : own;
         for (size_t j = 0; j < i; j++) {
-            if (config->members[j].id == member->id)
-                return why_set(why, ERR_BAD_CONFIG, "two members have the id %llu", (unsigned long long)member->id);
+            if (strcmp(config->members[j].name, member->name) == 0)
+                return why_set(why, ERR_BAD_CONFIG, "two members have the name '%s'", member->name);
             if (strcmp(config->members[j].address, member->address) == 0)
                 return why_set(why, ERR_BAD_CONFIG, "two members have the address '%s'", member->address);
         }
     }
-    if (own == NULL)
-        return why_set(why, ERR_BAD_CONFIG, "'node.id' is %llu, but 'cluster.members' has no such member",
-                       (unsigned long long)config->id);
-    derive_addresses(config, own);
-    qsort(config->members, count, sizeof(*config->members), by_id);
-    return OK;
+    qsort(config->members, count, sizeof(*config->members), by_name);
+    return find_self(config, why);
 }
 
 /* Refuses a non-loopback address without authentication. credentials: the option that enables it. */

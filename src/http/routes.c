@@ -140,7 +140,7 @@ const struct route routes[] = {
     {"GET", "/v1/admin/config", "config", config_run, ROLE_ADMIN, .offers = JSON},
 
     {"POST", "/v1/admin/nodes", "add_node", nodes_add_run, ROLE_ADMIN, .offers = JSON, .takes = TAKES_JSON,
-     .members = "id address zone learner replaces dry_run"},
+     .members = "name address zone learner replaces dry_run"},
     {"POST", "/v1/admin/nodes/{node_id}:promote", "promote_node", nodes_promote_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "dry_run"},
     {"POST", "/v1/admin/nodes/{node_id}:drain", "drain_node", nodes_drain_run, ROLE_ADMIN, .offers = JSON,

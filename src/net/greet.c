@@ -11,20 +11,21 @@
  * For this to work after restarts of this node, on_peer_learn stores a new identity durably before a connection
  * opens in either direction.
  *
- * Before all that, both nodes must belong to the same cluster, or one of them to none yet (wire/identity.h). */
+ * Before all that, both nodes must belong to the same cluster, or one of them to none yet (wire/identity.h).
+ * A node of no cluster has only provisional ids, for itself and for the others. So then both sides go by names. */
 #include <string.h>
 
 #include "net/inner.h"
 #include "wire/limits.h"
 
-void net_greet_fill(const struct net *net, node_id to, uint8_t lane, struct hello *ret)
+void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret)
 {
     *ret = (struct hello){
         .version_min = WIRE_VERSION_MIN,
         .version_max = WIRE_VERSION_MAX,
         .lane = lane,
         .node = net->self,
-        .to = to,
+        .to = to == NULL ? 0 : to->id,
         .incarnation = net->incarnation,
         .boot = net->boot,
         .feature_level = net->feature_level,
@@ -38,6 +39,9 @@ void net_greet_fill(const struct net *net, node_id to, uint8_t lane, struct hell
         .starts = bytes_of(net->starts, net->starts_len),
     };
     memcpy(ret->nonce, net->nonce, sizeof(ret->nonce));
+    memcpy(ret->name, net->name, NAME_SIZE);
+    if (to != NULL)
+        memcpy(ret->to_name, to->name, NAME_SIZE);
 }
 
 enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err)
@@ -46,76 +50,88 @@ enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err er
     return err;
 }
 
-static const char *address_of(const struct net *net, node_id id)
+/* As members_find_named. */
+static struct net_peer *find_named(const struct net *net, const char *name, uint64_t incarnation)
 {
-    const struct net_peer *peer = net_find_peer(net, id);
-    return id == net->self ? net->peer_address : peer == NULL ? "" : peer->address;
+    struct net_peer *ret = NULL;
+    for (uint32_t i = 0; i < net->peers_count; i++) {
+        struct net_peer *peer = net->peers[i];
+        if (strcmp(peer->name, name) != 0)
+            continue;
+        if (incarnation != 0 && COUNT_OF(peer->incarnation) == incarnation)
+            return peer;
+        ret = ret == NULL || !peer->is_leaving ? peer : ret;
+    }
+    return ret;
 }
 
-/* Node id is at the address of a member. If only one side has joined a cluster, id is a new node in place of the
+static const char *address_of(const struct net *net, const char *name)
+{
+    const struct net_peer *peer = find_named(net, name, 0);
+    return strcmp(name, net->name) == 0 ? net->peer_address : peer == NULL ? "" : peer->address;
+}
+
+/* The node `name` is at the address of a member. If only one side has joined a cluster, it is a new node in place of the
  * member. If both have this address by the member table, it has replaced the member. Otherwise a configuration is
  * wrong. */
-static void explain_place(const struct net *net, node_id id, node_id member, struct bytes address, bool is_new,
-                          struct why *why)
+static void explain_place(const struct net *net, const char *name, const char *member, node_id member_id,
+                          struct bytes address, bool is_new, struct why *why)
 {
-    unsigned long long self = id, other = member;
-    const char *own = address_of(net, id);
+    const char *own = address_of(net, name);
     if (is_new) {
-        (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %llu is at the address of node %llu: to replace node %llu, run 'lethectl "
-                      "node replace %llu %llu@%.*s'",
-                      self, other, other, other, self, (int)(MIN(address.len, 80)), (const char *)address.data);
+        (void)why_set(
+            why, ERR_WRONG_IDENTITY,
+            "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", name,
+            member, member, (unsigned)member_id, name, (int)(MIN(address.len, 80)), (const char *)address.data);
     } else if (own[0] != 0 && strcmp(own, address_of(net, member)) == 0) {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu now has the address of node %llu", self, other);
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", name, member);
     } else {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu is at the address of node %llu: correct 'cluster.members'",
-                      self, other);
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s is at the address of node %s: correct 'cluster.members'", name,
+                      member);
     }
 }
 
-/* Checks cluster, node id, slot count and protocol version. */
-static enum err check_place(struct net *net, const struct hello *hello, node_id expected, struct why *why)
+/* Checks cluster, names, slot count and protocol version. */
+static enum err check_place(struct net *net, const struct hello *hello, const struct net_peer *expected,
+                            struct why *why)
 {
-    unsigned long long node = hello->node, self = net->self, to = hello->to;
+    const char *node = hello->name, *self = net->name;
     if (hello_common_version(hello) == 0) {
         (void)why_set(why, ERR_WRONG_FORMAT,
-                      "node %llu has protocol versions %u to %u, node %llu has %d to %d: upgrade "
-                      "one version at a time",
+                      "node %s has protocol versions %u to %u, node %s has %d to %d: upgrade one version at a time",
                       node, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
         return net_greet_refuse(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
     }
     if (!bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id))) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %llu belongs to cluster '%.*s', node %llu to '%s': check 'cluster.id' "
+                      "node %s belongs to cluster '%.*s', node %s to '%s': check 'cluster.id' "
                       "and the addresses in 'cluster.members'",
                       node, (int)(MIN(hello->cluster_id.len, 64)), (const char *)hello->cluster_id.data, self,
                       net->cluster_id);
         return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
-    if (hello->node == net->self) {
+    if (strcmp(node, self) == 0) {
         bool is_own_process = memcmp(hello->nonce, net->nonce, sizeof(net->nonce)) == 0;
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      is_own_process ? "node %llu connected to itself: check the addresses in "
-                                       "'cluster.members'"
-                                     : "two processes have the node id %llu: stop one, or give it "
-                                       "its own 'node.id' and data directory",
+                      is_own_process ? "node %s connected to itself: check the addresses in 'cluster.members'"
+                                     : "two processes have the name %s: stop one, or give it its own 'node.name'",
                       self);
         return net_greet_refuse(net, NET_REFUSAL_SELF, ERR_WRONG_IDENTITY);
     }
-    if ((expected != 0 && hello->node != expected) || (to != 0 && to != net->self)) {
-        bool is_blank = cluster_identity_is_none(&net->identity);
-        bool is_peer_blank = cluster_identity_is_none(&hello->identity);
-        if (expected != 0) {
-            explain_place(net, hello->node, expected, hello->peer_address, is_peer_blank && !is_blank, why);
-        } else {
-            explain_place(net, net->self, hello->to, bytes_of_string(net->peer_address), is_blank && !is_peer_blank,
-                          why);
-        }
+    bool is_blank = cluster_identity_is_none(&net->identity),
+         is_peer_blank = cluster_identity_is_none(&hello->identity);
+    if (expected != NULL && strcmp(node, expected->name) != 0) {
+        explain_place(net, node, expected->name, expected->id, hello->peer_address, is_peer_blank && !is_blank, why);
+        return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+    }
+    if (hello->to_name[0] != 0 && strcmp(hello->to_name, self) != 0) {
+        explain_place(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
+                      is_blank && !is_peer_blank, why);
         return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
     if (hello->slot_count != net->slot_count) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %llu has %u slots, node %llu has %u: 'cluster.slot_count' must be the "
+                      "node %s has %u slots, node %s has %u: 'cluster.slot_count' must be the "
                       "same on all nodes, and cannot change",
                       node, hello->slot_count, self, net->slot_count);
         return net_greet_refuse(net, NET_REFUSAL_SLOT_COUNT, ERR_WRONG_IDENTITY);
@@ -132,10 +148,9 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
         return OK;
     }
     (void)why_set(why, ERR_WRONG_IDENTITY,
-                  "node %llu has data of the cluster %s, node %llu of the cluster %s: start one of "
+                  "node %s has data of the cluster %s, node %s of the cluster %s: start one of "
                   "them with an empty data directory, after an export if its messages are needed",
-                  (unsigned long long)hello->node, cluster_identity_text(theirs).text, (unsigned long long)net->self,
-                  cluster_identity_text(own).text);
+                  hello->name, cluster_identity_text(theirs).text, net->name, cluster_identity_text(own).text);
     return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
 }
 
@@ -151,41 +166,39 @@ static bool continues(const struct net_peer *peer, uint64_t met, const struct he
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
 
+#define START_EMPTY "start it with the newest one, or with an empty one so that it is replaced"
+
 /* Checks that the peer has the data directory that this node knows, in its latest state. */
 static enum err check_identity(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
 {
-    unsigned long long node = hello->node;
+    const char *node = hello->name;
     uint64_t incarnation = COUNT_OF(peer->incarnation), boot = COUNT_OF(peer->boot);
     if (MUTANT(any_incarnation))
         incarnation = 0;
     if (incarnation != 0 && hello->incarnation != incarnation) {
-        (void)why_set(why, ERR_NEW_DIRECTORY,
-                      "node %llu has a new data directory (%016llx, was %016llx): replace it with a new "
-                      "node that has an unused id (lethectl node replace)",
+        (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has a new data directory (%016llx, was %016llx): " START_EMPTY,
                       node, (unsigned long long)hello->incarnation, (unsigned long long)incarnation);
+        if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
+            net->events.on_blank(peer->id, why, net->events.arg);
         return net_greet_refuse(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
     if (hello->boot < boot) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
-                      "node %llu is at start %llu, but was at %llu: its data directory is an old "
-                      "copy; replace it with a new node that has an unused id (lethectl node "
-                      "replace)",
+                      "node %s is at start %llu, but was at %llu: its data directory is an old copy; " START_EMPTY,
                       node, (unsigned long long)hello->boot, (unsigned long long)boot);
         return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
     if (hello->boot == boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
-        (void)why_set(why, ERR_OLD_DIRECTORY,
-                      "two processes have the node id %llu and are at start %llu: one data "
-                      "directory is a copy; stop that node",
-                      node, (unsigned long long)boot);
+        (void)why_set(
+            why, ERR_OLD_DIRECTORY,
+            "two processes have the name %s and are at start %llu: one data directory is a copy; stop that node", node,
+            (unsigned long long)boot);
         return net_greet_refuse(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
     if (!continues(peer, boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
-                      "node %llu does not know its own start %llu: its data directory is an old "
-                      "copy; replace it with a new node that has an unused id (lethectl node "
-                      "replace)",
-                      node, (unsigned long long)boot);
+                      "node %s does not know its own start %llu: its data directory is an old copy; " START_EMPTY, node,
+                      (unsigned long long)boot);
         return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
     return OK;
@@ -219,10 +232,8 @@ static enum err remember(struct net *net, const struct net_peer *peer, const str
 static enum err check_certificate(struct net_link *link, const struct hello *hello, struct why *why)
 {
     struct net *net = link->net;
-    if (net->tls == NULL || link->certified == hello->node)
+    if (net->tls == NULL || net_tls_check(net->tls, link->session, hello->name, why) == OK)
         return OK;
-    (void)why_set(why, ERR_WRONG_IDENTITY, "node %llu has the certificate of node %llu: each node needs its own",
-                  (unsigned long long)hello->node, (unsigned long long)link->certified);
     return net_greet_refuse(net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
 }
 
@@ -234,53 +245,74 @@ static const struct net_peer *find_address(const struct net *net, struct bytes a
     return NULL;
 }
 
-enum err net_greet_check(struct net_link *link, const struct hello *hello, node_id expected, struct net_peer **ret_peer,
-                         struct why *why)
+static enum err refuse_id(struct net *net, const char *name, node_id id, node_id other, struct why *why)
+{
+    (void)why_set(why, ERR_WRONG_IDENTITY,
+                  "node %s has the id %u, not %u: one of its data directories has replaced the other", name,
+                  (unsigned)id, (unsigned)other);
+    return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+}
+
+/* Both nodes belong to the cluster, so their ids count. peer: the member with the id of the HELLO, or NULL. */
+static enum err check_ids(struct net *net, const struct hello *hello, const struct net_peer *peer, struct why *why)
+{
+    if (!MUTANT(any_incarnation) && peer == NULL && net_is_removed(net, hello->node)) {
+        (void)why_set(why, ERR_REMOVED,
+                      "node %u was removed from the cluster: to use this machine again, start it with an empty data "
+                      "directory, and add it unless a member has its name",
+                      (unsigned)hello->node);
+        return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
+    }
+    const char *owner = hello->node == net->self ? net->name : peer != NULL ? peer->name : hello->name;
+    if (strcmp(owner, hello->name) != 0 && !MUTANT(any_name)) {
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s has the data directory of node %s", hello->name, owner);
+        return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+    }
+    return hello->to == 0 || hello->to == net->self ? OK : refuse_id(net, net->name, net->self, hello->to, why);
+}
+
+enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,
+                         struct net_peer **ret_peer, struct why *why)
 {
     struct net *net = link->net;
+    bool is_blank = cluster_identity_is_none(&net->identity),
+         is_peer_blank = cluster_identity_is_none(&hello->identity);
+    bool has_ids = !is_blank && !is_peer_blank;
+    struct net_peer *peer =
+        has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
+    *ret_peer = peer;
     enum err err = OK;
     if (!MUTANT(any_node_certified))
         err = check_certificate(link, hello, why);
     if (err == OK)
         err = check_place(net, hello, expected, why);
-    bool is_call = expected == 0 && hello->to != 0; /* a probe names no receiver */
-    if (err == OK && is_call && !cluster_identity_is_none(&hello->identity) && net->events.on_called != NULL)
-        net->events.on_called(hello->node, &hello->identity, net->events.arg);
+    bool is_call = expected == NULL && hello->to != 0; /* a probe names no receiver */
+    if (err == OK && is_call && !is_peer_blank && net->events.on_called != NULL)
+        net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
     if (err == OK)
         err = check_cluster(net, hello, why);
+    if (err == OK && has_ids)
+        err = check_ids(net, hello, peer, why);
+    if (err == OK && expected != NULL && peer != expected)
+        err = refuse_id(net, hello->name, peer != NULL ? peer->id : hello->node, expected->id, why);
     if (err != OK)
         return err;
-    struct net_peer *peer = net_find_peer(net, hello->node);
-    if (!MUTANT(any_incarnation) && peer == NULL && net_is_removed(net, hello->node)) {
-        (void)why_set(why, ERR_REMOVED,
-                      "node %llu was removed from the cluster: to use this machine again, start it with an "
-                      "empty data directory and an unused node id, then add it",
-                      (unsigned long long)hello->node);
-        return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
-    }
-    bool is_new = cluster_identity_is_none(&hello->identity) && !cluster_identity_is_none(&net->identity);
-    const struct net_peer *replaced = is_new ? find_address(net, hello->peer_address) : NULL;
+    const struct net_peer *replaced = is_peer_blank && !is_blank ? find_address(net, hello->peer_address) : NULL;
     if (peer == NULL && replaced != NULL) {
-        explain_place(net, hello->node, replaced->id, hello->peer_address, true, why);
+        explain_place(net, hello->name, replaced->name, replaced->id, hello->peer_address, true, why);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
-    if (peer == NULL && !is_new && !cluster_identity_is_none(&net->identity) && !MUTANT(old_table_refuses))
-        peer = net_meet_newer(net, hello);
+    if (peer == NULL && has_ids && !MUTANT(old_table_refuses))
+        *ret_peer = peer = net_meet_newer(net, hello);
     if (peer == NULL) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %llu is not a member of the cluster of node %llu: add it with 'lethectl node "
-                      "add'",
-                      (unsigned long long)hello->node, (unsigned long long)net->self);
+                      "node %s is not a member of the cluster of node %s: add it with 'lethectl node add'", hello->name,
+                      net->name);
         return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
     /* A node without a cluster does not vote or store entries yet, so it accepts any data directory of others. */
-    if (!cluster_identity_is_none(&net->identity)) {
-        err = check_identity(net, peer, hello, why);
-        if (err == OK)
-            err = remember(net, peer, hello, why);
-    }
-    if (err != OK)
-        return err;
-    *ret_peer = peer;
-    return OK;
+    if (is_blank)
+        return OK;
+    err = check_identity(net, peer, hello, why);
+    return err == OK ? remember(net, peer, hello, why) : err;
 }

@@ -57,6 +57,8 @@ enum { NET_OUTLETS = HELLO_LANES - 1 };
 struct net_peer {
     struct net *net;
     node_id id;
+    char name[NAME_SIZE];
+    bool is_leaving;
     struct net_addresses known;          /* of the last lookup of address that succeeded */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
@@ -91,11 +93,11 @@ void net_outlet_hurry(struct net_outlet *outlet);
 
 /* ---- greet.c: checks of handshakes --------------------------------------------------------------- */
 
-/* Fills in the HELLO of this node. Strings borrow from net. */
-void net_greet_fill(const struct net *net, node_id to, uint8_t lane, struct hello *ret);
-/* Checks a HELLO received on link, and finds its peer. Counts a refusal, and returns an error with the reason in
- * why. expected: the node this one connected to, 0 for accepted connections */
-MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hello, node_id expected,
+/* Fills in the HELLO of this node. Strings borrow from net. to: NULL if the receiver is unknown */
+void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret);
+/* Checks a HELLO received on link, and finds its peer, if possible also after an error. Counts a refusal, and returns an error with the reason in
+ * why. expected: the node this one connected to, NULL for accepted connections */
+MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,
                                   struct net_peer **ret_peer, struct why *why);
 /* Counts a refusal and returns err. */
 enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err);
@@ -114,6 +116,7 @@ void net_listen_stop(struct net *net);
 struct net {
     struct net_loop *loop;
     node_id self;
+    char name[NAME_SIZE];
     uint64_t incarnation, boot;
     uint8_t nonce[HELLO_NONCE_BYTES];
     uint8_t starts[HELLO_STARTS_MAX * HELLO_START_BYTES]; /* see struct hello */
@@ -138,7 +141,10 @@ struct net {
     /* The loop writes these under lock and reads them without. */
     struct net_peer *peers[NET_MEMBERS_MAX]; /* owned, ascending by id */
     uint32_t peers_count;
-    node_id *removed; /* owned; ids of removed members */
+    struct net_removed {
+        node_id id;
+        char name[NAME_SIZE];
+    } *removed; /* owned */
     uint32_t removed_count;
     net_count accepted, accept_refused, garbage, timeouts, refused_there;
     net_count refused_here[NET_REFUSALS];
@@ -146,7 +152,7 @@ struct net {
 
 struct net_peer *net_find_peer(const struct net *net, node_id id);
 /* Adds a node of this cluster that is not in the table here. The table may be older than the node, which then brings
- * the new one. Returns NULL if there is no room. */
+ * the new one. Returns NULL if there is no room, or if only removed members have its name. */
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);

@@ -224,7 +224,7 @@ static bool take_certificate(struct net_link *link)
     struct why why = {0};
     if (link->session == NULL)
         return true;
-    enum err err = net_tls_identify(link->net->tls, link->session, &link->certified, &why);
+    enum err err = net_tls_check(link->net->tls, link->session, NULL, &why);
     if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why))
         err = ERR_WRONG_IDENTITY; /* revoked during the handshake */
     if (MUTANT(any_certificate))

@@ -38,7 +38,6 @@ struct net_link {
     const struct net_link_owner *owner;
     struct bufferevent *bev; /* owned */
     struct ssl_st *session;  /* borrowed from bev; NULL: plain */
-    node_id certified;       /* node id in the certificate of the other side; 0: unknown */
     struct evbuffer *ready;  /* owned; data to write directly to the socket */
     struct frame_reader reader;
     enum net_link_state state;

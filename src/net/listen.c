@@ -17,7 +17,7 @@ static void refuse(struct net_link *link, enum err err, const struct why *why)
     log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection", "address=%s error=%s detail=%s", link->remote,
               err_slug(err), LOG_QUOTED(why->text));
     struct hello_reply reply = {.err = err, .text = bytes_of_string(why->text)};
-    net_greet_fill(link->net, 0, HELLO_LANE_MAIN, &reply.hello);
+    net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write_last(link, buf_bytes(&buf));
@@ -34,10 +34,10 @@ static enum err take_hello(struct net_link *link, const struct frame *frame, str
         return err;
     struct net_peer *peer = NULL;
     struct why own = {0};
-    err = net_greet_check(link, &hello, 0, &peer, &own);
+    err = net_greet_check(link, &hello, NULL, &peer, &own);
     if (err != OK) {
-        if (net_find_peer(link->net, hello.node) != NULL)
-            net_report_refused(link->net, hello.node, false, err, own.text);
+        if (peer != NULL)
+            net_report_refused(link->net, peer->id, false, err, own.text);
         refuse(link, err, &own);
     } else {
         net_peer_take_in(peer, link, &hello, hello_common_version(&hello));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/net.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -81,6 +82,7 @@ static void on_check(void *arg)
 static enum err check_options(const struct net_options *options, struct why *why)
 {
     assert(options->self > 0 && options->self <= WIRE_NODE_ID_MAX);
+    assert(name_is_valid(bytes_of_string(options->name)));
     assert(options->slot_count > 0 && options->boot > 0);
     assert(options->events.on_packet != NULL && options->events.on_frame != NULL);
     assert(options->events.on_peer_up != NULL && options->events.on_peer_down != NULL);
@@ -119,6 +121,7 @@ static struct net *net_new(const struct net_options *options)
     struct net *net = alloc_zero(sizeof(*net));
     net->loop = options->loop;
     net->self = options->self;
+    (void)snprintf(net->name, sizeof(net->name), "%s", options->name);
     net->incarnation = options->incarnation;
     net->boot = options->boot;
     take_starts(net, options);
@@ -152,7 +155,7 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
     struct net *net = net_new(options);
     net_timer_init(&net->check_timer, net->loop, on_check, net);
     if (options->tls != NULL)
-        err = net_tls_open(options->tls, net->cluster_id, net->self, &net->tls, why);
+        err = net_tls_open(options->tls, net->cluster_id, net->name, &net->tls, why);
     if (err == OK)
         err = net_listen_start(net, options->listen, why);
     if (err != OK) {
@@ -247,7 +250,7 @@ static void drop_peer(struct net *net, uint32_t at)
 bool net_is_removed(const struct net *net, node_id id)
 {
     for (uint32_t i = 0; i < net->removed_count; i++)
-        if (net->removed[i] == id)
+        if (net->removed[i].id == id)
             return true;
     return false;
 }
@@ -262,9 +265,13 @@ static void set_removed(struct net *net, const struct net_member *members, uint3
 {
     net->removed = alloc_resize(net->removed, count + 1, sizeof(net->removed[0]));
     net->removed_count = 0;
-    for (uint32_t i = 0; i < count; i++)
-        if (members[i].is_removed)
-            net->removed[net->removed_count++] = members[i].id;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!members[i].is_removed)
+            continue;
+        struct net_removed *removed = &net->removed[net->removed_count++];
+        removed->id = members[i].id;
+        memcpy(removed->name, members[i].name, NAME_SIZE);
+    }
 }
 
 static struct net_peer *add_peer(struct net *net, const struct net_member *member)
@@ -275,11 +282,24 @@ static struct net_peer *add_peer(struct net *net, const struct net_member *membe
     return peer;
 }
 
+/* A certificate has a name, not an id. So a removed node must not get in with an id that it has made up. */
+static bool has_left(const struct net *net, const char *name)
+{
+    bool ret = false;
+    for (uint32_t i = 0; i < net->removed_count; i++)
+        ret |= strcmp(net->removed[i].name, name) == 0;
+    for (uint32_t i = 0; i < net->peers_count; i++)
+        ret &= strcmp(net->peers[i]->name, name) != 0;
+    return ret && !MUTANT(removed_name_returns);
+}
+
 struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
 {
     struct net_member member = {.id = hello->node};
-    if (net->peers_count == NET_MEMBERS_MAX || hello->peer_address.len >= sizeof(member.address))
+    if (net->peers_count == NET_MEMBERS_MAX || hello->peer_address.len >= sizeof(member.address) ||
+        has_left(net, hello->name))
         return NULL;
+    memcpy(member.name, hello->name, NAME_SIZE);
     memcpy(member.address, hello->peer_address.data, hello->peer_address.len);
     struct net_peer *peer = add_peer(net, &member);
     peer->is_newer = true;
@@ -293,22 +313,25 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     for (uint32_t at = net->peers_count; at > 0; at--) {
         struct net_peer *peer = net->peers[at - 1];
         const struct net_member *member = find_member(members, count, peer->id);
-        if (member == NULL || member->is_removed)
+        if (member == NULL || member->is_removed || strcmp(member->name, peer->name) != 0)
             drop_peer(net, at - 1);
         else
             net_peer_update(peer, member);
     }
     for (uint32_t i = 0; i < count; i++) {
         assert(members[i].id > 0 && members[i].id <= WIRE_NODE_ID_MAX);
-        if (members[i].is_removed || members[i].id == net->self || net_find_peer(net, members[i].id) != NULL)
+        /* Also a member that this node replaces has its name, and its address. */
+        bool is_self = members[i].id == net->self || strcmp(members[i].name, net->name) == 0;
+        if (members[i].is_removed || is_self || net_find_peer(net, members[i].id) != NULL)
             continue;
         add_peer(net, &members[i]);
     }
 }
 
-void net_set_identity(struct net *net, const struct cluster_identity *identity)
+void net_set_identity(struct net *net, const struct cluster_identity *identity, node_id self)
 {
     assert(net_loop_is_here(net->loop));
+    net->self = self;
     net->identity = *identity;
     for (uint32_t i = 0; i < net->peers_count; i++)
         net_peer_reset(net->peers[i]);

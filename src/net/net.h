@@ -12,6 +12,7 @@
 #define NET_NET_H
 
 #include "base/bytes.h"
+#include "base/name.h"
 #include "base/why.h"
 #include "net/limits.h"
 #include "raft/types.h"
@@ -26,11 +27,13 @@ enum net_lane { NET_URGENT, NET_BULK, NET_LANES };
 
 struct net_member {
     node_id id;
+    char name[NAME_SIZE];
     char address[NET_ADDRESS_MAX_BYTES]; /* host:port of its peer listener */
     /* From earlier handshakes, 0 if unknown. A node with this id must have this incarnation and at least this
      * start counter. */
     uint64_t incarnation, boot;
     bool is_removed; /* removed from the cluster: connections with this id are refused */
+    bool is_leaving; /* another member with its name comes first (members_find_named) */
     bool has_nonce;  /* nonce is the one of start `boot` */
     uint8_t nonce[NET_NONCE_BYTES];
 };
@@ -74,7 +77,10 @@ struct net_events {
     void (*on_peer_refused)(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg);
     /* A node with data has connected because this node is one of its members. The handshake may still be refused. Must
      * not call functions of this module. May be NULL. */
-    void (*on_called)(node_id from, const struct cluster_identity *identity, void *arg);
+    void (*on_called)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
+    /* A node with an empty data directory is refused, because the member with its name has another one. May replace the
+     * text of why. Must not call functions of this module. May be NULL. */
+    void (*on_blank)(node_id member, struct why *why, void *arg);
     void *arg; /* borrowed */
 };
 
@@ -87,7 +93,8 @@ struct net_tls_files {
 struct net_options {
     struct net_loop *loop; /* borrowed: must live longer */
     node_id self;
-    const char *cluster_id;           /* 1-128 bytes; this and all strings below are copied */
+    const char *name;                 /* this and all strings below are copied */
+    const char *cluster_id;           /* 1-128 bytes */
     struct cluster_identity identity; /* none: the data directory is empty */
     uint64_t incarnation;             /* of the data directory */
     uint64_t boot;                    /* start counter; must be durable before net_start */
@@ -131,9 +138,10 @@ uint16_t net_port(const struct net *net); /* port of the listener. Thread: any *
  * from on_peer_up or on_peer_down: use net_post. */
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count);
 
-/* The data directory now belongs to this cluster. Forgets what was known about the data directories of the peers, and
- * makes all connections again, so that every peer learns of it. Must not be called from a callback. */
-void net_set_identity(struct net *net, const struct cluster_identity *identity);
+/* The data directory now belongs to this cluster, with the id self. Forgets what was known about the data directories of the peers, and
+ * makes all connections again, so that every peer learns of it. If ids have changed, net_set_members must
+ * follow. Must not be called from a callback. */
+void net_set_identity(struct net *net, const struct cluster_identity *identity, node_id self);
 
 /* Adds a packet to the send queue of the peer; net_flush sends it. Returns false, and counts the packet as
  * dropped, if there is no connection or the lane is full. wire/packet.h describes valid packets. */
@@ -148,6 +156,7 @@ void net_flush(struct net *net);
 /* Result of net_probe. */
 struct net_answer {
     node_id node;
+    char name[NAME_SIZE];
     uint64_t incarnation;
     uint32_t feature_level, slot_count;
     struct cluster_identity identity; /* none: its data directory is empty */

@@ -135,7 +135,7 @@ static void on_connected(struct net_link *link)
 {
     struct net_outlet *outlet = link->outlet;
     struct hello hello;
-    net_greet_fill(link->net, outlet->peer->id, outlet->lane, &hello);
+    net_greet_fill(link->net, outlet->peer, outlet->lane, &hello);
     struct buf buf = BUF_INIT;
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));
@@ -153,7 +153,7 @@ static void outlet_refuse(struct net_outlet *outlet, enum err err, const struct 
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     net_report_refused(link->net, outlet->peer->id, false, err, why->text);
     struct hello_reply reply = {.err = err, .text = bytes_of_string(why->text)};
-    net_greet_fill(link->net, outlet->peer->id, outlet->lane, &reply.hello);
+    net_greet_fill(link->net, outlet->peer, outlet->lane, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write_last(link, buf_bytes(&buf));
@@ -216,7 +216,7 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
     }
     struct net_peer *peer = NULL;
     struct why own = {0};
-    err = net_greet_check(link, &reply.hello, outlet->peer->id, &peer, &own);
+    err = net_greet_check(link, &reply.hello, outlet->peer, &peer, &own);
     if (err != OK) {
         outlet_refuse(outlet, err, &own);
         return OK;
@@ -323,6 +323,8 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member)
     peer->net = net;
     peer->id = member->id;
     peer->info.id = member->id;
+    memcpy(peer->name, member->name, NAME_SIZE);
+    peer->is_leaving = member->is_leaving;
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
     COUNT_SET(peer->incarnation, member->incarnation);
     take_boot(peer, member);
@@ -343,6 +345,7 @@ void net_peer_free(struct net_peer *peer)
 void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
     uint64_t known = COUNT_OF(peer->incarnation);
+    peer->is_leaving = member->is_leaving;
     if (member->incarnation != 0 && member->incarnation != known) {
         if (known != 0) /* the known start and the connections are of another data directory */
             net_peer_reset(peer);
@@ -451,7 +454,7 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
     net_link_free(before);
     peer_learn(peer, hello, version);
     struct hello_reply reply = {.err = OK, .version = version};
-    net_greet_fill(peer->net, hello->node, lane, &reply.hello);
+    net_greet_fill(peer->net, peer, lane, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write(link, buf_bytes(&buf));
@@ -501,7 +504,9 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
                           (unsigned long long)in.packets[i].from, (unsigned long long)in.packets[i].to);
         }
     }
-    if (err == OK) {
+    if (err != OK && cluster_identity_is_none(&net->identity)) {
+        err = OK; /* this node does not know the ids yet, and has no use for packets */
+    } else if (err == OK) {
         COUNT(peer->received_packets, in.packets_count);
         /* A callback may remove the peer: then the link is closed, and peer is invalid. */
         for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++)

@@ -64,7 +64,7 @@ static void on_connected(struct net_link *link)
     struct hello hello;
     struct buf buf = BUF_INIT;
     /* No receiver is named: the other side must not conclude that it is a member here. */
-    net_greet_fill(link->net, 0, HELLO_LANE_MAIN, &hello);
+    net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &hello);
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
@@ -80,10 +80,8 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
     if (err != OK)
         return err;
     const struct hello *hello = &reply.hello;
-    if (link->certified != 0 && link->certified != hello->node) {
-        return why_set(why, ERR_WRONG_IDENTITY, "it has the certificate of node %llu",
-                       (unsigned long long)link->certified);
-    }
+    if (link->session != NULL && (err = net_tls_check(link->net->tls, link->session, hello->name, why)) != OK)
+        return err;
     probe->answer = (struct net_answer){.node = hello->node,
                                         .incarnation = hello->incarnation,
                                         .feature_level = hello->feature_level,
@@ -91,6 +89,7 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .identity = hello->identity,
                                         .refusal = reply.err,
                                         .speaks = hello_common_version(hello) != 0};
+    memcpy(probe->answer.name, hello->name, NAME_SIZE);
     copy_text(probe->answer.cluster_id, sizeof(probe->answer.cluster_id), hello->cluster_id);
     probe->is_answered = true;
     end_soon(probe);

@@ -20,7 +20,7 @@ enum { URI_MAX_BYTES = 512, VERIFY_DEPTH_MAX = 4 };
 struct net_tls {
     char *authority, *certificate, *key, *cluster_id; /* owned */
     char *revoked;                                    /* owned; NULL: no revocation lists */
-    node_id self;
+    char self[NAME_SIZE];
     struct mutex lock;
     SSL_CTX *context; /* owned, under lock; sessions have references */
     uint64_t expiry_s;
@@ -42,47 +42,31 @@ static enum err refuse(struct why *why, const char *path, const char *what)
     return err;
 }
 
-/* ---- the node id in a certificate --------------------------------------------------------------- */
+/* ---- the names in a certificate ----------------------------------------------------------------- */
 
-/* Parses "lethe://cluster/17". */
-static bool parse_uri(struct bytes uri, const char *cluster_id, node_id *ret_node)
+/* Whether the certificate has the URI "lethe://cluster/name"; with any name if that is NULL. ret_seen: a name that it has
+ * for this cluster, or "". */
+static bool has_name(X509 *certificate, const char *cluster_id, const char *name, char ret_seen[NAME_SIZE])
 {
     char prefix[URI_MAX_BYTES];
-    int len = snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
-    if (len < 0 || (size_t)len >= sizeof(prefix) || uri.len <= (size_t)len || uri.len - (size_t)len > 5 ||
-        memcmp(uri.data, prefix, (size_t)len) != 0) {
-        return false;
-    }
-    node_id node = 0;
-    for (size_t i = (size_t)len; i < uri.len; i++) {
-        if (uri.data[i] < '0' || uri.data[i] > '9')
-            return false;
-        node = node * 10 + (node_id)(uri.data[i] - '0');
-    }
-    *ret_node = node;
-    return node > 0 && uri.data[len] != '0';
-}
-
-/* Node id in the certificate; 0 if it has none for this cluster, or more than one. */
-static node_id node_of(X509 *certificate, const char *cluster_id)
-{
-    node_id ret = 0;
-    unsigned found = 0;
-    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
-    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
-        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
-        node_id node = 0;
-        if (name->type != GEN_URI)
+    size_t len = (size_t)snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
+    bool ret = false;
+    assert(len < sizeof(prefix));
+    ret_seen[0] = '\0';
+    GENERAL_NAMES *all = certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    for (int i = 0; i < sk_GENERAL_NAME_num(all) && !ret; i++) {
+        const GENERAL_NAME *one = sk_GENERAL_NAME_value(all, i);
+        if (one->type != GEN_URI)
             continue;
-        const ASN1_IA5STRING *uri = name->d.uniformResourceIdentifier;
-        struct bytes text = bytes_of(ASN1_STRING_get0_data(uri), (size_t)ASN1_STRING_length(uri));
-        if (parse_uri(text, cluster_id, &node)) {
-            ret = node;
-            found++;
-        }
+        const uint8_t *uri = ASN1_STRING_get0_data(one->d.uniformResourceIdentifier);
+        size_t uri_len = (size_t)ASN1_STRING_length(one->d.uniformResourceIdentifier);
+        if (uri_len <= len || memcmp(uri, prefix, len) != 0 || !name_is_valid(bytes_of(uri + len, uri_len - len)))
+            continue;
+        (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - len), (const char *)uri + len);
+        ret = name == NULL || strcmp(name, ret_seen) == 0;
     }
-    GENERAL_NAMES_free(names);
-    return found == 1 ? ret : 0;
+    GENERAL_NAMES_free(all);
+    return ret;
 }
 
 /* ---- reading the files -------------------------------------------------------------------------- */
@@ -101,12 +85,12 @@ static uint64_t expiry_of(X509 *certificate)
 static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509 *own = SSL_CTX_get0_certificate(context);
-    node_id node = node_of(own, tls->cluster_id);
-    if (node != tls->self) {
+    char seen[NAME_SIZE];
+    if (!has_name(own, tls->cluster_id, tls->self, seen)) {
         return why_set(why, ERR_BAD_CONFIG,
-                       "%s is not the certificate of this node: it must have the URI lethe://%s/%llu as "
+                       "%s is not the certificate of this node: it must have the URI lethe://%s/%s as "
                        "a subject alternative name",
-                       tls->certificate, tls->cluster_id, (unsigned long long)tls->self);
+                       tls->certificate, tls->cluster_id, tls->self);
     }
     STACK_OF(X509) *chain = NULL;
     SSL_CTX_get0_chain_certs(context, &chain);
@@ -206,8 +190,8 @@ static enum err load(const struct net_tls *tls, SSL_CTX **ret_context, struct wh
     return OK;
 }
 
-enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, node_id self, struct net_tls **ret_tls,
-                      struct why *why)
+enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *self,
+                      struct net_tls **ret_tls, struct why *why)
 {
     struct net_tls *tls = alloc_zero(sizeof(*tls));
     tls->authority = alloc_string(files->authority);
@@ -216,7 +200,7 @@ enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id,
     bool has_lists = files->revoked != NULL && files->revoked[0] != '\0';
     tls->revoked = has_lists ? alloc_string(files->revoked) : NULL;
     tls->cluster_id = alloc_string(cluster_id);
-    tls->self = self;
+    (void)snprintf(tls->self, sizeof(tls->self), "%s", self);
     mutex_init(&tls->lock);
     enum err err = load(tls, &tls->context, why);
     if (err != OK) {
@@ -279,18 +263,18 @@ struct ssl_st *net_tls_session(struct net_tls *tls)
     return session;
 }
 
-enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *ret_node, struct why *why)
+enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *name, struct why *why)
 {
-    X509 *certificate = SSL_get0_peer_certificate(session);
-    node_id node = certificate != NULL ? node_of(certificate, tls->cluster_id) : 0;
-    if (node == 0) {
+    char seen[NAME_SIZE];
+    if (has_name(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen))
+        return OK;
+    if (seen[0] != '\0')
         return why_set(why, ERR_WRONG_IDENTITY,
-                       "its certificate is not for a node of cluster '%s': it must have one URI such as "
-                       "lethe://%s/1 as a subject alternative name",
-                       tls->cluster_id, tls->cluster_id);
-    }
-    *ret_node = node;
-    return OK;
+                       "node %s has the certificate of node %s: each node needs its own name in it", name, seen);
+    return why_set(why, ERR_WRONG_IDENTITY,
+                   "its certificate is not for a node of cluster '%s': it must have a URI such as "
+                   "lethe://%s/NAME as a subject alternative name",
+                   tls->cluster_id, tls->cluster_id);
 }
 
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* TLS between nodes. Both sides need a certificate from the cluster's own certificate authority, with one URI among
- * its subject alternative names:
+/* TLS between nodes. Both sides need a certificate from the cluster's own certificate authority, with a URI among
+ * its subject alternative names for each node that may use it:
  *
- *     lethe://<cluster id>/<node id>
+ *     lethe://<cluster id>/<node name>
  *
  * Host names in certificates are ignored. Private to the module. Thread: any, except open and close. */
 #ifndef NET_TLS_H
@@ -16,7 +16,7 @@ struct net_tls;
 /* Reads the files, and checks that the certificate is valid and belongs to this node.
  * Errors: ERR_BAD_CONFIG         a file is invalid
  *         ERR_NOT_FOUND, ERR_IO  a file cannot be read */
-MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, node_id self,
+MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *self,
                                struct net_tls **ret_tls, struct why *why);
 void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls may be NULL */
 /* Reads the files again, for new sessions. An error changes nothing. */
@@ -25,9 +25,9 @@ uint64_t net_tls_expiry_s(struct net_tls *tls); /* of this node's certificate, s
 
 /* Creates a session, which the caller frees. */
 struct ssl_st *net_tls_session(struct net_tls *tls);
-/* Returns the node id in the certificate of the other side, after the handshake.
- * Errors: ERR_WRONG_IDENTITY  it is not the certificate of a node of this cluster */
-MUST_USE enum err net_tls_identify(struct net_tls *tls, struct ssl_st *session, node_id *ret_node, struct why *why);
+/* Checks after the handshake that the other side has a certificate of the node with this name. NULL: of any node of this
+ * cluster. Errors: ERR_WRONG_IDENTITY */
+MUST_USE enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *name, struct why *why);
 /* Whether the certificate of the other side was revoked since the handshake. Other faults, such as expiry, do not
  * affect open sessions. */
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why);

@@ -65,6 +65,8 @@ struct node_found {
     bool is_answered, speaks; /* speaks: it has a protocol version in common with this node */
     bool accepts;             /* its 'cluster.members' names this node */
     node_id node;
+    char name[NAME_SIZE];
+    uint64_t incarnation;
     uint32_t feature_level, slot_count;
     struct cluster_identity identity; /* none: its data directory is empty */
     const char *cluster_id, *text;    /* text: why there was no answer; borrowed for the call */
@@ -79,13 +81,16 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
  *         ERR_WRONG_IDENTITY  it is not a member */
 MUST_USE enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation, uint32_t feature_level,
                               bool has_identity, struct why *why);
+/* A node with an empty data directory has the name of this member, and is refused with ERR_NEW_DIRECTORY. Sets why to
+ * what happens next, or to what its replacement waits for. */
+void node_explain_blank(const struct node *node, node_id member, struct why *why);
 /* A handshake failed: the other node refused this one (is_by_peer), or this one refused the other.
  * If this node was refused, it may have been removed (ERR_REMOVED), have another data directory than
  * before (ERR_NEW_DIRECTORY), or an older copy of it (ERR_OLD_DIRECTORY). */
 void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum err err, const char *text);
 /* A node with data has connected because its member table names this node. Call it before anything from that node is
  * passed on, also if the handshake is refused. Not for probes. */
-void node_called(struct node *node, node_id from, const struct cluster_identity *identity);
+void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
 /* Whether the stored member table has more than one node. `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);
 /* As node_call_start, but from the loop and without the queue: for calls from other nodes. */

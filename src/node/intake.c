@@ -148,6 +148,5 @@ void node_peer_refused(struct node *node, node_id id, bool is_by_peer, enum err 
     if (peer == NULL)
         return;
     peers_refused(node, peer, text);
-    if (is_by_peer)
-        members_peer_refuses(node, peer, err, text);
+    members_peer_refused(node, peer, is_by_peer, err, text);
 }

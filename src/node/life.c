@@ -3,6 +3,7 @@
  * so. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "node/engine/alarm.h"
@@ -39,15 +40,15 @@ static enum err check_members(const struct node_options *options, struct why *wh
     }
     bool has_self = options->members_count == 0;
     for (uint32_t i = 0; i < options->members_count; i++) {
-        node_id id = options->members[i].id;
-        has_self |= id == options->id;
-        if (id == 0 || id > WIRE_NODE_ID_MAX)
-            return why_set(why, ERR_BAD_CONFIG, "member %" PRIu64 ": node ids are 1 to %d", id, WIRE_NODE_ID_MAX);
+        const char *name = options->members[i].name;
+        has_self |= strcmp(name, options->name) == 0;
+        if (!name_is_valid(bytes_of_string(name)))
+            return why_set(why, ERR_BAD_CONFIG, "member '%s': a name has " NAME_RULE, name);
         for (uint32_t k = 0; k < i; k++)
-            if (options->members[k].id == id)
-                return why_set(why, ERR_BAD_CONFIG, "member %" PRIu64 " is listed twice", id);
+            if (strcmp(options->members[k].name, name) == 0)
+                return why_set(why, ERR_BAD_CONFIG, "member %s is listed twice", name);
     }
-    return has_self ? OK : why_set(why, ERR_BAD_CONFIG, "node %" PRIu64 " is missing in the members", options->id);
+    return has_self ? OK : why_set(why, ERR_BAD_CONFIG, "node '%s' is missing in the members", options->name);
 }
 
 static enum err check_options(const struct node_options *options, struct why *why)
@@ -63,6 +64,27 @@ static enum err check_options(const struct node_options *options, struct why *wh
     return check_members(options, why);
 }
 
+static int by_name(const void *a, const void *b)
+{
+    return name_compare(((const struct node_member *)a)->name, ((const struct node_member *)b)->name);
+}
+
+/* Sorts the members, and gives them the ids with which they would begin a cluster: a number is its own id, and the other
+ * names get the lowest free ones. */
+static void number_members(struct node_member *members, uint32_t count)
+{
+    qsort(members, count, sizeof(*members), by_name);
+    for (uint32_t i = 0; i < count; i++) {
+        node_id id = members[i].id != 0 ? members[i].id : name_number(members[i].name);
+        for (node_id next = 1; id == 0; next++) {
+            id = next;
+            for (uint32_t k = 0; k < i; k++)
+                id = members[k].id == next ? 0 : id;
+        }
+        members[i].id = id;
+    }
+}
+
 static void copy_options(struct node *node, const struct node_options *options)
 {
     struct node_member *members = alloc_array(options->members_count + 1, sizeof(*members));
@@ -72,10 +94,17 @@ static void copy_options(struct node *node, const struct node_options *options)
         members[i] = options->members[i];
     node->is_unlisted = options->members_count == 0;
     if (node->is_unlisted) { /* a cluster of one: the node itself */
-        members[0].id = options->id;
+        (void)snprintf(members[0].name, NAME_SIZE, "%s", options->name);
         (void)snprintf(members[0].address, NODE_ADDRESS_MAX_BYTES, "%s", options->listen);
         (void)snprintf(members[0].http_address, NODE_ADDRESS_MAX_BYTES, "%s", options->http_address);
         node->options.members_count = 1;
+    }
+    number_members(members, node->options.members_count);
+    for (uint32_t i = 0; i < node->options.members_count; i++) {
+        if (strcmp(members[i].name, options->name) == 0) {
+            node->options.id = members[i].id;
+            node->options.name = members[i].name;
+        }
     }
 }
 
@@ -141,7 +170,7 @@ static struct node *make(const struct node_options *options, const struct node_w
     node->upkeep = upkeep_new(node->groups_count, node->now_ms);
     node->purge = purge_new(node->groups_count);
     node->user_deletions = user_deletions_new(node->groups_count);
-    node->job_table = jobs_new(options->id, store_identity(store)->boot);
+    node->job_table = jobs_new(node->options.id, store_identity(store)->boot);
     node->backups = backups_new(options, store);
     node->compaction = compaction_new();
     return node;

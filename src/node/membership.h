@@ -5,6 +5,7 @@
 #define NODE_MEMBERSHIP_H
 
 #include "base/blob.h"
+#include "base/name.h"
 #include "raft/types.h"
 
 enum {
@@ -16,8 +17,9 @@ enum {
 };
 
 enum node_member_what {
-    /* Adds the node with id, address and zone. learner: it does not vote until it is promoted.
-     * replaces: this node is removed in the same step */
+    /* Adds the node with name, address and zone. id 0: the cluster chooses it. learner: it does not vote until it is
+     * promoted. replaces: this node is removed in the same step. If it has the same name, the new one takes its slots,
+     * zone and state */
     NODE_MEMBER_ADD,
     NODE_MEMBER_PROMOTE, /* gives a learner votes in the slots that it holds */
     NODE_MEMBER_DRAIN,   /* moves its leaderships, and its replicas if possible, to other nodes */
@@ -35,6 +37,7 @@ struct node_member_change {
     node_id id, replaces;
     uint64_t revision;     /* CANCEL */
     bool learner, dry_run; /* dry_run: only check and plan */
+    char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES];
     char zone[NODE_ZONE_MAX_BYTES + 1];
 };
@@ -45,6 +48,7 @@ struct blob *node_member_encode(const struct node_member_change *change);
 enum node_placed_state { NODE_PLACED_ACTIVE = 1, NODE_PLACED_DRAINING, NODE_PLACED_LEAVING };
 struct node_placed {
     node_id id;
+    char name[NAME_SIZE];
     uint8_t state; /* enum node_placed_state */
     bool learner;
     char zone[NODE_ZONE_MAX_BYTES + 1];

@@ -27,7 +27,8 @@ enum { NODE_FEATURE_LEVEL = 1 };
 #define NODE_UNKNOWN UINT64_MAX
 
 struct node_member {
-    node_id id;
+    node_id id; /* in the options: while the data directory is empty; 0: it follows from the names */
+    char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES];      /* host:port of its peer listener */
     char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; "": unknown */
 };
@@ -35,6 +36,7 @@ struct node_member {
 struct node_options {
     /* The NODE rows of config/options.h. Their strings are borrowed until node_stop. */
     CONFIG_TABLE(CONFIG_FIELD, CONFIG_SKIP, CONFIG_SKIP)
+    node_id id; /* set by the node: see node_self */
     /* 'cluster.members': this node and the others; borrowed for the call. 0: a cluster of one */
     const struct node_member *members;
     uint32_t members_count;
@@ -362,6 +364,7 @@ bool node_visit_changed(struct node *node, struct node_news news, msg_on_changed
 /* ---- the state of the node and the cluster: a copy, at most one tick old --------------------- */
 struct node_peer {
     node_id id;
+    char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES], http_address[NODE_ADDRESS_MAX_BYTES];
     char version[32];
     char zone[NODE_ZONE_MAX_BYTES + 1];
@@ -417,6 +420,7 @@ struct node_cluster {
 
 void node_get_cluster(struct node *node, struct node_cluster *ret);
 uint32_t node_slot_count(const struct node *node);
+/* The id of the data directory. It can change once, when an empty data directory joins a cluster. */
 node_id node_self(const struct node *node);
 uint64_t node_lag_threshold(const struct node *node); /* the option replica_lag_threshold */
 /* The key that signs what this node states. Thread: any */

@@ -190,7 +190,8 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     X(DIVERGED, "diverged", true)                                                                                      \
     X(SLOW_DISK, "slow_disk", false)                                                                                   \
     X(CLOCK_WRONG, "clock_wrong", false)                                                                               \
-    X(OTHER_CLUSTER, "other_cluster", true)
+    X(OTHER_CLUSTER, "other_cluster", true)                                                                            \
+    X(NODE_REPLACED, "node_replaced", true)
 
 enum node_alarm_kind {
 #define X(symbol, slug, is_kept) NODE_ALARM_##symbol,

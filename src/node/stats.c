@@ -434,7 +434,7 @@ uint32_t node_slot_count(const struct node *node)
 
 node_id node_self(const struct node *node)
 {
-    return node->options.id;
+    return TUNED(node, id);
 }
 
 uint64_t node_lag_threshold(const struct node *node)
@@ -453,9 +453,10 @@ static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluste
         const struct peer *peer = &node->peers[i];
         struct node_peer *out = &ret->peers[ret->peers_count++];
         out->id = peer->member.id;
+        memcpy(out->name, peer->member.name, sizeof(out->name));
         (void)snprintf(out->address, sizeof(out->address), "%s", peer->member.address);
         (void)snprintf(out->http_address, sizeof(out->http_address), "%s", peer->member.http_address);
-        out->self = peer->member.id == node->options.id;
+        out->self = peer->member.id == ret->self;
         (void)snprintf(out->version, sizeof(out->version), "%s", out->self ? LETHE_VERSION : peer->version);
         (void)snprintf(out->zone, sizeof(out->zone), "%s", peer->zone);
         (void)snprintf(out->refusal, sizeof(out->refusal), "%s", peer->refusal);
@@ -473,7 +474,7 @@ static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluste
 
 void node_get_cluster(struct node *node, struct node_cluster *ret)
 {
-    *ret = (struct node_cluster){.self = node->options.id, .slots_total = node->groups_count};
+    *ret = (struct node_cluster){.slots_total = node->groups_count};
     const struct store_identity *identity = store_identity(node->store);
     (void)snprintf(ret->cluster_id, sizeof(ret->cluster_id), "%s", identity->cluster_id);
     ret->incarnation = identity->incarnation;
@@ -485,6 +486,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
+    ret->self = node->options.id;
     ret->revision = node->revision_shown;
     memcpy(ret->identity, node->identity_shown, sizeof(ret->identity));
     memcpy(ret->removed, node->removed, node->removed_count * sizeof(*ret->removed));

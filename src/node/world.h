@@ -78,7 +78,7 @@ struct node_world {
     /* Returns the time at which data from this node last arrived, in mono_us / 1000; 0: never. Thread: loop */
     uint64_t (*heard_ms)(void *arg, node_id peer);
 
-    /* Called when the data directory begins to belong to a cluster. Report this identity in
+    /* Called when the data directory begins to belong to a cluster. Report this identity, and node_self, in
      * handshakes, make all connections again, and forget the data directories of the other nodes. A
      * call of set_members follows. Thread: loop */
     void (*set_identity)(void *arg, const struct cluster_identity *identity);

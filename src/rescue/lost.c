@@ -85,6 +85,15 @@ static bool has_quorum(const struct rescue_source *sources, uint32_t count, uint
             has_majority(sources, count, number, config->voters_old, config->voters_old_count));
 }
 
+static enum err refuse_unnamed(const struct known *known, node_id id, struct why *why)
+{
+    const struct members_row *row = known->table == NULL ? NULL : members_find(known->table, id);
+    bool has_name = row != NULL && row->name[0] != '\0' && name_number(row->name) != id;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "node %" PRIu64 "%s%s%s is a member: name its data directory with --data-dir, or its id with --lost",
+                   (uint64_t)id, has_name ? " (" : "", has_name ? row->name : "", has_name ? ")" : "");
+}
+
 enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count, const node_id *lost,
                            uint32_t lost_count, struct why *why)
 {
@@ -99,10 +108,7 @@ enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count, 
     find_members(sources, count, &known);
     for (uint32_t i = 0; i < known.count; i++)
         if (!is_source(sources, count, known.ids[i]) && !is_in(lost, lost_count, known.ids[i]))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "node %" PRIu64 " is a member: name its data directory with --data-dir, "
-                           "or the node with --lost",
-                           (uint64_t)known.ids[i]);
+            return refuse_unnamed(&known, known.ids[i], why);
     for (uint32_t i = 0; i < lost_count; i++) {
         if (is_source(sources, count, lost[i]))
             return why_set(why, ERR_BAD_PARAMETER, "node %" PRIu64 " is in --lost, but its data directory is given too",

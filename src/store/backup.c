@@ -238,7 +238,7 @@ enum err backup_read_manifest(const char *path, struct backup_manifest *ret, str
 static bool is_same_node(const struct store_identity *a, const struct store_identity *b)
 {
     return MUTANT(removes_foreign_backups) ||
-           (strcmp(a->cluster_id, b->cluster_id) == 0 && a->node_id == b->node_id && a->incarnation == b->incarnation);
+           (strcmp(a->cluster_id, b->cluster_id) == 0 && a->incarnation == b->incarnation);
 }
 
 enum err backup_read_own(const char *dir, const char *id, const struct store_identity *owner,

@@ -13,7 +13,7 @@
 
 /* Advice in the errors of a store that has lost acknowledged data. */
 #define STORE_RESYNC                                                                                                   \
-    "remove this node from the cluster, delete its data directory and add it again (a cluster of "                     \
+    "empty the data directory and start the node again, so that it is replaced (a cluster of "                         \
     "one node: use 'lethed recover', or restore a backup)"
 
 enum {

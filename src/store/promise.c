@@ -11,7 +11,7 @@
  * newest one survives a kill. Records with a correct CRC are valid, and the one with the highest
  * number is used.
  *
- *   header, 4096 bytes: "LETHEPRM", le32 version, le32 slot count, le64 node id, le64 incarnation,
+ *   header, 4096 bytes: "LETHEPRM", le32 version, le32 slot count, le64 incarnation,
  *                       le32 CRC32C of everything before it, zeros
  *   cover, at 3072: le64 boot id, le64 place in the log, u8 was behind, le32 CRC32C as below
  *   place, 1024 bytes, at 4096 + (page * 3 + place) * 1024:
@@ -121,7 +121,6 @@ static void encode_head(struct buf *buf, const struct store_identity *identity)
     buf_append(buf, HEAD_MAGIC, 8);
     buf_put_le32(buf, FILE_VERSION);
     buf_put_le32(buf, identity->slot_count);
-    buf_put_le64(buf, identity->node_id);
     buf_put_le64(buf, identity->incarnation);
     buf_put_le32(buf, crc32c(buf_bytes(buf)));
     pad(buf, HEAD_BYTES);
@@ -129,7 +128,7 @@ static void encode_head(struct buf *buf, const struct store_identity *identity)
 
 struct head {
     uint32_t slot_count;
-    uint64_t node_id, incarnation;
+    uint64_t incarnation;
 };
 
 static enum err decode_head(struct bytes file, struct head *ret, struct why *why)
@@ -138,7 +137,6 @@ static enum err decode_head(struct bytes file, struct head *ret, struct why *why
     struct bytes magic = reader_bytes(&reader, 8);
     uint32_t version = reader_le32(&reader);
     ret->slot_count = reader_le32(&reader);
-    ret->node_id = reader_le64(&reader);
     ret->incarnation = reader_le64(&reader);
     struct bytes covered = bytes_of(file.data, (size_t)(reader.at - file.data));
     uint32_t crc = reader_le32(&reader);
@@ -156,13 +154,12 @@ static enum err decode_head(struct bytes file, struct head *ret, struct why *why
 
 static enum err check_head(const struct head *head, const struct store_identity *identity, struct why *why)
 {
-    if (head->node_id == identity->node_id && head->incarnation == identity->incarnation &&
-        head->slot_count == identity->slot_count)
+    if (head->incarnation == identity->incarnation && head->slot_count == identity->slot_count)
         return OK;
     return why_set(why, ERR_WRONG_IDENTITY,
-                   "the promise file belongs to another data directory (node %llu, "
-                   "incarnation %016llx): restore the file of this one",
-                   (unsigned long long)head->node_id, (unsigned long long)head->incarnation);
+                   "the promise file belongs to another data directory "
+                   "(incarnation %016llx): restore the file of this one",
+                   (unsigned long long)head->incarnation);
 }
 
 enum err promise_create(struct engine *engine, const struct store_identity *identity, struct why *why)

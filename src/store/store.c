@@ -102,11 +102,6 @@ static enum err check_identity(const struct store_identity *found, const struct 
                        "the data belongs to cluster '%s', but 'cluster.id' is '%s': correct it, "
                        "or use another data directory",
                        found->cluster_id, options->cluster_id);
-    if (found->node_id != options->node_id)
-        return why_set(why, ERR_WRONG_IDENTITY,
-                       "the data belongs to node %llu, but 'node.id' is %llu: correct it, or use "
-                       "another data directory",
-                       (unsigned long long)found->node_id, (unsigned long long)options->node_id);
     if (found->slot_count != options->slot_count)
         return why_set(why, ERR_WRONG_IDENTITY,
                        "the data has %u slots, but 'cluster.slot_count' is %u, which cannot be "
@@ -159,6 +154,16 @@ static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     return err;
+}
+
+void store_put_node_id(struct store_batch *batch, struct store *store, uint64_t node_id)
+{
+    struct store_key key;
+    assert(node_id > 0 && node_id <= UINT16_MAX);
+    store->identity.node_id = node_id;
+    key_identity(&key);
+    record_identity_encode(&batch->value, key_bytes(&key), &store->identity);
+    store_batch_put(batch, STORE_DEFAULT, &key);
 }
 
 /* ---- promises ----------------------------------------------------------------------------------- */

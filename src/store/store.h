@@ -45,7 +45,7 @@ struct store_options {
     bool read_only;         /* for tools: changes nothing, not even the number of starts */
     bool is_backup;         /* with read_only: a backup, which has no promise file */
     const char *cluster_id; /* 1-64 bytes; NULL with read_only: any */
-    uint64_t node_id;       /* 1..65535 */
+    uint64_t node_id;       /* of a new data directory, 1..65535 */
     uint32_t slot_count;
     uint64_t new_incarnation;                   /* random number of a new data directory */
     uint8_t start_nonce[STORE_NONCE_BYTES];     /* of this start; all zero: random */
@@ -77,7 +77,7 @@ void store_options_init(struct store_options *options);
 /* Opens the database, or creates it if options->create is set. Unless read_only is set, it stores the
  * next number of starts and the nonce of this start. On success the caller owns *ret_store.
  * Errors: ERR_NOT_FOUND       there is no database, and create is false
- *         ERR_WRONG_IDENTITY  it belongs to another node or cluster; nothing was changed
+ *         ERR_WRONG_IDENTITY  it belongs to another cluster; nothing was changed
  *         ERR_WRONG_FORMAT    it has another format
  *         ERR_LOG_TOO_SHORT   the write-ahead log is damaged; the Raft log is behind the promise file
  *                             (unless accept_short_log); or only one of database and promise file exists
@@ -173,6 +173,8 @@ void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_s
 void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark);
 
 /* ---- other nodes ---------------------------------------------------------------------------- */
+/* Changes the id of this data directory, in store_identity at once. Only before it has voted or stored an entry. */
+void store_put_node_id(struct store_batch *batch, struct store *store, uint64_t node_id);
 /* One row per node. node_id: 1..65535. */
 void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct row_peer *row);
 

@@ -17,7 +17,9 @@ static bool is_valid(const struct hello *hello)
     return hello->version_min > 0 && hello->version_min <= hello->version_max && hello->lane >= HELLO_LANE_MAIN &&
            hello->lane < HELLO_LANES && hello->node > 0 && hello->node <= WIRE_NODE_ID_MAX &&
            hello->to <= WIRE_NODE_ID_MAX && hello->slot_count > 0 && hello->slot_count <= SLOTS_MAX &&
-           hello->cluster_id.len > 0 && is_printable(hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES) &&
+           name_is_valid(bytes_of_string(hello->name)) &&
+           (hello->to_name[0] == 0 || name_is_valid(bytes_of_string(hello->to_name))) && hello->cluster_id.len > 0 &&
+           is_printable(hello->cluster_id, WIRE_CLUSTER_ID_MAX_BYTES) &&
            is_printable(hello->peer_address, WIRE_ADDRESS_MAX_BYTES) &&
            is_printable(hello->http_address, WIRE_ADDRESS_MAX_BYTES) &&
            is_printable(hello->software, WIRE_SOFTWARE_MAX_BYTES) && is_printable(hello->zone, WIRE_ZONE_MAX_BYTES) &&
@@ -40,6 +42,8 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_block(codec, &hello->software, WIRE_SOFTWARE_MAX_BYTES);
     codec_block(codec, &hello->zone, WIRE_ZONE_MAX_BYTES);
     codec_block(codec, &hello->starts, HELLO_STARTS_MAX * HELLO_START_BYTES);
+    codec_string(codec, hello->name, sizeof(hello->name));
+    codec_string(codec, hello->to_name, sizeof(hello->to_name));
     codec_check(codec, is_valid(hello));
 }
 

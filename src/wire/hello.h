@@ -5,6 +5,7 @@
 #define WIRE_HELLO_H
 
 #include "base/buf.h"
+#include "base/name.h"
 #include "base/why.h"
 #include "raft/types.h"
 #include "wire/identity.h"
@@ -20,11 +21,12 @@ enum hello_lane {
 struct hello {
     uint16_t version_min, version_max; /* lowest and highest protocol version of the sender */
     uint8_t lane;                      /* enum hello_lane */
-    node_id node, to;                  /* sender; expected receiver, 0 if unknown */
-    uint64_t incarnation;              /* random number of the data directory */
-    uint64_t boot;                     /* start counter */
-    uint8_t nonce[HELLO_NONCE_BYTES];  /* random number of this start */
-    uint32_t feature_level;            /* of the build, see node/node.h */
+    node_id node, to;                  /* sender; expected receiver, 0 if unknown. Provisional without an identity */
+    char name[NAME_SIZE], to_name[NAME_SIZE]; /* likewise; to_name may be empty */
+    uint64_t incarnation;                     /* random number of the data directory */
+    uint64_t boot;                            /* start counter */
+    uint8_t nonce[HELLO_NONCE_BYTES];         /* random number of this start */
+    uint32_t feature_level;                   /* of the build, see node/node.h */
     uint32_t slot_count;
     struct cluster_identity identity;        /* none: the data directory of the sender is empty */
     struct bytes cluster_id;                 /* borrowed; 1-128 bytes, printable UTF-8 */

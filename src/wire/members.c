@@ -2,6 +2,7 @@
 #include "wire/members.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/alloc.h"
 #include "base/codec.h"
@@ -50,6 +51,20 @@ struct members_row *members_find(const struct members *members, node_id id)
     return NULL;
 }
 
+struct members_row *members_find_named(const struct members *members, const char *name, uint64_t incarnation)
+{
+    struct members_row *ret = NULL;
+    for (uint32_t i = 0; i < members->rows_count; i++) {
+        struct members_row *row = &members->rows[i];
+        if (!members_is_live(row) || strcmp(row->name, name) != 0)
+            continue;
+        if (incarnation != 0 && row->incarnation == incarnation)
+            return row;
+        ret = ret == NULL || row->state != MEMBERS_LEAVING ? row : ret;
+    }
+    return ret;
+}
+
 struct members_row *members_insert(struct members *members, node_id id)
 {
     assert(members->rows_count < MEMBERS_ROWS_MAX && members_find(members, id) == NULL);
@@ -90,6 +105,8 @@ static void row_fields(struct codec *codec, struct members_row *row)
     text_field(codec, row->address, sizeof(row->address));
     text_field(codec, row->http_address, sizeof(row->http_address));
     text_field(codec, row->zone, sizeof(row->zone));
+    codec_string(codec, row->name, sizeof(row->name));
+    codec_check(codec, row->name[0] == 0 || name_is_valid(bytes_of_string(row->name)));
 }
 
 static void place_fields(struct codec *codec, struct members_place *place)

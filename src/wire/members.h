@@ -6,6 +6,7 @@
 #define WIRE_MEMBERS_H
 
 #include "base/buf.h"
+#include "base/name.h"
 #include "base/why.h"
 #include "raft/types.h"
 
@@ -28,8 +29,10 @@ enum members_state {
 
 struct members_row {
     node_id id;
-    uint8_t state;                                    /* enum members_state */
-    bool learner;                                     /* a learner of every slot, until it is promoted */
+    char name
+        [NAME_SIZE]; /* "": a node that is alone and has none. A node and those that it replaced can have one name */
+    uint8_t state;   /* enum members_state */
+    bool learner;    /* a learner of every slot, until it is promoted */
     uint64_t incarnation;                             /* of its data directory; 0: unknown, it never connected */
     uint32_t feature_level;                           /* of its build, when it connected last */
     char address[MEMBERS_ADDRESS_MAX_BYTES + 1];      /* host:port of its peer listener */
@@ -89,6 +92,9 @@ struct members {
 void members_done(struct members *members); /* members may be zeroed */
 void members_copy(const struct members *from, struct members *ret);
 struct members_row *members_find(const struct members *members, node_id id); /* NULL if unknown */
+/* The live member for which a node counts that has this name and data directory, but no id yet: the one with that data
+ * directory, else the one that is not leaving. NULL: no live member has the name. */
+struct members_row *members_find_named(const struct members *members, const char *name, uint64_t incarnation);
 /* Adds a row, zeroed except for the id, which must be new. */
 struct members_row *members_insert(struct members *members, node_id id);
 bool members_is_live(const struct members_row *row);               /* not NULL and not removed */

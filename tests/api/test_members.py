@@ -15,10 +15,10 @@ def test_placement(daemon):
 
 def test_changes_are_refused(daemon):
     client = Client(daemon)
-    for body in ({}, {"id": 4}, {"id": 0, "address": "h:1"}, {"id": 4, "address": 1}, {"id": "4", "address": "h:1"},
-                 {"id": 4, "address": "h:1", "zone": 3}, {"id": 4, "address": "h:1", "replaces": 0}):
+    for body in ({}, {"name": "4"}, {"name": "a.b", "address": "h:1"}, {"name": "4", "address": 1}, {"name": 4, "address": "h:1"},
+                 {"name": "4", "address": "h:1", "zone": 3}, {"name": "4", "address": "h:1", "replaces": 0}):
         equal(client.post("/v1/admin/nodes", body, expect=400).json["code"], "bad_parameter", f"{body}")
-    problem = client.post("/v1/admin/nodes", {"id": 4, "address": "h:1"}, expect=409).json
+    problem = client.post("/v1/admin/nodes", {"name": "4", "address": "h:1"}, expect=409).json
     check("cluster.members" in problem["detail"], problem)
     for what in ("promote", "drain", "undrain"):
         equal(client.post(f"/v1/admin/nodes/9:{what}", {}, expect=404).json["code"], "not_found", what)

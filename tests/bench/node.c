@@ -145,7 +145,7 @@ static void start_nodes(struct bench *bench, const char *dir)
 {
     struct node_member members[NODES_MAX] = {{0}};
     for (uint32_t i = 0; i < bench->nodes_count; i++) {
-        members[i].id = i + 1;
+        (void)snprintf(members[i].name, NAME_SIZE, "%u", (unsigned)i + 1);
         (void)snprintf(members[i].address, NODE_ADDRESS_MAX_BYTES, "127.0.0.1:%u",
                        20000 + (unsigned)getpid() % 10000 + i * 10000);
     }
@@ -154,7 +154,7 @@ static void start_nodes(struct bench *bench, const char *dir)
         (void)snprintf(own, sizeof(own), "%s/%u", dir, i + 1);
         struct node_options options;
         node_options_init(&options);
-        options.id = i + 1;
+        options.name = members[i].name;
         options.data_dir = own;
         options.cluster_id = "bench";
         options.slot_count = bench->slots;

@@ -103,7 +103,8 @@ static void probe_change(struct bytes bytes)
     struct node_member_change change;
     if (!placement_read_change(bytes, &change))
         return;
-    demand(change.what < NODE_MEMBER_WHATS && change.id > 0 && change.id <= WIRE_NODE_ID_MAX);
+    demand(change.what < NODE_MEMBER_WHATS && (change.id > 0 || change.what == NODE_MEMBER_ADD) &&
+           change.id <= WIRE_NODE_ID_MAX);
     struct blob *again = node_member_encode(&change);
     demand(bytes_is_equal(blob_bytes(again), bytes));
     blob_unref(again);

@@ -42,7 +42,8 @@ def hello(rng, cluster=CLUSTER, node=2, slots=16):
     """Its numbers are varints: each is one byte, as all are below 128."""
     return frame(HELLO, bytes([1, 1, rng.choice([1, 2]), node, 1, 34, 7]) +
                  b"0123456789abcdef" + bytes([1, slots]) + bytes(17) + block(cluster) +
-                 block(b"127.0.0.1:9") + block(b"") + block(b"") + block(b"") + block(b""))
+                 block(b"127.0.0.1:9") + block(b"") + block(b"") + block(b"") + block(b"") +
+                 block(b"%d" % node) + block(b"1"))
 
 
 def bodies():
@@ -84,7 +85,7 @@ def garbage_of(daemon):
 
 def run(rng, seconds):
     port = free_port()
-    with Daemon("--node-id", "1", "--cluster-id", CLUSTER.decode(), "--cluster-slot-count", "16",
+    with Daemon("--node-name", "1", "--cluster-id", CLUSTER.decode(), "--cluster-slot-count", "16",
                 "--cluster-listen", f"127.0.0.1:{port}", "--cluster-members",
                 f"1@127.0.0.1:{port},2@127.0.0.1:9,3@127.0.0.1:10", probe="/livez") as daemon:
         tester, samples = Tester(daemon, rng, seconds), bodies()

@@ -87,6 +87,24 @@ void world_options_init(struct world_options *options, uint32_t nodes, uint64_t 
     options->node.replica_count = RAFT_MEMBERS_MAX; /* every node holds every slot */
     options->node.data_dir = NULL;                  /* no backups */
     options->node.disk_ballast_bytes = 0;
+    options->node.auto_replace = false; /* a new id needs another machine */
+}
+
+void world_rename(struct world *world, node_id id, node_id name)
+{
+    struct node_member *member = &world->members[id - 1];
+    world->machines[id].name = name;
+    member->id = id;
+    snprintf(member->name, sizeof(member->name), "%llu", LLU(name));
+    snprintf(member->address, sizeof(member->address), "node%llu:1", LLU(name));
+}
+
+struct machine *world_at(struct world *world, node_id name)
+{
+    for (node_id id = 1; id <= world->nodes; id++)
+        if (world->machines[id].name == name && !world->machines[id].is_away)
+            return &world->machines[id];
+    return NULL;
 }
 
 struct world *world_new(const struct world_options *options)
@@ -100,8 +118,6 @@ struct world *world_new(const struct world_options *options)
     world->rng = rng_of(options->seed);
     world->now_us = 1000000;
     for (node_id id = 1; id <= world->nodes; id++) {
-        world->members[id - 1].id = id;
-        snprintf(world->members[id - 1].address, NODE_ADDRESS_MAX_BYTES, "node%llu:1", LLU(id));
         world->machines[id] = (struct machine){.world = world,
                                                .id = id,
                                                .disk = memdisk_new(),
@@ -110,6 +126,7 @@ struct world *world_new(const struct world_options *options)
                                                .mono_us = world->now_us,
                                                .level = options->node.feature_level,
                                                .cluster_id = "simulated"};
+        world_rename(world, id, id);
         for (node_id to = 1; to <= world->nodes; to++)
             list_init(&world->links[id][to]);
     }
@@ -158,7 +175,7 @@ void machine_store_options(const struct machine *machine, struct store_options *
     ret->dir = machine->dir;
     ret->create = true;
     ret->cluster_id = "simulated";
-    ret->node_id = machine->id;
+    ret->node_id = machine->name;
     ret->slot_count = machine->world->slots;
     ret->boot_id = machine->world->options.suspects_log ? 0 : 1;
 }
@@ -199,7 +216,7 @@ static enum err open_node(struct machine *machine, struct why *why)
     struct node_options options = world->options.node;
     struct node_member members[WORLD_NODES_MAX];
     struct node_world face = machine_face;
-    options.id = machine->id;
+    options.name = world->members[machine->id - 1].name;
     options.cluster_id = "simulated";
     options.feature_level = machine->level;
     options.trusts_founders = !world->options.has_handshakes && machine->id <= world->founders;

@@ -37,6 +37,8 @@ struct parcel {
 struct machine {
     struct world *world;
     node_id id;
+    node_id name;         /* a number: its id, or that of the machine whose place it has taken */
+    bool is_away;         /* another machine has its name and address, and no other can reach it */
     struct memdisk *disk; /* owned; not used on RocksDB */
     char *dir;            /* owned; NULL: the store is in memory */
     struct store *store;
@@ -97,7 +99,7 @@ struct world_options {
     uint32_t founders; /* 1..founders begin the cluster, the others are added to it; 0: all begin it */
     uint64_t seed;
     uint64_t uptime_ms;                /* the machines have been up for this long when the world begins */
-    struct node_options node;          /* id, cluster_id and members are set by the world */
+    struct node_options node;          /* name, cluster_id and members are set by the world */
     const struct raft_options *limits; /* as in node_boot; borrowed */
     const struct certificate_key *key; /* of all nodes; borrowed; NULL: they sign nothing */
     bool has_handshakes;               /* nodes refuse peers like src/net; otherwise all nodes
@@ -168,6 +170,10 @@ void world_crash(struct world *world, node_id id, int64_t keep);
 void world_stop(struct world *world, node_id id);
 /* Replaces the disk of a stopped node by an empty one. */
 void world_wipe(struct world *world, node_id id);
+/* Gives a stopped machine with an empty disk the name and the address of another one. */
+void world_rename(struct world *world, node_id id, node_id name);
+/* The machine at the address of this name; NULL: there is none. */
+struct machine *world_at(struct world *world, node_id name);
 /* The peers of this node notice that its process has ended, as by closed connections. */
 void world_tell_gone(struct world *world, node_id id);
 static inline struct node *world_node(struct world *world, node_id id) /* NULL: down */

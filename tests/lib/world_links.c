@@ -29,6 +29,26 @@ static bool continues(const struct world *world, struct greeting peer, uint64_t 
     return start == 0 || start == met_start;
 }
 
+/* The member for which a blank node counts; NULL: none. */
+static const struct members_row *find_named(const struct machine *machine, struct greeting peer)
+{
+    return members_find_named(node_members(machine->node), machine->world->members[peer.id - 1].name, peer.incarnation);
+}
+
+static enum err admit_blank(const struct machine *machine, struct greeting peer, struct why *why)
+{
+    const struct members_row *row = find_named(machine, peer);
+    if (row == NULL)
+        return why_set(why, ERR_WRONG_IDENTITY, "no member has its name");
+    uint64_t known = row->incarnation != 0 ? row->incarnation : machine->known[row->id];
+    if (known != 0 && known != peer.incarnation && !MUTANT(any_incarnation)) {
+        if (why != NULL)
+            node_explain_blank(machine->node, row->id, why);
+        return ERR_NEW_DIRECTORY;
+    }
+    return row->id == peer.id ? OK : why_set(why, ERR_WRONG_IDENTITY, "another machine has this id");
+}
+
 static enum err admit(const struct machine *machine, struct greeting peer, struct why *why)
 {
     node_id id = peer.id;
@@ -39,6 +59,9 @@ static enum err admit(const struct machine *machine, struct greeting peer, struc
         return node_admits(machine->node, id, peer.incarnation, peer.level, false, why);
     if (!cluster_identity_is_none(&peer.identity) && !cluster_identity_is_same(own, &peer.identity))
         return why_set(why, ERR_WRONG_IDENTITY, "another cluster");
+    enum err err = cluster_identity_is_none(&peer.identity) ? admit_blank(machine, peer, why) : OK;
+    if (err != OK)
+        return err;
     if (machine->known[id] != 0 && machine->known[id] != peer.incarnation)
         return why_set(why, ERR_NEW_DIRECTORY, "another data directory than it was met with");
     if (peer.boot < machine->known_boots[id])
@@ -79,7 +102,7 @@ static void hear_call(struct machine *machine, const struct machine *other)
         return;
     const struct members_row *row = members_find(node_members(other->node), machine->id);
     if (row != NULL && members_is_live(row))
-        node_called(machine->node, other->id, node_identity(other->node));
+        node_called(machine->node, other->id, machine->world->members[other->id - 1].name, node_identity(other->node));
 }
 
 bool machine_lets_in(struct machine *machine, const struct parcel *parcel)
@@ -98,8 +121,8 @@ bool machine_lets_in(struct machine *machine, const struct parcel *parcel)
 bool machine_is_near(const struct machine *machine, const struct machine *other)
 {
     const struct world *world = machine->world;
-    return other != machine && machine_is_live(other) && !world->is_cut[machine->id][other->id] &&
-           !world->is_cut[other->id][machine->id];
+    return other != machine && machine_is_live(other) && !machine->is_away && !other->is_away &&
+           !world->is_cut[machine->id][other->id] && !world->is_cut[other->id][machine->id];
 }
 
 static bool is_linked(const struct machine *machine, const struct machine *other)
@@ -120,6 +143,17 @@ static void hear_refusal(struct machine *machine, struct machine *other)
     }
 }
 
+/* This node refuses a blank one, which tries again and again. */
+static void refuse_blank(struct machine *machine, const struct machine *other)
+{
+    if (!machine->world->options.has_probes || !machine_is_near(machine, other) ||
+        !cluster_identity_is_none(node_identity(other->node)) ||
+        admit(machine, greeting_of(other), NULL) != ERR_NEW_DIRECTORY)
+        return;
+    node_peer_refused(machine->node, find_named(machine, greeting_of(other))->id, false, ERR_NEW_DIRECTORY,
+                      "it is empty");
+}
+
 void machine_meet(struct machine *machine)
 {
     struct world *world = machine->world;
@@ -129,6 +163,7 @@ void machine_meet(struct machine *machine)
         if (!is_linked(machine, other)) {
             machine->met_boots[id] = 0;
             hear_refusal(machine, other);
+            refuse_blank(machine, other);
             continue;
         }
         bool is_newer = members_find(node_members(machine->node), id) == NULL;
@@ -199,7 +234,10 @@ static uint32_t list_members(struct world *world, node_id self, struct node_memb
         const struct members_row *row = table == NULL ? NULL : members_find(table, id);
         bool is_listed =
             table == NULL || table->revision == 0 ? id <= world->founders : row != NULL && members_is_live(row);
-        if (id != self && is_listed)
+        bool is_named = world->machines[id].name == world->machines[self].name;
+        for (uint32_t i = 0; i < ret; i++) /* of two members with one name, the one at its address */
+            is_named |= strcmp(members[i].name, world->members[id - 1].name) == 0;
+        if (!is_named && is_listed && (!world->machines[id].is_away || row == NULL || row->state != MEMBERS_LEAVING))
             members[ret++] = world->members[id - 1];
     }
     return ret;
@@ -218,6 +256,7 @@ void machine_options(struct machine *machine, struct node_options *options, stru
     if (machine->id > world->founders) {
         uint32_t count = list_members(world, machine->id, members);
         members[count] = world->members[machine->id - 1];
+        members[count].id = machine->name; /* provisional */
         options->members_count = count + 1;
     }
     if (machine->is_alone) {
@@ -225,5 +264,5 @@ void machine_options(struct machine *machine, struct node_options *options, stru
         options->members_count = 1;
     }
     if (world->options.has_handshakes)
-        snprintf(options->listen, sizeof(options->listen), "node%llu:1", LLU(machine->id));
+        snprintf(options->listen, sizeof(options->listen), "node%llu:1", LLU(machine->name));
 }

@@ -235,7 +235,7 @@ static bool is_open(struct machine *machine, node_id to)
         return false;
     if (machine->fatal != OK)
         world_fail(world, "I10: node %llu sends after it failed", LLU(machine->id));
-    if (!machine_may_send(machine, &world->machines[to]))
+    if (machine->is_away || world->machines[to].is_away || !machine_may_send(machine, &world->machines[to]))
         return false;
     return !world->is_cut[machine->id][to] && world_node(world, to) != NULL;
 }

@@ -2,6 +2,8 @@
 /* Time in a simulated world. Each step of world_run advances to the next event: a node's
  * deadline, a delayed packet, or the end of a slow write. So long times without events cost
  * nothing. */
+#include <string.h>
+
 #include "world.h"
 
 enum { SETTLE_ROUNDS = 20000, STEP_MIN_US = 1000, STEP_MAX_US = 100000, ELECT_MS = 20000 };
@@ -20,19 +22,21 @@ static bool answer_probe(struct machine *machine)
     struct world *world = machine->world;
     if (machine->probe == 0)
         return false;
-    bool is_one = machine->probed >= 1 && machine->probed <= world->nodes;
-    const struct machine *other = is_one ? &world->machines[machine->probed] : NULL;
+    const struct machine *other = world_at(world, machine->probed);
     struct node_found found = {.cluster_id = "", .text = "Connection refused"};
-    if (other != NULL && machine_is_near(machine, other))
+    if (other != NULL && machine_is_near(machine, other)) {
         found = (struct node_found){.is_answered = true,
                                     .accepts = machine_accepts(other, machine),
                                     .identity = *node_identity(other->node),
                                     .speaks = true,
                                     .node = other->id,
+                                    .incarnation = other->incarnation,
                                     .feature_level = other->level,
                                     .slot_count = world->slots,
                                     .cluster_id = other->cluster_id,
                                     .text = ""};
+        memcpy(found.name, world->members[other->id - 1].name, sizeof(found.name));
+    }
     uint64_t number = machine->probe;
     machine->probe = 0;
     node_found(machine->node, number, &found);

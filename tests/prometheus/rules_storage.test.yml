@@ -255,6 +255,8 @@ tests:
         values: '0x4 1x40'
       - series: 'lethe_alarms{job="lethe",instance="c",kind="other_cluster"}'
         values: '0x4 1x40'
+      - series: 'lethe_alarms{job="lethe",instance="c",kind="node_replaced"}'
+        values: '0x4 1x40'
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 1m
@@ -264,6 +266,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LetheClockWrong",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheDataDamaged",severity="warning"}', value: 1}
+          - {labels: '{alertname="LetheNodeReplaced",severity="warning"}', value: 1}
           - {labels: '{alertname="LetheOtherCluster",severity="critical"}', value: 1}
 
   - name: a consumer leaves a delete unconfirmed, and confirms it later

@@ -579,6 +579,8 @@ static const struct {
     {"rolling", verb_rolling},
     {"member", verb_member},
     {"wipe", verb_wipe},
+    {"lose", verb_lose},
+    {"return", verb_return},
     {"forget", do_forget},
     {"consume", do_consume},
     {"erase-user", verb_erase_user},

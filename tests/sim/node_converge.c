@@ -100,6 +100,7 @@ static void heal_first_clocks(struct world *world, const bool in[WORLD_NODES_MAX
 /* Ends the faults of these nodes, except for damaged rows and stuck slots. */
 static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
+    world_return_needed(world);
     heal_first_clocks(world, in);
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];

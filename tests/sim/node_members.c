@@ -18,6 +18,7 @@ bool world_has_lost_disk(struct world *world, node_id id)
     uint64_t now = world->machines[id].incarnation;
     bool ret = row != NULL && row->incarnation != 0 && row->incarnation != now;
     ret |= row != NULL && world->machines[id].history->is_rolled_back;
+    ret |= members_is_live(row) && world->machines[id].is_away;
     for (node_id at = 1; at <= world->nodes && now != 0; at++)
         ret |= world->machines[at].known[id] != 0 && world->machines[at].known[id] != now;
     return ret;
@@ -63,13 +64,16 @@ bool world_lacks_member(struct world *world, slot_id slot)
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
-    if (table == NULL || table->revision == 0 || slot >= table->places_count)
+    if (table == NULL || (table->revision == 0 && world->sim->spares == 0) || slot >= table->places_count)
         return true;
-    for (uint32_t i = 0; i < table->rows_count; i++)
-        if (members_is_live(&table->rows[i]) && world_has_lost_disk(world, table->rows[i].id))
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        if (members_is_live(row) && world_has_lost_disk(world, row->id) && !world_heals_itself(world, table, row))
             return true;
+    }
     for (uint32_t i = 0; i < table->rows_count; i++)
-        if (table->rows[i].state == MEMBERS_LEAVING)
+        if (table->rows[i].state == MEMBERS_LEAVING ||
+            (members_is_live(&table->rows[i]) && world->machines[table->rows[i].id].is_away))
             return false;
     const struct members_place *place = &table->places[slot];
     const struct raft_config *config = &leader->config;
@@ -125,13 +129,15 @@ enum step verb_member(struct world *world, const struct words *words)
         change.revision = table->operation.revision;
     if (takes_away && world->sim->wiped_us != 0 && world->now_us - world->sim->wiped_us < APART_US)
         return STEP_NOTHING;
-    if (change.what == NODE_MEMBER_ADD && knows_nobody_left(world, change.id))
+    if (change.what == NODE_MEMBER_ADD && (knows_nobody_left(world, change.id) || world_is_spare(world, change.id)))
         return STEP_NOTHING;
     if (change.what == NODE_MEMBER_FINALIZE && !world_may_finalize(world))
         return STEP_NOTHING;
     world->sim->changed_us = world->now_us;
-    if (change.what == NODE_MEMBER_ADD)
+    if (change.what == NODE_MEMBER_ADD) {
+        memcpy(change.name, world->members[change.id - 1].name, sizeof(change.name));
         snprintf(change.address, sizeof(change.address), "node%llu:1", LLU(change.id));
+    }
     const char *zone = words_option(words, "zone");
     snprintf(change.zone, sizeof(change.zone), "%s", zone == NULL ? "" : zone);
     enum step step = clients_member(world->sim->clients, machine, &change, words);
@@ -215,14 +221,26 @@ bool world_was_just_changed(const struct world *world)
     return world->sim->changed_us != 0 && world->now_us - world->sim->changed_us < APART_US;
 }
 
+void sim_wipe(struct machine *machine)
+{
+    world_wipe(machine->world, machine->id);
+    memset(machine->history->slots, 0, sizeof(machine->history->slots));
+    machine_free_damage(machine);
+    if (machine->world->sim->spares > 0)
+        machine_free_copy(machine);
+    machine->history->is_damaged = machine->history->is_rolled_back = false;
+}
+
 /* wipe N [force=1]: gives N, which is down, an empty disk. No effect if that would lose data,
- * except with force=1. */
+ * except with force=1. With spares, it is `lose`. */
 enum step verb_wipe(struct world *world, const struct words *words)
 {
     uint64_t id;
     if (words->words_count < 2 || !number_parse(words->word[1], &id) || world_machine(world, id) == NULL ||
         !world->options.has_handshakes)
         return STEP_UNKNOWN;
+    if (world->sim->spares > 0)
+        return verb_lose(world, words);
     struct machine *machine = world_machine(world, id);
     const struct members *table = world_table(world);
     if (machine->node != NULL || world->options.is_on_rocks || machine->boots == 0 || table == NULL ||
@@ -230,10 +248,7 @@ enum step verb_wipe(struct world *world, const struct words *words)
         (words_number(words, "force", 0) == 0 && (!world_may_lose_disk(world, id) || world_was_just_changed(world))))
         return STEP_NOTHING;
     world->sim->wiped_us = world->now_us;
-    world_wipe(world, id);
-    memset(machine->history->slots, 0, sizeof(machine->history->slots));
-    machine_free_damage(machine);
-    machine->history->is_damaged = machine->history->is_rolled_back = false;
+    sim_wipe(machine);
     machine->history->was_wiped = true;
     return STEP_OK;
 }

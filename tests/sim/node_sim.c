@@ -29,6 +29,7 @@ static void on_turned(struct machine *machine)
     check_turned(machine);
     check_spoilt(machine);
     check_space(machine);
+    check_volume(machine);
 }
 
 /* The node counts the entries for which it gives up. */
@@ -134,12 +135,14 @@ static void read_options(const struct words *words, struct world_options *option
     const char *voters = words_option(words, "voters");
     if (voters == NULL || !ids_parse(voters, ids, WORLD_NODES_MAX, &count) || count == 0)
         refuse_cluster("cluster needs voters=1,2,3");
-    uint32_t nodes = (uint32_t)(count + words_number(words, "joiners", 0));
+    uint32_t nodes = (uint32_t)(count + words_number(words, "joiners", 0) + words_number(words, "spares", 0));
     if (nodes > WORLD_NODES_MAX)
         refuse_cluster("too many nodes");
     world_options_init(options, nodes, words_number(words, "seed", 1));
     options->founders = (uint32_t)count;
     options->has_handshakes = nodes > count || words_number(words, "members", 0) != 0;
+    options->has_probes = words_number(words, "spares", 0) != 0;
+    options->node.auto_replace = options->has_probes && words_number(words, "auto_replace", 1) != 0;
     options->suspects_log = words_number(words, "suspect", 0) != 0;
     options->uptime_ms = words_number(words, "uptime", 0);
     options->is_on_rocks = wants_rocks(words);
@@ -174,6 +177,7 @@ struct world *sim_new(const struct words *words, struct buf *transcript)
     world->transcript = transcript;
     world->observer = &observer;
     world->sim = sim;
+    sim->spares = (uint32_t)words_number(words, "spares", 0);
     world_drop_if(world, is_of_cut_slot, world);
     sim->witness = witness_new(world);
     sim->clients = clients_new(world);

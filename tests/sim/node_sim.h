@@ -52,7 +52,8 @@ struct history {
     uint32_t level_next, level_highest; /* feature levels: of its next build, and the highest so far */
     /* set by node_damage.c: it has a damaged row, or an old copy of its disk */
     bool is_damaged, was_damaged, is_rolled_back, was_wiped;
-    bool has_bad_block; /* a block of a table went bad, and its slots are not healed yet */
+    bool must_return, has_replaced; /* node_volumes.c: the cluster may need this lost disk; it has got its id */
+    bool has_bad_block;             /* a block of a table went bad, and its slots are not healed yet */
     struct fill fill;
     struct damage *damage;  /* owned; NULL: nothing that can be undone */
     struct disk_copy *copy; /* owned; NULL: none */
@@ -79,7 +80,9 @@ struct sim {
     /* After `quiet days=`: deletes up to these indexes are past every deadline. Meanwhile: so is the periodic check. */
     raft_index old_to[WORLD_SLOTS_MAX];
     bool is_all_checked;
-    struct journals *journals; /* of node_rescue.c; owned; NULL: none */
+    uint32_t spares;                  /* the last machines, for node_volumes.c */
+    struct cluster_identity identity; /* with spares: of the first cluster */
+    struct journals *journals;        /* of node_rescue.c; owned; NULL: none */
 };
 
 /* Whether the slot has no majority, because of `cut slot=`. */
@@ -165,6 +168,15 @@ bool world_was_just_changed(const struct world *world);
 enum step verb_member(struct world *world, const struct words *words);
 enum step verb_wipe(struct world *world, const struct words *words);
 enum step expect_member(struct world *world, const struct words *words, bool *ret_known);
+void sim_wipe(struct machine *machine); /* it is down, and gets an empty disk */
+/* ---- node_volumes.c --------------------------------------------------------------------------- */
+bool world_is_spare(const struct world *world, node_id id);
+/* Whether the member has lost its volume, and the cluster must replace or remove it without an operator. */
+bool world_heals_itself(struct world *world, const struct members *table, const struct members_row *row);
+void world_return_needed(struct world *world); /* the disks of `lose force=1` return */
+void check_volume(struct machine *machine);    /* after a turn: I46, I83 */
+enum step verb_lose(struct world *world, const struct words *words);
+enum step verb_return(struct world *world, const struct words *words);
 /* ---- node_versions.c --------------------------------------------------------------------------- */
 enum { LEVEL_NEWEST = NODE_FEATURE_LEVEL + 2 }; /* simulated builds have the levels 1 to this */
 void versions_init(struct world *world, const struct words *words);

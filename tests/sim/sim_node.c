@@ -16,6 +16,7 @@ struct drawn {
     bool has_network, has_cuts, has_crashes, has_writes, has_slow, has_clocks, has_single_steps;
     bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions, has_rescue;
     bool has_full_disks, has_stuck_slot, has_slow_reads;
+    unsigned spares; /* of the nodes: they take the place of those that lose their volumes */
     unsigned loss, dup, reorder, delay;
 };
 
@@ -92,6 +93,8 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     d->has_members = d->nodes > 1 && one_in(rng, 3);
     if (d->has_members)
         d->nodes += (unsigned)rng_below(rng, 8 - d->nodes > 3 ? 3 : 8 - d->nodes);
+    d->spares = d->has_members && d->founders > 2 && one_in(rng, 2) ? MIN(WORLD_NODES_MAX - d->nodes, 3u) : 0;
+    d->nodes += d->spares;
     draw_faults(rng, d);
     buf_append_string(line, "cluster voters=");
     for (unsigned i = 1; i <= d->founders; i++)
@@ -110,7 +113,10 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     if (d->has_forget && one_in(rng, 2))
         buf_append_string(line, " suspect=1");
     if (d->has_members)
-        buf_printf(line, " members=1 joiners=%u replicas=%u", d->nodes - d->founders, one_in(rng, 4) ? 5 : 3);
+        buf_printf(line, " members=1 joiners=%u replicas=%u", d->nodes - d->founders - d->spares,
+                   one_in(rng, 4) ? 5 : 3);
+    if (d->spares > 0)
+        buf_printf(line, " spares=%u", d->spares);
     d->has_versions = d->has_members && one_in(rng, 3);
     draw_levels(rng, line, d);
     if (d->has_members && one_in(rng, 2)) /* removes the rows of moved slots early */
@@ -792,6 +798,29 @@ static void draw_wrong_directory(struct rng *rng, struct buf *line, const struct
         buf_printf(line, "run 10000\nmember %u remove id=%u\nrun 1000\n", other, node);
 }
 
+/* A node loses its volume. Then the old one may return, or the same or another node loses one, before, during or after
+ * the replacement. */
+static void draw_volume(struct rng *rng, struct buf *line, void *state)
+{
+    static const unsigned pauses[] = {0, 500, 2000, 3000, 4000, 6000, 20000};
+    const struct drawn *d = state;
+    unsigned node = (unsigned)rng_between(rng, 1, d->founders), other = node % d->founders + 1;
+    buf_printf(line, "%slose %u\n", one_in(rng, 2) ? "heal\nrun 10000\n" : "", node);
+    buf_printf(line, "delete %u %c tail:2 clamp=1 erase=1\n", other, any_channel(rng));
+    buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);
+    switch (rng_below(rng, 6)) {
+    case 0 ... 1:
+        buf_printf(line, "return %u\n", node);
+        break;
+    case 2:
+        buf_printf(line, "lose %u\n", node);
+        break;
+    case 3:
+        buf_printf(line, "lose %u force=1\nrun 20000\nquiet\n", other);
+        break;
+    }
+}
+
 static void draw_quiet(struct rng *rng, struct buf *line, bool is_stuck)
 {
     buf_append_string(line, is_stuck ? "quiet stuck=1" : "quiet");
@@ -888,6 +917,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {5, draw_sync},
         {2, draw_role},
         {d->has_members ? 8 : 0, draw_member},
+        {d->spares > 0 ? 2 : 0, draw_volume},
         {d->has_versions ? 6 : 0, draw_version},
         {d->has_crashes ? 3 : 0, draw_crash},
         {d->has_crashes || d->has_writes || d->has_reads ? 6 : 0, draw_restart},
@@ -939,6 +969,7 @@ static const struct generator generator = {
             "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE READER_RESTORED "
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED RESTORE_DELETES_EDITED "
             "rolling ROLLED "
+            "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
             "REFUSED UNKNOWN",
 };
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The node, upgrade and leader balance commands. A change of nodes is first planned by the server
  * (dry_run) and shown; after confirmation it is requested, and its job is followed. */
+#include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
@@ -19,21 +20,37 @@ struct change {
     const char *harm, *question;
 };
 
-/* Parses "4@host:11110": the id and the peer address. */
-static int parse_member(const char *text, uint64_t *ret_id, const char **ret_address)
+/* Parses "[NAME@]HOST:PORT". */
+static int parse_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address)
 {
-    size_t len = strcspn(text, "@");
-    const char *address = text + len + (text[len] == '@'), *port = strrchr(address, ':');
+    const char *port = strrchr(text, ':');
     uint64_t number = 0;
-    if (text[len] != '@' || port == NULL || port == address || strlen(address) > ADDRESS_MAX_BYTES ||
+    struct why why = {0};
+    if (port == NULL || port == text || port[-1] == '@' ||
         !number_parse(bytes_of_string(port + 1), UINT16_MAX, &number) || number == 0 ||
-        !number_parse(bytes_of(text, len), UINT16_MAX, ret_id) || *ret_id == 0)
-        return ctl_fail(CTL_USAGE,
-                        "'%s' is not ID@HOST:PORT, as in 4@host4:11110, with the port of "
-                        "cluster.listen",
+        strlen(text) > ADDRESS_MAX_BYTES)
+        return ctl_fail(CTL_USAGE, "'%s' is not [NAME@]HOST:PORT, as in host4:11110, with the port of cluster.listen",
                         text);
-    *ret_address = address;
-    return CTL_OK;
+    return name_split_member(text, ret_name, ret_address, &why) == OK ? CTL_OK : ctl_fail(CTL_USAGE, "%s", why.text);
+}
+
+/* A number is an id. Anything else is a name, and stands for its member that is not leaving, if there is one. */
+static int find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
+{
+    if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
+        return ctl_parse_node(text, ret_id);
+    json_t *root = NULL;
+    int code = ctl_get(ctl, "/v1/admin/placement", &root);
+    *ret_id = 0;
+    JTREE_EACH (node, json_object_get(root, "nodes")) {
+        bool is_leaving = strcmp(jtree_get_text(node, "state", ""), "leaving") == 0;
+        if (strcmp(jtree_get_text(node, "name", ""), text) == 0 && (*ret_id == 0 || !is_leaving))
+            *ret_id = jtree_get_u64(node, "id", 0);
+    }
+    json_decref(root);
+    if (code == CTL_OK && *ret_id == 0)
+        return ctl_fail(CTL_USAGE, "no node has the name '%s': see 'lethectl node list'", text);
+    return code;
 }
 
 /* ---- the placement ------------------------------------------------------------------------------- */
@@ -61,12 +78,13 @@ static void add_moves(const json_t *moves, struct buf *out)
 
 static void print_placement(const json_t *root, struct buf *out)
 {
-    static const char *const heads[] = {">NODE", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
+    static const char *const heads[] = {">NODE", "NAME", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
     const json_t *nodes = json_object_get(root, "nodes");
     size_t moves = json_array_size(json_object_get(root, "moves"));
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     JTREE_EACH (node, nodes) {
         ctl_add_u64(table, node, "id");
+        ctl_add_text(table, node, "name");
         ctl_add_text(table, node, "state");
         ctl_add_text(table, node, "zone");
         ctl_add_u64(table, node, "slots_before");
@@ -184,16 +202,11 @@ static int run_change(struct ctl *ctl, struct change *change)
 
 static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
 {
-    uint64_t id = 0;
+    char name[NAME_SIZE];
     const char *address = NULL;
-    int code = parse_member(member, &id, &address);
+    int code = parse_member(member, name, &address);
     if (code != CTL_OK)
         return code;
-    if (id == replaces)
-        return ctl_fail(CTL_USAGE,
-                        "node %llu cannot replace itself: node ids are never reused; "
-                        "choose an unused id",
-                        (unsigned long long)id);
     struct change change = {
         .method = CLIENT_POST,
         .path = BUF_INIT,
@@ -201,7 +214,7 @@ static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
                               : "The new node receives copies of its share of the slots.",
         .question = replaces != 0 ? "Replace the node?" : "Add the node?"};
     buf_append_string(&change.path, "/v1/admin/nodes");
-    change.body = JTREE_OBJECT({"id", jtree_u64(id)}, {"address", jtree_text(address)},
+    change.body = JTREE_OBJECT({"name", jtree_text(name)}, {"address", jtree_text(address)},
                                {"zone", ctl->flags.zone != NULL ? jtree_text(ctl->flags.zone) : NULL},
                                {"replaces", replaces != 0 ? jtree_u64(replaces) : NULL},
                                {"learner", ctl->flags.is_learner ? json_true() : NULL});
@@ -216,14 +229,14 @@ int ctl_run_node_add(struct ctl *ctl)
 int ctl_run_node_replace(struct ctl *ctl)
 {
     uint64_t old = 0;
-    int code = ctl_parse_node(ctl->words[0], &old);
+    int code = find_node(ctl, ctl->words[0], &old);
     return code == CTL_OK ? add_node(ctl, old, ctl->words[1]) : code;
 }
 
 static int change_node(struct ctl *ctl, const char *verb, const char *harm, const char *question)
 {
     uint64_t id = 0;
-    int code = ctl_parse_node(ctl->words[0], &id);
+    int code = find_node(ctl, ctl->words[0], &id);
     if (code != CTL_OK)
         return code;
     struct change change = {.method = verb != NULL ? CLIENT_POST : CLIENT_DELETE,

@@ -205,8 +205,8 @@ static void add_lag(struct client_table *table, const struct totals *totals, uin
 
 static void print_nodes(const struct overview *overview, struct buf *out)
 {
-    static const char *const heads[] = {">NODE", "READY",   "STATE", ">SLOTS",  ">LEADERS",
-                                        ">LAG",  "VERSION", "HTTP",  ">CONTACT"};
+    static const char *const heads[] = {">NODE",    "NAME", "READY",   "STATE", ">SLOTS",
+                                        ">LEADERS", ">LAG", "VERSION", "HTTP",  ">CONTACT"};
     struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
     const struct ctl_survey *survey = overview->survey;
     for (size_t i = 0; i < survey->nodes_count; i++) {
@@ -218,6 +218,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
         else
             ctl_print_duration(contact_ms, &contact);
         ctl_add_number(table, node->id);
+        ctl_add_text(table, node->info, "name");
         client_table_addf(table, "%s", node->is_ready ? "yes" : "NO");
         ctl_add_text(table, node->info, "state");
         ctl_add_u64(table, node->info, "slots");

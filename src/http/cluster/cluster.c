@@ -28,10 +28,11 @@ static json_t *peer_json(const struct node_peer *peer)
 {
     bool is_refused = peer->refusal[0] != '\0' && !peer->up;
     bool had_contact = peer->last_contact_ms != NODE_UNKNOWN;
-    return JTREE_OBJECT({"id", jtree_u64(peer->id)}, {"state", jtree_text(peer_state(peer))},
-                        {"self", json_boolean(peer->self)}, {"address", jtree_text(peer->address)},
-                        {"http_address", jtree_text(peer->http_address)}, {"slots", jtree_u64(peer->slots)},
-                        {"leaders", jtree_u64(peer->leaders)}, {"version", jtree_nonempty(peer->version)},
+    return JTREE_OBJECT({"id", jtree_u64(peer->id)}, {"name", jtree_text(peer->name)},
+                        {"state", jtree_text(peer_state(peer))}, {"self", json_boolean(peer->self)},
+                        {"address", jtree_text(peer->address)}, {"http_address", jtree_text(peer->http_address)},
+                        {"slots", jtree_u64(peer->slots)}, {"leaders", jtree_u64(peer->leaders)},
+                        {"version", jtree_nonempty(peer->version)},
                         {"feature_level", jtree_nonzero(peer->feature_level)}, {"learner", json_boolean(peer->learner)},
                         {"leaving", json_boolean(peer->leaving)}, {"zone", jtree_text(peer->zone)},
                         {"refused", is_refused ? jtree_text(peer->refusal) : NULL},

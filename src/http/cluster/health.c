@@ -57,7 +57,10 @@ static void fill_checks(struct request *req, const struct node_cluster *cluster,
     }
     if (cluster->rejection != OK) {
         checks[CHECK_CLUSTER].err = cluster->rejection;
-        snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s", err_sentence(cluster->rejection));
+        snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s",
+                 cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0'
+                     ? cluster->notice
+                     : err_sentence(cluster->rejection));
     } else if (cluster->notice[0] != '\0') {
         checks[CHECK_CLUSTER].err = ERR_UNREADY;
         snprintf(checks[CHECK_CLUSTER].text, sizeof(checks->text), "%s", cluster->notice);

@@ -24,9 +24,10 @@ static const char *state_name(const struct node_placed *node)
 
 static json_t *placed_json(const struct node_placed *node)
 {
-    return JTREE_OBJECT({"id", jtree_u64(node->id)}, {"state", jtree_text(state_name(node))},
-                        {"learner", json_boolean(node->learner)}, {"zone", jtree_text(node->zone)},
-                        {"slots_before", jtree_u64(node->slots_before)}, {"slots_after", jtree_u64(node->slots_after)});
+    return JTREE_OBJECT({"id", jtree_u64(node->id)}, {"name", jtree_text(node->name)},
+                        {"state", jtree_text(state_name(node))}, {"learner", json_boolean(node->learner)},
+                        {"zone", jtree_text(node->zone)}, {"slots_before", jtree_u64(node->slots_before)},
+                        {"slots_after", jtree_u64(node->slots_after)});
 }
 
 static json_t *placement_json(const struct node_placement *placement, const char *job)
@@ -85,13 +86,12 @@ static void request_change(struct request *req, const struct node_member_change 
 static enum err read_add(struct request *req, struct node_member_change *change, struct why *why)
 {
     const struct jvalue *body = NULL;
-    bool has_id = false;
-    uint64_t id = 0, replaces = 0;
+    uint64_t replaces = 0;
     enum err err = json_fields_parse(req, &body, why);
     if (err == OK)
-        err = json_fields_number(body, "id", 1, UINT16_MAX, &id, &has_id, why);
-    if (err == OK && !has_id)
-        err = why_set(why, ERR_BAD_PARAMETER, "'id' is needed: the 'node.id' of the new node");
+        err = json_fields_text(body, "name", change->name, sizeof(change->name), why);
+    if (err == OK && !name_is_valid(bytes_of_string(change->name)))
+        err = why_set(why, ERR_BAD_PARAMETER, "'name' is needed: the 'node.name' of the new node, " NAME_RULE);
     if (err == OK)
         err = json_fields_number(body, "replaces", 1, UINT16_MAX, &replaces, NULL, why);
     if (err == OK)
@@ -107,7 +107,6 @@ static enum err read_add(struct request *req, struct node_member_change *change,
         err = json_fields_bool(body, "dry_run", &change->dry_run, why);
     if (err == OK && change->learner && replaces != 0)
         err = why_set(why, ERR_BAD_PARAMETER, "a learner cannot replace a node, because it holds no voting replicas");
-    change->id = (node_id)id;
     change->replaces = (node_id)replaces;
     return err;
 }

@@ -10,15 +10,15 @@
 #include "http/request/route.h"
 #include "http/server/server.h"
 
-enum { NAME_SIZE = 256 };
+enum { HOST_NAME_SIZE = 256 };
 
 /* Copies the host name of "name:port" without the port and a dot at its end. Returns false for an IP
  * address, and for a name that is too long. */
-static bool name_of(const char *authority, char ret_name[NAME_SIZE])
+static bool name_of(const char *authority, char ret_name[HOST_NAME_SIZE])
 {
     struct in_addr address;
     size_t len = strcspn(authority, ":/");
-    if (authority[0] == '[' || len >= NAME_SIZE)
+    if (authority[0] == '[' || len >= HOST_NAME_SIZE)
         return false;
     if (len > 0 && authority[len - 1] == '.')
         len--;
@@ -29,7 +29,7 @@ static bool name_of(const char *authority, char ret_name[NAME_SIZE])
 
 static bool has_name(const char *authority, const char *name)
 {
-    char other[NAME_SIZE];
+    char other[HOST_NAME_SIZE];
     return name_of(authority, other) && strcasecmp(other, name) == 0;
 }
 
@@ -58,10 +58,10 @@ static bool is_origin(const struct cors *cors, const char *name)
 /* A name without a dot, such as `localhost` or the name of a container, cannot be registered. */
 static bool is_known_host(const struct http *http, const char *host)
 {
-    char name[NAME_SIZE];
+    char name[HOST_NAME_SIZE];
     if (host == NULL || host[0] == '\0')
         return true;
-    if (strlen(host) >= NAME_SIZE)
+    if (strlen(host) >= HOST_NAME_SIZE)
         return false;
     return !name_of(host, name) ||
            (strchr(name, '.') == NULL || has_name(http->address, name) || has_name(http->admin_address, name) ||

@@ -107,7 +107,6 @@ static struct http *new_http(const struct http_options *options, struct node *no
     http->shared.options.cors_origins = (struct config_list){0};
     http->shared.options.tokens_file = NULL; /* access and tls have copies of the paths */
     http->shared.options.tls_certificate = http->shared.options.tls_key = NULL;
-    snprintf(http->node_text, sizeof(http->node_text), "%u", (unsigned)node_self(node));
     return http;
 }
 

@@ -39,11 +39,10 @@ static void add_headers(struct exchange *ex, struct MHD_Response *response)
     if (type != NULL)
         add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
     add_header(response, "X-Request-Id", ex->req.id);
-    add_header(response, "Lethe-Node", loop_of(ex)->http->node_text);
-    if (ex->req.has_applied_index) {
-        char number[DIGITS_SIZE];
+    char number[DIGITS_SIZE];
+    add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
+    if (ex->req.has_applied_index)
         add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
-    }
     if (ex->req.location != NULL)
         add_header(response, MHD_HTTP_HEADER_LOCATION, ex->req.location);
     if (ex->req.etag[0] != '\0')
@@ -190,8 +189,8 @@ static enum MHD_Result upgrade_tls(struct exchange *ex)
 {
     buf_printf(&ex->req.out,
                "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nContent-Type: %s\r\n"
-               "X-Request-Id: %s\r\nLethe-Node: %s\r\n",
-               reply_media_type(ex->req.media), ex->req.id, loop_of(ex)->http->node_text);
+               "X-Request-Id: %s\r\nLethe-Node: %u\r\n",
+               reply_media_type(ex->req.media), ex->req.id, (unsigned)node_self(http_node(ex->req.http)));
     for (uint32_t i = 0; i < ex->req.extra_count; i++)
         buf_printf(&ex->req.out, "%s: %s\r\n", ex->req.extra[i].name, ex->req.extra[i].value);
     buf_append_string(&ex->req.out, "\r\n");

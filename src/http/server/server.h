@@ -101,7 +101,6 @@ struct http {
     struct http_shared shared;
     char prefix[HTTP_PREFIX_MAX_BYTES + 1];
     char address[LISTEN_ADDRESS_SIZE], admin_address[LISTEN_ADDRESS_SIZE];
-    char node_text[16];
     uint8_t stats_of_route[STATS_ROUTES_MAX]; /* index of the counters of each route */
     struct access access;
     struct cors cors;

@@ -255,6 +255,8 @@ function nodeCard(node) {
   return el("div", { class: "card " + (node.state === "up" ? "ok" : node.state === "down" ? "bad" : "warn") },
     el("h4", {}, el("a", { href: "#nodes/" + node.id, "data-key": "node-" + node.id }, "Node " + node.id), el("span", { class: "muted" }, node.state + (node.self ? ", this page" : ""))),
     el("dl", {},
+      el("dt", {}, "name"), el("dd", {}, node.name || "none"),
+      ...(node.refused ? [el("dt", {}, "refused"), el("dd", {}, node.refused)] : []),
       el("dt", {}, "leads"), el("dd", {}, count(node.leaders) + " of " + plural(node.slots, "slot")),
       el("dt", {}, "HTTP"), el("dd", {}, node.http_address || "unknown"),
       el("dt", {}, "peer address"), el("dd", {}, node.address),

@@ -37,6 +37,8 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_DRAINING, NULL, why);
     enum err err = node_rejection(node);
+    if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_TELL)
+        return OK; /* it may say that this node is a new member now */
     if (err == OK && call->kind == NODE_CALL_COMMAND &&
         atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,

@@ -72,6 +72,15 @@ enum err backups_boot(struct node *node, struct why *why)
     return catalog->dir == NULL ? OK : catalog_load(catalog, why); /* a simulated node has no directory */
 }
 
+void backups_follow_id(struct node *node)
+{
+    struct catalog *catalog = &node->backups->catalog;
+    assert(catalog->blank_dir == NULL);
+    catalog->blank_dir = catalog->dir;
+    if (catalog->blank_dir != NULL)
+        catalog->dir = backup_dir_of(node->options.data_dir, node->options.backup_dir, store_identity(node->store));
+}
+
 void backups_free(struct backups *backups)
 {
     if (backups == NULL)

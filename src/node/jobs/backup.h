@@ -13,6 +13,7 @@ struct store;
 struct backups *backups_new(const struct node_options *options, struct store *store);
 /* Reads the catalog. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err backups_boot(struct node *node, struct why *why);
+void backups_follow_id(struct node *node); /* once: the data directory has got its id, which is in the folder's name */
 void backups_free(struct backups *backups);
 void backups_run(struct node *node);    /* each turn: starts a queued job */
 void backups_second(struct node *node); /* each second: removes expired backups when that is due */

@@ -27,6 +27,7 @@ void catalog_done(struct catalog *catalog)
     free(catalog->records);
     free(catalog->default_dir);
     free(catalog->dir);
+    free(catalog->blank_dir);
     buf_done(&catalog->saved);
     mutex_done(&catalog->saving);
     mutex_done(&catalog->lock);

@@ -16,9 +16,10 @@
 
 struct catalog {
     struct store *store;
-    char *default_dir, *dir;        /* owned; new backups go to dir */
-    struct mutex lock;              /* never held while a disk is used */
-    struct catalog_record *records; /* owned; oldest first */
+    char *default_dir, *_Atomic dir; /* owned; new backups go to dir */
+    char *blank_dir;                 /* owned; dir before the node got its id. Other threads may still use it */
+    struct mutex lock;               /* never held while a disk is used */
+    struct catalog_record *records;  /* owned; oldest first */
     uint32_t count, capacity;
     struct mutex saving; /* before lock */
     struct buf saved;    /* under saving: what the store has */

@@ -22,7 +22,7 @@ struct job {
 
 struct jobs {
     struct mutex lock;
-    node_id self;
+    _Atomic node_id self;
     uint64_t boot, made;
     struct job items[NODE_JOBS_MAX]; /* oldest first */
     uint32_t count;
@@ -35,6 +35,11 @@ struct jobs *jobs_new(node_id self, uint64_t boot)
     jobs->self = self;
     jobs->boot = boot;
     return jobs;
+}
+
+void jobs_set_self(struct jobs *jobs, node_id self)
+{
+    jobs->self = self;
 }
 
 void jobs_free(struct jobs *jobs)

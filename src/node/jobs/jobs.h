@@ -14,6 +14,7 @@ struct jobs;
 
 /* Job ids are "<node>-<boot>-<number>", which is unique in the cluster, across restarts too. */
 struct jobs *jobs_new(node_id self, uint64_t boot);
+void jobs_set_self(struct jobs *jobs, node_id self);
 void jobs_free(struct jobs *jobs);
 
 /* Queues a job that consists of `total` parts. Fills ret_id (NODE_JOB_ID_BYTES). slot: the only slot that the

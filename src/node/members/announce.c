@@ -43,8 +43,7 @@ static uint8_t own_bits(const struct group *group)
     return (uint8_t)(REPORT_LEADS | (table_is_settled(group) ? REPORT_SETTLED : 0));
 }
 
-/* Returns the node that reports that it leads the slot, else the leader that this replica knows; 0: unknown. */
-static node_id find_leader(const struct node *node, slot_id slot)
+node_id announce_find_leader(const struct node *node, slot_id slot)
 {
     const struct group *group = &node->groups[slot];
     const struct membership *membership = node->membership;
@@ -154,7 +153,7 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     uint32_t slots = node->groups[0].role == RAFT_LEADER ? node->groups_count : 0;
     buf_put_varint(&buf, slots);
     for (slot_id slot = 0; slot < slots; slot++)
-        buf_put_varint(&buf, find_leader(node, slot));
+        buf_put_varint(&buf, announce_find_leader(node, slot));
     if (has_table)
         members_encode(&table, members);
     if (has_cluster)
@@ -254,7 +253,7 @@ void announce_second(struct node *node)
         return;
     note_settled(node);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
-        set_reported_leader(&node->groups[slot], find_leader(node, slot));
+        set_reported_leader(&node->groups[slot], announce_find_leader(node, slot));
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         if (id != node->options.id)

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* How a data directory comes to belong to a cluster. A cluster begins once: its identity (wire/identity.h) is made by
  * one node, and every other node receives it. Until then a node is blank: it does not vote, store entries or answer
- * reads.
+ * reads. Its id, and those that it has for the others, are provisional.
  *
  *   - A node that is the only one in 'cluster.members' begins a cluster at its first start.
- *   - Of several blank nodes, the one with the lowest id begins the cluster, when it is connected to all of
+ *   - Of several blank nodes, the one with the first name begins the cluster, when it is connected to all of
  *     'cluster.members' and each of them is blank. It stores who they are, with their data directories: the first
  *     member table, which is also the first Raft configuration of each slot.
  *   - Every other blank node waits until a node of a cluster has accepted it, and receives identity, first table and
- *     present table from it (announce.c).
+ *     present table from it (announce.c). It finds its id there by its name.
  *
  * So members that lost their disks cannot begin a second cluster: the member with the data is connected and not blank, or
  * it is missing. An interrupted start can continue, because any node of the cluster can send the
@@ -17,6 +17,8 @@
 #include <string.h>
 
 #include "node/engine/disk.h"
+#include "node/jobs/backup.h"
+#include "node/jobs/jobs.h"
 #include "node/members/state.h"
 #include "sys/failpoint.h"
 #include "sys/log.h"
@@ -45,12 +47,24 @@ void members_first_config(const struct node *node, slot_id slot, struct raft_con
 
 /* ---- taking an identity ---------------------------------------------------------------------- */
 
-/* Stores the identity, synced: from then on this node may vote and store entries. table: NULL, or the newest one. */
+static void set_id(struct node *node, node_id id)
+{
+    mutex_lock(&node->view_lock);
+    __atomic_store_n(&node->options.id, id, __ATOMIC_RELAXED);
+    mutex_unlock(&node->view_lock);
+    jobs_set_self(node->job_table, id);
+}
+
+/* Stores the identity and this node's id, synced: from then on this node may vote and store entries. table: NULL, or the newest one. */
 static enum err store_identity_row(struct node *node, const struct cluster_identity *identity,
                                    const struct members *first, const struct members *table, struct why *why)
 {
     struct buf row = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
+    if (store_identity(node->store)->node_id != node->options.id && !MUTANT(id_not_stored)) {
+        store_put_node_id(batch, node->store, node->options.id);
+        backups_follow_id(node);
+    }
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
     if (table != NULL && table->revision > 0)
@@ -65,11 +79,12 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
 
 /* Begins a cluster with the nodes of first, or takes part in one. This happens once in the life of a data directory,
  * when the node has nothing else to do, so the loop waits for the disk. Takes the content of first and table. */
-static void begin(struct node *node, const struct cluster_identity *identity, struct members *first,
+static void begin(struct node *node, node_id id, const struct cluster_identity *identity, struct members *first,
                   struct members *table)
 {
     struct membership *membership = node->membership;
     struct why why = {0};
+    set_id(node, id);
     enum err err = store_identity_row(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
@@ -84,11 +99,12 @@ static void begin(struct node *node, const struct cluster_identity *identity, st
         node_fail(node, err, why.text);
         return;
     }
-    log_info("node", "the data directory belongs to a cluster now", "identity=%s nodes=%u",
-             LOG_QUOTED(cluster_identity_text(identity).text), table->rows_count);
+    log_info("node", "the data directory belongs to a cluster now", "identity=%s node=%u nodes=%u",
+             LOG_QUOTED(cluster_identity_text(identity).text), (unsigned)id, table_count_live(table));
     members_notice(node, "");
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
+    replace_raise_alarm(node);
 }
 
 static struct cluster_identity new_identity(const struct node *node)
@@ -134,6 +150,8 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
     atomic_store(&node->history, cluster_identity_history(&membership->identity));
     bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
+    if (err == OK)
+        set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
         return err;
     if (!is_alone)
@@ -147,13 +165,10 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 
 /* ---- several empty nodes --------------------------------------------------------------------- */
 
-/* The node with the lowest id, so that there is one. */
+/* The members are sorted by name, on all nodes. */
 static bool is_first(const struct node *node)
 {
-    for (uint32_t i = 0; i < node->options.members_count; i++)
-        if (node->options.members[i].id < node->options.id)
-            return false;
-    return true;
+    return node->options.members[0].id == node->options.id;
 }
 
 /* Returns a node of 'cluster.members' that is not connected, or that has data (*ret_has_data); 0: all are connected and
@@ -185,7 +200,7 @@ static void begin_with_all(struct node *node)
         (void)change_update_row(node, &first.rows[i]);
     (void)placement_plan(&first, node->options.slot_count);
     members_copy(&first, &table);
-    begin(node, &identity, &first, &table);
+    begin(node, node->options.id, &identity, &first, &table);
     members_done(&first);
     members_done(&table);
 }
@@ -194,23 +209,24 @@ static void explain(struct node *node, node_id missing, bool has_data)
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, missing);
-    const char *refusal = peer == NULL ? "" : peer->refusal;
-    if (has_data) {
+    if (node_rejection(node) == ERR_NEW_DIRECTORY) {
+        (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
+    } else if (peer == NULL) {
+        (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
+    } else if (has_data) {
         (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, and node %u has data: this node waits until "
+                       "the data directory is empty, and node %s has data: this node waits until "
                        "the cluster adds it (lethectl node add), or replaces another node with it "
                        "(lethectl node replace)",
-                       (unsigned)missing);
-    } else if (refusal[0] != 0) {
-        (void)snprintf(text, sizeof(text), "the data directory is empty, and node %u refuses this node: %.180s",
-                       (unsigned)missing, refusal);
-    } else if (missing != 0) {
-        (void)snprintf(text, sizeof(text),
-                       "the data directory is empty, and the node waits for node %u: a cluster "
-                       "begins when all nodes of 'cluster.members' are connected",
-                       (unsigned)missing);
+                       peer->member.name);
+    } else if (peer->refusal[0] != 0) {
+        (void)snprintf(text, sizeof(text), "the data directory is empty, and node %.30s refuses this node: %.165s",
+                       peer->member.name, peer->refusal);
     } else {
-        (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
+        (void)snprintf(text, sizeof(text),
+                       "the data directory is empty, and the node waits for node %s: a cluster "
+                       "begins when all nodes of 'cluster.members' are connected",
+                       peer->member.name);
     }
     members_notice(node, text);
     if (node->now_ms - node->membership->started_ms >= SILENT_MS) {
@@ -225,7 +241,7 @@ void bootstrap_tick(struct node *node)
     if (!members_is_blank(node))
         return;
     if (!cluster_identity_is_none(&offer->identity)) {
-        begin(node, &offer->identity, &offer->first, &offer->table);
+        begin(node, offer->id, &offer->identity, &offer->first, &offer->table);
         offer_clear(offer);
         return;
     }
@@ -253,15 +269,17 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, NULL);
     if (err != OK)
         return err;
-    /* A founder whose data directory is another one now is not the founder. The cluster has refused it, unless it
-     * has not met the new one: then it is a node that was added. */
-    const struct members_row *self = members_find(&next.first, node->options.id);
-    bool is_founder =
-        self != NULL && (self->incarnation == 0 || self->incarnation == store_identity(node->store)->incarnation);
-    if (table->revision == 0 && !is_founder) {
+    uint64_t incarnation = store_identity(node->store)->incarnation;
+    const struct members_row *self =
+        members_find_named(table->revision > 0 ? table : &next.first, node->options.name, incarnation);
+    /* A member without a data directory in the table is this node, unless another node has met it with another one. */
+    if (self == NULL || (self->incarnation != incarnation && (self->incarnation != 0 || node_rejection(node) != OK))) {
         members_done(&next.first);
-        return ERR_BAD_FORMAT;
+        return ERR_NEW_DIRECTORY;
     }
+    next.id = self->id;
+    const struct members_row *founder = members_find(&next.first, next.id);
+    bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
     if (table->revision > 0) {
         next.table = *table;
         *table = (struct members){0};

@@ -40,30 +40,52 @@ static uint32_t count_state(const struct members *table, bool only_voters)
     return ret;
 }
 
-static enum err add_row(struct members *table, const struct node_member_change *change, struct why *why)
+node_id change_choose_id(const struct members *table, node_id wanted)
 {
-    const struct members_row *old = members_find(table, change->id);
-    unsigned id = (unsigned)change->id;
-    if (old != NULL && old->state == MEMBERS_REMOVED) {
+    node_id id = wanted;
+    for (node_id next = 1; id == 0 || members_find(table, id) != NULL; next++)
+        id = next;
+    return id;
+}
+
+/* The member that the change replaces by a new one with the same name; NULL: it does something else. */
+static const struct members_row *find_namesake(const struct members *table, const struct node_member_change *change)
+{
+    const struct members_row *row = change->what == NODE_MEMBER_ADD ? members_find(table, change->replaces) : NULL;
+    return members_is_live(row) && strcmp(row->name, change->name) == 0 ? row : NULL;
+}
+
+static enum err check_name(const struct members *table, const struct node_member_change *change, struct why *why)
+{
+    const struct members_row *old = members_find_named(table, change->name, 0);
+    if (!name_is_valid(bytes_of_string(change->name)))
+        return why_set(why, ERR_BAD_PARAMETER, "'name' must have " NAME_RULE);
+    if (old != NULL && old != find_namesake(table, change)) {
         return why_set(why, ERR_CONFLICT,
-                       "node %u was removed, and its id cannot be reused: start the new node with "
-                       "another 'node.id' and an empty data directory",
-                       id);
+                       "node %s is a member already: to replace its disk, add it with \"replaces\":%u", change->name,
+                       (unsigned)old->id);
     }
-    if (old != NULL) {
-        return why_set(why, ERR_CONFLICT,
-                       "node %u is a member already: to replace its disk, start a new node with "
-                       "another 'node.id' and add it with \"replaces\":%u",
-                       id, id);
-    }
-    if (change->replaces == change->id)
-        return why_set(why, ERR_BAD_PARAMETER, "a node cannot replace itself: 'id' must be new");
-    enum err err = refuse_address(change->address, why);
+    if (members_find(table, change->id) != NULL)
+        return why_set(why, ERR_CONFLICT, "the id %u cannot be reused", (unsigned)change->id);
+    return OK;
+}
+
+/* Sets change->id if it is 0. */
+static enum err add_row(struct members *table, struct node_member_change *change, struct why *why)
+{
+    if (change->id == 0)
+        change->id = change_choose_id(table, name_number(change->name));
+    enum err err = check_name(table, change, why);
+    if (err == OK && change->replaces == change->id)
+        err = why_set(why, ERR_BAD_PARAMETER, "a new node cannot replace itself: 'replaces' must be a member");
+    if (err == OK)
+        err = refuse_address(change->address, why);
     if (err != OK)
         return err;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        if (members_is_live(row) && strcmp(row->address, change->address) == 0 && row->id != change->replaces) {
+        if (members_is_live(row) && strcmp(row->address, change->address) == 0 && row->id != change->replaces &&
+            strcmp(row->name, change->name) != 0) {
             return why_set(why, ERR_CONFLICT,
                            "node %u has the address '%s' already: give the new node another address, "
                            "or let it replace node %u",
@@ -88,6 +110,7 @@ static enum err add_row(struct members *table, const struct node_member_change *
     struct members_row *row = members_insert(table, change->id);
     row->state = MEMBERS_ACTIVE;
     row->learner = change->learner;
+    memcpy(row->name, change->name, sizeof(row->name));
     (void)snprintf(row->address, sizeof(row->address), "%s", change->address);
     (void)snprintf(row->zone, sizeof(row->zone), "%s", change->zone);
     return OK;
@@ -127,6 +150,17 @@ static enum err set_state(struct members *table, const struct node_member_change
     }
     row->state = state;
     return OK;
+}
+
+/* The new member gets what the old one had. No other replica moves, so the change needs no node that may be lost too. */
+static void succeed(const struct members_row *old, struct members *next, node_id id)
+{
+    struct members_row *row = members_find(next, id);
+    row->state = old->state;
+    row->learner = old->learner;
+    if (row->zone[0] == 0)
+        memcpy(row->zone, old->zone, sizeof(row->zone));
+    placement_substitute(next, old->id, id);
 }
 
 static uint32_t count_up(const struct node *node, const struct members_place *place)
@@ -173,11 +207,12 @@ static enum err check_quorums(const struct node *node, const struct members *fro
     return OK;
 }
 
-/* Allows one change at a time. Excepted are adding nodes, ending a drain, and removing a node that is down,
- * because these may be needed to complete the running change. */
+/* Allows one change at a time. Excepted are adding nodes, ending a drain, and removing a node that is down
+ * or replacing it under its name, because these may be needed to complete the running change. */
 static enum err check_no_other(const struct node *node, const struct node_member_change *change, struct why *why)
 {
-    bool removes_down_node = change->what == NODE_MEMBER_REMOVE && !node_peer_is_up(node, change->id);
+    bool removes_down_node = (change->what == NODE_MEMBER_REMOVE && !node_peer_is_up(node, change->id)) ||
+                             find_namesake(&node->membership->table, change) != NULL;
     bool is_free = (change->what == NODE_MEMBER_ADD && change->replaces == 0) || change->what == NODE_MEMBER_UNDRAIN ||
                    change->what == NODE_MEMBER_CANCEL || change->dry_run;
     const struct members_operation *operation = &node->membership->table.operation;
@@ -226,6 +261,12 @@ static bool is_behind(const struct node *node)
 bool change_must_wait(const struct node *node)
 {
     return node->groups[0].role != RAFT_LEADER || is_behind(node);
+}
+
+enum err change_propose(struct node *node, const struct members *next)
+{
+    struct raft_pos pos;
+    return change_must_wait(node) ? ERR_CONFIG_PENDING : propose_table(node, next, &pos);
 }
 
 bool change_update_row(const struct node *node, struct members_row *row)
@@ -318,7 +359,7 @@ static enum err refuse_earlier(const struct members *table, uint64_t revision, s
 }
 
 /* Changes the rows of next, without placing slots. */
-static enum err change_rows(struct node *node, const struct node_member_change *change, struct members *next,
+static enum err change_rows(const struct node *node, struct node_member_change *change, struct members *next,
                             struct why *why)
 {
     enum err err = OK;
@@ -351,8 +392,7 @@ static enum err change_rows(struct node *node, const struct node_member_change *
     return err;
 }
 
-/* Makes the next table. The caller frees it, also after an error. */
-static enum err make_table(struct node *node, const struct node_member_change *change, struct members *next,
+enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
                            struct why *why)
 {
     const struct members *table = &node->membership->table;
@@ -364,15 +404,21 @@ static enum err make_table(struct node *node, const struct node_member_change *c
             (void)change_update_row(node, &next->rows[i]);
     if (next->feature_level == 0)
         next->feature_level = lowest_level(next, &oldest);
+    const struct members_row *namesake = find_namesake(table, change);
+    if (namesake != NULL && node_peer_is_up(node, namesake->id) && !MUTANT(replaces_live_member))
+        return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
     enum err err = change_rows(node, change, next, why);
+    if (err == OK && namesake != NULL)
+        succeed(namesake, next, change->id);
     bool is_planned = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
-    if (err == OK && (count_state(next, true) == 0 || (is_planned && !placement_plan(next, node->groups_count))))
+    if (err == OK &&
+        (count_state(next, true) == 0 || (is_planned && namesake == NULL && !placement_plan(next, node->groups_count))))
         err = why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
     if (err == OK && is_planned)
         operation_start(table, next, change, node_time_ms(node));
     bool takes_away = change->what == NODE_MEMBER_REMOVE || change->what == NODE_MEMBER_DRAIN ||
                       change->what == NODE_MEMBER_CANCEL || change->replaces != 0;
-    if (err == OK && takes_away)
+    if (err == OK && takes_away && !MUTANT(replaces_without_majority))
         err = check_quorums(node, table, next, why);
     return err == OK ? check_no_other(node, change, why) : err;
 }
@@ -394,7 +440,7 @@ void member_change(struct group *group, struct node_call *call)
     }
     struct members next = {0};
     struct why why = {0};
-    enum err err = make_table(node, &change, &next, &why);
+    enum err err = change_make_table(node, &change, &next, &why);
     struct raft_pos pos = {0};
     if (err == OK && change.what == NODE_MEMBER_ADD && probe_start(node, call, &change)) {
         members_done(&next);
@@ -447,15 +493,15 @@ enum err change_add_configured(struct node *node, struct why *why)
     const struct members *table = &node->membership->table;
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
     struct members next = {0};
-    struct raft_pos pos;
     enum err err = OK;
     members_copy(table, &next);
     next.revision++;
     (void)change_update_row(node, members_find(&next, node->options.id));
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
-        if (members_find(table, member->id) == NULL) {
-            change.id = member->id;
+        if (!table_knows_name(table, member->name)) {
+            change.id = 0;
+            memcpy(change.name, member->name, sizeof(change.name));
             (void)snprintf(change.address, sizeof(change.address), "%s", member->address);
             err = add_row(&next, &change, why);
         }
@@ -463,7 +509,7 @@ enum err change_add_configured(struct node *node, struct why *why)
     if (err == OK) {
         (void)placement_plan(&next, node->groups_count);
         operation_start(table, &next, &change, node_time_ms(node));
-        err = propose_table(node, &next, &pos);
+        err = change_propose(node, &next);
     }
     members_done(&next);
     return err;
@@ -511,8 +557,7 @@ void change_second(struct node *node)
         next.feature_level = lowest_level(&next, &oldest);
         did |= table->revision != 0;
     }
-    struct raft_pos pos;
     if (did)
-        (void)propose_table(node, &next, &pos); /* refused: the next second tries again */
+        (void)change_propose(node, &next); /* refused: the next second tries again */
     members_done(&next);
 }

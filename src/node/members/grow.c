@@ -15,6 +15,7 @@
  *
  * A cluster of several nodes does not ask, so a node of another cluster cannot stop it. */
 #include <stdio.h>
+#include <string.h>
 
 #include "node/engine/alarm.h"
 #include "node/members/state.h"
@@ -26,12 +27,12 @@ enum {
     LOG_EVERY_MS = 30000
 };
 
-/* Returns the next member of the options, from `at` on, that the cluster never had; members_count: there is none. The id
- * of a removed node cannot be used again. */
+/* Returns the next member of the options, from `at` on, that the cluster never had; members_count: there is none. Only
+ * an operator can add a removed node again. */
 static uint32_t next_missing(const struct node *node, uint32_t at)
 {
     while (at < node->options.members_count &&
-           members_find(&node->membership->table, node->options.members[at].id) != NULL) {
+           table_knows_name(&node->membership->table, node->options.members[at].name)) {
         at++;
     }
     return at;
@@ -84,14 +85,14 @@ static void follow_alarm(struct node *node)
 
 static void end_dispute(struct node *node)
 {
-    node->membership->growth.stranger = 0;
+    node->membership->growth.stranger[0] = 0;
     enum err err = node_clear_alarm(node, NODE_ALARM_OTHER_CLUSTER, NULL);
     assert(err == OK || err == ERR_NOT_FOUND);
     follow_alarm(node);
 }
 
 /* The other node has data. Which of both data directories is the right one? */
-static void dispute(struct node *node, node_id id, const struct cluster_identity *theirs)
+static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs)
 {
     const struct cluster_identity *own = &node->membership->identity;
     struct growth *growth = &node->membership->growth;
@@ -107,42 +108,42 @@ static void dispute(struct node *node, node_id id, const struct cluster_identity
     if (cluster_identity_is_same(theirs, &node->membership->predecessor) && !MUTANT(predecessor_disputes)) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node",
                   "a node of the cluster that this one has replaced is running: stop it, and empty its data directory",
-                  "peer=%u", (unsigned)id);
+                  "name=%s", name);
         return;
     }
-    growth->stranger = id;
+    (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
     if (atomic_load(&node->is_disputed) || MUTANT(stranger_ignored))
         return;
     alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
-                "node %u has data of the cluster %s, this node of the cluster %s: start one of them "
+                "node %s has data of the cluster %s, this node of the cluster %s: start one of them "
                 "with its right data directory, or with an empty one",
-                (unsigned)id, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
+                name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
     follow_alarm(node);
     log_error("node", "another node has data of its own: this node refuses writes", "detail=%s",
               LOG_QUOTED(node->notice));
 }
 
-void node_called(struct node *node, node_id from, const struct cluster_identity *identity)
+void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity)
 {
     ASSERT_THREAD(&node->loop);
     if (!MUTANT(callers_ignored))
-        dispute(node, from, identity);
+        dispute(node, from, name, identity);
 }
 
 /* Returns whether the node can be added. */
 static bool judge(struct node *node, const struct node_member *member, const struct node_found *found)
 {
     struct why why = {0};
-    enum err err = probe_check(node, member->id, member->address, found, &why);
-    if (found->is_answered && found->node == member->id && !cluster_identity_is_none(&found->identity)) {
-        dispute(node, member->id, &found->identity);
+    enum err err = probe_check(node, member->name, member->address, found, &why);
+    if (found->is_answered && strcmp(found->name, member->name) == 0 && !cluster_identity_is_none(&found->identity)) {
+        dispute(node, found->node, member->name, &found->identity);
         return false;
     }
-    if (err == OK && node->membership->growth.stranger == member->id)
+    if (err == OK && strcmp(node->membership->growth.stranger, member->name) == 0)
         end_dispute(node);
     if (err == OK && !found->accepts) {
-        err = why_set(&why, ERR_CONFLICT, "'cluster.members' of node %u does not name node %u", (unsigned)member->id,
-                      (unsigned)node->options.id);
+        err = why_set(&why, ERR_CONFLICT, "'cluster.members' of node %s does not name node %s", member->name,
+                      node->options.name);
     }
     if (err != OK)
         note(why.text);

@@ -69,9 +69,10 @@ void table_from_options(const struct node *node, struct members *ret)
         const struct node_member *member = &node->options.members[i];
         struct members_row *row = members_insert(ret, member->id);
         row->state = MEMBERS_ACTIVE;
+        memcpy(row->name, member->name, sizeof(row->name));
         copy_text(row->address, sizeof(row->address), member->address);
         copy_text(row->http_address, sizeof(row->http_address), member->http_address);
-        if (member->id == options->id) {
+        if (strcmp(member->name, options->name) == 0) {
             copy_text(row->zone, sizeof(row->zone), options->zone);
             copy_text(row->http_address, sizeof(row->http_address), options->http_address);
         }
@@ -84,7 +85,9 @@ static void table_of_one(const struct node *node, struct members *ret)
     struct members all = {0};
     table_from_options(node, &all);
     *ret = (struct members){.replica_count = all.replica_count};
-    *members_insert(ret, node->options.id) = *members_find(&all, node->options.id);
+    struct members_row *row = members_insert(ret, node->options.id);
+    *row = *members_find_named(&all, node->options.name, 0);
+    row->id = node->options.id;
     (void)placement_plan(ret, node->options.slot_count);
     members_done(&all);
 }
@@ -92,7 +95,7 @@ static void table_of_one(const struct node *node, struct members *ret)
 const char *node_address_of(const struct node *node, const struct members_row *row)
 {
     for (uint32_t i = 0; !MUTANT(table_address) && i < node->options.members_count; i++)
-        if (node->options.members[i].id == row->id)
+        if (strcmp(node->options.members[i].name, row->name) == 0)
             return node->options.members[i].address;
     return row->address;
 }
@@ -121,6 +124,14 @@ bool table_may_lead(const struct node *node, node_id id)
 {
     const struct members_row *row = members_find(&node->membership->table, id);
     return row == NULL || (row->state == MEMBERS_ACTIVE && !row->learner);
+}
+
+bool table_knows_name(const struct members *table, const char *name)
+{
+    for (uint32_t i = 0; i < table->rows_count; i++)
+        if (strcmp(table->rows[i].name, name) == 0)
+            return true;
+    return false;
 }
 
 uint32_t table_count_live(const struct members *table)
@@ -220,7 +231,7 @@ static void set_removed(struct node *node, const char *detail)
     table_update_rejection(node);
     log_error("node",
               "this node was removed from the cluster and refuses all requests; to use the machine "
-              "again, start a node with an empty data directory and a new node id, and add it",
+              "again, start it with an empty data directory, and add it unless a member has its name",
               "detail=%s", LOG_QUOTED(detail));
 }
 
@@ -231,7 +242,7 @@ static void set_old_folder(struct node *node, const char *detail)
     log_error("node",
               "the data directory is an older copy of this node's data, and the node refuses all "
               "requests; "
-              "restore the newest copy, or replace this node by one with a new node id",
+              "start it with the newest copy, or with an empty data directory so that it is replaced",
               "detail=%s", LOG_QUOTED(detail));
 }
 
@@ -254,17 +265,18 @@ static void table_removes_self(struct node *node, const char *detail)
 static void set_rejected(struct node *node, struct peer *peer, bool is_rejected)
 {
     struct peer_notes *notes = notes_of(node, peer);
+    if (is_rejected)
+        copy_text(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, peer->refusal);
     if (notes->rejects_folder == is_rejected || (is_rejected && !members_is_blank(node)))
         return;
     notes->rejects_folder = is_rejected;
     bool was_rejected = node_rejection(node) != OK && node_rejection(node) != ERR_STARTING;
     table_update_rejection(node);
     if (is_rejected && !was_rejected) {
-        log_error("node",
-                  "the cluster knows this node with another data directory, and the node refuses "
-                  "all requests; "
-                  "replace it by a node with a new node id",
-                  "peer=%u", (unsigned)peer->member.id);
+        log_warn("node",
+                 "the cluster knows this node with another data directory: the node refuses all requests until it is "
+                 "replaced",
+                 "peer=%s detail=%s", peer->member.name, LOG_QUOTED(peer->refusal));
     }
 }
 
@@ -276,9 +288,12 @@ void table_is_outdated(struct node *node, const char *detail)
     }
 }
 
-void members_peer_refuses(struct node *node, struct peer *peer, enum err err, const char *text)
+void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text)
 {
-    if (err == ERR_REMOVED)
+    notes_of(node, peer)->was_refused = true;
+    if (!is_by_peer)
+        notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
+    else if (err == ERR_REMOVED)
         table_removes_self(node, text);
     else if (err == ERR_NEW_DIRECTORY)
         set_rejected(node, peer, true);
@@ -288,7 +303,9 @@ void members_peer_refuses(struct node *node, struct peer *peer, enum err err, co
 
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
 {
-    notes_of(node, peer)->is_blank = is_blank;
+    struct peer_notes *notes = notes_of(node, peer);
+    notes->is_blank = is_blank;
+    notes->was_refused = notes->has_new_directory = false;
     set_rejected(node, peer, false);
     announce_peer_up(node, peer);
 }
@@ -326,13 +343,15 @@ static void update_peers(struct node *node)
         if (!members_is_live(row))
             continue;
         const struct peer *old = node_find_peer(node, row->id);
-        if (old != NULL) {
+        if (old != NULL && strcmp(old->member.name, row->name) == 0) { /* the ids of a blank node are provisional */
             peers[count] = *old;
             notes[count] = *notes_of(node, old);
         }
         notes[count].needs_table = true;
+        notes[count].rejects_folder &= members_is_blank(node);
         struct peer *peer = &peers[count++];
         peer->member.id = row->id;
+        memcpy(peer->member.name, row->name, NAME_SIZE);
         copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
         /* The table may have an address from before the node's last restart. */
         bool is_self_reported = peer->incarnation != 0; /* the node reported its address itself */
@@ -368,6 +387,7 @@ static void follow_table(struct node *node)
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     update_peers(node);
+    table_update_rejection(node);
     node->world.set_members(node->world.arg, table);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         members_config_changed(&node->groups[i]);
@@ -389,8 +409,28 @@ static enum err check_level(const struct node *node, const struct members *table
                                                  table->feature_level, own);
 }
 
+/* A node that is alone has the name that its options give it. */
+static void rename_self(const struct node *node, struct members *table)
+{
+    struct members_row *self = members_find(table, node->options.id);
+    if (members_is_live(self) && table_count_live(table) == 1)
+        copy_text(self->name, sizeof(self->name), node->options.name);
+}
+
+static enum err check_name(const struct node *node, const struct members *table, struct why *why)
+{
+    const struct members_row *self = members_find(table, node->options.id);
+    if (self == NULL || node->options.name[0] == 0 || strcmp(self->name, node->options.name) == 0)
+        return OK;
+    return why_set(why, ERR_WRONG_IDENTITY,
+                   "the data belongs to node '%s', but this is node '%s': correct 'node.name', or use another data "
+                   "directory",
+                   self->name, node->options.name);
+}
+
 void table_set(struct node *node, struct members *table)
 {
+    rename_self(node, table);
     members_done(&node->membership->table);
     node->membership->table = *table;
     *table = (struct members){0};
@@ -474,6 +514,9 @@ static enum err boot_table(struct node *node, struct why *why)
     }
     members_done(&own);
     members_done(&announced);
+    rename_self(node, table);
+    if (err == OK)
+        err = check_name(node, table, why);
     return err == OK ? check_level(node, table, why) : err;
 }
 
@@ -510,6 +553,7 @@ void members_start(struct node *node)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
     node->membership->growth.is_sure = !can_serve_alone || node->options.listen[0] == 0 || MUTANT(serves_unasked);
     table_update_rejection(node);
+    replace_raise_alarm(node);
 }
 
 void members_free(struct node *node)
@@ -541,6 +585,7 @@ void members_second(struct node *node)
     balance_second(node);
     change_second(node);
     grow_second(node);
+    replace_second(node);
     reconfigure_second(node);
     announce_second(node);
     removal_second(node);
@@ -587,16 +632,11 @@ enum err node_admits(const struct node *node, node_id peer, uint64_t incarnation
         return why_set(why, ERR_WRONG_IDENTITY, "node %u is not a member: add it first", (unsigned)peer);
     if (row->state == MEMBERS_REMOVED) {
         return why_set(why, ERR_REMOVED,
-                       "node %u was removed from the cluster permanently: start a node with an "
-                       "empty data directory and a new node id, and add it",
+                       "node %u was removed from the cluster permanently: start it with an empty data directory",
                        (unsigned)peer);
     }
-    if (row->incarnation != 0 && row->incarnation != incarnation) {
-        return why_set(why, ERR_NEW_DIRECTORY,
-                       "the cluster knows node %u with another data directory: replace it by a "
-                       "node with a new node id",
-                       (unsigned)peer);
-    }
+    if (row->incarnation != 0 && row->incarnation != incarnation)
+        return why_set(why, ERR_NEW_DIRECTORY, "the cluster knows node %u with another data directory", (unsigned)peer);
     if (!MUTANT(old_build_let_in) && feature_level < table->feature_level) {
         return why_set(why, ERR_WRONG_FORMAT,
                        "node %u supports feature level %u, and the cluster uses level %u: start it "

@@ -7,6 +7,7 @@
  *   The Raft configuration of a slot says which nodes hold it now. The slot's leader changes it step by step until it
  *   agrees with the table (reconfigure.c).
  *   A node removes its replica of a slot that has moved to other nodes (remove_replica.c).
+ *   A node that returns with an empty data directory becomes a new member under its old name (replace.c).
  *
  * The next step is always computed from the table and the configuration, so any leader can continue after a crash.
  * Thread: loop, unless a comment says otherwise. */
@@ -42,8 +43,8 @@ uint8_t table_learners(const struct node *node, node_id *ids);
 /* ---- events ---------------------------------------------------------------------------------- */
 /* The connections to and from peer are open. */
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank);
-/* The peer refuses this node, because of ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY or another error. */
-void members_peer_refuses(struct node *node, struct peer *peer, enum err err, const char *text);
+/* A handshake has failed. is_by_peer: the peer refuses this node, because of ERR_REMOVED, ERR_NEW_DIRECTORY, ERR_OLD_DIRECTORY or another error. */
+void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer, enum err err, const char *text);
 /* The slot's Raft configuration has changed: updates group->holds and group->place. */
 void members_config_changed(struct group *group);
 

@@ -61,12 +61,17 @@ static void take(struct plan *plan, struct members_place *place, node_id id)
         holder->load--;
 }
 
-static void give(struct plan *plan, struct members_place *place, node_id id)
+static void insert(struct members_place *place, node_id id)
 {
     uint8_t at = place->count++;
     for (; at > 0 && place->ids[at - 1] > id; at--)
         place->ids[at] = place->ids[at - 1];
     place->ids[at] = id;
+}
+
+static void give(struct plan *plan, struct members_place *place, node_id id)
+{
+    insert(place, id);
     find_holder(plan, id)->load++;
 }
 
@@ -215,6 +220,17 @@ static bool move_to_emptiest(struct plan *plan)
 bool placement_is_equal(const struct members_place *a, const struct members_place *b)
 {
     return a->count == b->count && memcmp(a->ids, b->ids, a->count * sizeof(a->ids[0])) == 0;
+}
+
+void placement_substitute(struct members *table, node_id from, node_id to)
+{
+    struct plan plan = {.table = table};
+    for (uint32_t i = 0; i < table->places_count; i++) {
+        if (members_has(&table->places[i], from)) {
+            take(&plan, &table->places[i], from);
+            insert(&table->places[i], to);
+        }
+    }
 }
 
 bool placement_plan(struct members *table, uint32_t slots)

@@ -10,6 +10,8 @@
 /* Sets table->places for `slots` slots, starting from those it has, with as few moves as possible. Each slot
  * gets replica_count nodes, or all nodes if there are fewer. Returns false if no node can hold slots. */
 bool placement_plan(struct members *table, uint32_t slots);
+/* Gives all slots of one node to another one, which has none. */
+void placement_substitute(struct members *table, node_id from, node_id to);
 bool placement_is_equal(const struct members_place *a, const struct members_place *b);
 
 /* ---- placement_codec.c: what calls between nodes carry --------------------------------------- */

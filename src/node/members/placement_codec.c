@@ -28,11 +28,12 @@ static void change_fields(struct codec *codec, struct node_member_change *change
     codec_bool(codec, &change->learner);
     codec_bool(codec, &change->dry_run);
     codec_u64(codec, &change->id, WIRE_NODE_ID_MAX);
-    codec_check(codec, change->id > 0);
+    codec_check(codec, change->id > 0 || change->what == NODE_MEMBER_ADD);
     codec_u64(codec, &change->replaces, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &change->revision);
     codec_string(codec, change->address, sizeof(change->address));
     codec_string(codec, change->zone, sizeof(change->zone));
+    codec_string(codec, change->name, sizeof(change->name));
 }
 
 struct blob *node_member_encode(const struct node_member_change *change)
@@ -83,6 +84,7 @@ static void add_nodes(struct node_placement *ret, const struct members *from, co
                                      .slots_after = slots_of(to, row->id)};
         static_assert(sizeof(node->zone) == sizeof(row->zone), "a zone is copied as a whole");
         memcpy(node->zone, row->zone, sizeof(node->zone));
+        memcpy(node->name, row->name, sizeof(node->name));
     }
 }
 
@@ -138,6 +140,7 @@ static struct node_placement *placement_of(const struct members *from, const str
 static void node_fields(struct codec *codec, struct node_placed *node)
 {
     codec_u64(codec, &node->id, WIRE_NODE_ID_MAX);
+    codec_string(codec, node->name, sizeof(node->name));
     codec_u8(codec, &node->state, UINT8_MAX);
     codec_bool(codec, &node->learner);
     codec_string(codec, node->zone, sizeof(node->zone));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Asks a node who it is before it is added to the cluster. So the operator learns at once of a wrong address,
- * cluster or node id, a data directory that is not empty, or a build that is too old. */
+ * cluster or name, a data directory that is not empty, or a build that is too old. */
 #include <string.h>
 
 #include "node/calls/calls.h"
@@ -20,16 +20,15 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
     return true;
 }
 
-enum err probe_check(const struct node *node, node_id expected, const char *at, const struct node_found *found,
+enum err probe_check(const struct node *node, const char *name, const char *at, const struct node_found *found,
                      struct why *why)
 {
-    unsigned id = (unsigned)expected, own = (unsigned)found->node;
     const char *cluster = store_identity(node->store)->cluster_id;
     uint32_t level = node->membership->table.feature_level;
     if (!found->is_answered) {
         return why_set(why, ERR_CONFLICT,
-                       "no node answers at '%.100s' (%s): start node %u first, with an empty data directory", at,
-                       found->text, id);
+                       "no node answers at '%.100s' (%s): start node %s first, with an empty data directory", at,
+                       found->text, name);
     }
     if (strcmp(found->cluster_id, cluster) != 0) {
         return why_set(why, ERR_CONFLICT,
@@ -37,28 +36,28 @@ enum err probe_check(const struct node *node, node_id expected, const char *at, 
                        "'cluster.id'",
                        at, found->cluster_id, cluster);
     }
-    if (found->node != expected) {
-        return why_set(why, ERR_CONFLICT, "node %u is at '%.100s', not node %u: correct 'id' or 'address'", own, at,
-                       id);
+    if (strcmp(found->name, name) != 0) {
+        return why_set(why, ERR_CONFLICT, "node %s is at '%.100s', not node %s: correct 'name' or 'address'",
+                       found->name, at, name);
     }
     if (!found->speaks || found->feature_level < level) {
         return why_set(why, ERR_CONFLICT,
-                       "node %u supports feature level %u%s, and the cluster uses level %u: start it with "
+                       "node %s supports feature level %u%s, and the cluster uses level %u: start it with "
                        "the build of the other nodes",
-                       id, found->feature_level, found->speaks ? "" : " and another protocol", level);
+                       name, found->feature_level, found->speaks ? "" : " and another protocol", level);
     }
     if (found->slot_count != node->groups_count) {
         return why_set(why, ERR_CONFLICT,
-                       "node %u has %u slots, the cluster has %u: give it the cluster's "
+                       "node %s has %u slots, the cluster has %u: give it the cluster's "
                        "'cluster.slot_count' and an empty data directory",
-                       id, found->slot_count, node->groups_count);
+                       name, found->slot_count, node->groups_count);
     }
     if (!cluster_identity_is_none(&found->identity)) {
         return why_set(why, ERR_CONFLICT,
-                       "node %u has data of another cluster, %s: start it with an empty data "
+                       "node %s has data of another cluster, %s: start it with an empty data "
                        "directory, after an "
                        "export if its messages are needed",
-                       id, cluster_identity_text(&found->identity).text);
+                       name, cluster_identity_text(&found->identity).text);
     }
     return OK;
 }
@@ -71,7 +70,7 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     struct why why = {0};
     node->now_ms = node_now_us(node) / 1000;
     node->world.wake(node->world.arg); /* a turn sends the result */
-    if (grow_found(node, number, found))
+    if (grow_found(node, number, found) || replace_found(node, number, found))
         return;
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
@@ -79,7 +78,7 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     call->priv.is_probed = true;
     enum err err = OK;
     if (!MUTANT(adds_unseen))
-        err = probe_check(node, change.id, change.address, found, &why);
+        err = probe_check(node, change.name, change.address, found, &why);
     if (err != OK) {
         waiter_finish(node, call, err, why.text);
         return;

@@ -42,6 +42,8 @@ struct peer_notes {
     bool needs_table;        /* it may not have the newest member table */
     bool is_blank;           /* its data directory belongs to no cluster yet */
     bool rejects_folder;     /* it knows this node with another data directory */
+    bool was_refused;        /* a handshake has failed since replace.c last asked who is at its address */
+    bool has_new_directory;  /* this node has refused it, because it has met it with another data directory */
     uint64_t failed_ms;      /* last time that it did not win a leadership handed to it; 0: never */
     uint64_t failed_wait_ms; /* until the next one is handed to it */
 };
@@ -49,18 +51,19 @@ struct peer_notes {
 /* What a cluster that has accepted this blank node has sent. */
 struct offer {
     struct cluster_identity identity; /* none: there is no offer */
+    node_id id;                       /* of this node */
     struct members first, table;      /* owned; first: see struct membership */
 };
 
 /* The questions of a cluster of one node to the other nodes of 'cluster.members' (grow.c). */
 struct growth {
-    uint64_t number;  /* of the open question; 0: none */
-    uint32_t at;      /* options.members[at] was asked */
-    bool is_ready;    /* all that were asked since the first one can be added */
-    bool has_asked;   /* all were asked once since the start */
-    bool is_sure;     /* the wait after the start is over */
-    node_id stranger; /* has data of another cluster; 0: none, or not met since the start */
-    node_id relative; /* belongs to this cluster, but is not in the table; 0: none */
+    uint64_t number;          /* of the open question; 0: none */
+    uint32_t at;              /* options.members[at] was asked */
+    bool is_ready;            /* all that were asked since the first one can be added */
+    bool has_asked;           /* all were asked once since the start */
+    bool is_sure;             /* the wait after the start is over */
+    char stranger[NAME_SIZE]; /* has data of another cluster; "": none, or not met since the start */
+    node_id relative;         /* belongs to this cluster, but is not in the table; 0: none */
 };
 
 struct membership {
@@ -76,8 +79,9 @@ struct membership {
     struct reads_gate table_gate;
     struct raft_pos proposed; /* of the last table that this node proposed */
 
-    bool is_removed;        /* this node was removed from the cluster */
-    bool has_old_directory; /* its data directory is an old copy */
+    bool is_removed;                          /* this node was removed from the cluster */
+    bool has_old_directory;                   /* its data directory is an old copy */
+    char rejected_for[NODE_NOTICE_MAX_BYTES]; /* what the last peer with rejects_folder has said */
 
     bool is_up_to_date, has_arrived; /* readiness.c: at the last tick; at some tick since the start */
 
@@ -85,6 +89,11 @@ struct membership {
     struct slot_membership *slots;             /* owned */
     struct report *reports;                    /* owned */
     uint32_t reports_count;
+
+    /* replace.c asks who is at the address of this member. */
+    node_id suspect;
+    uint64_t suspect_probe; /* number of the open question; 0: none */
+    uint32_t suspect_turn;
 
     uint64_t started_ms;
     uint64_t probes;    /* sent since the start */
@@ -117,6 +126,8 @@ void table_update_rejection(struct node *node);
 void table_is_outdated(struct node *node, const char *detail);
 /* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
 void members_notice(struct node *node, const char *text);
+/* Whether a member has or had this name. */
+bool table_knows_name(const struct members *table, const char *name);
 uint32_t table_count_live(const struct members *table);
 bool table_may_lead(const struct node *node, node_id id);
 /* The slot, which this node leads, is as the table wants it. */
@@ -127,6 +138,8 @@ void announce_second(struct node *node);
 void announce_free(struct membership *membership);
 /* The link to peer is new: it may need the table. */
 void announce_peer_up(struct node *node, const struct peer *peer);
+/* Returns the node that reports that it leads the slot, else the leader that this replica knows; 0: unknown. */
+node_id announce_find_leader(const struct node *node, slot_id slot);
 /* On slot 0's leader: slots that are as the table wants them; of those that the last operation moves. */
 uint32_t announce_count_settled(const struct node *node);
 uint32_t announce_count_settled_moves(const struct node *node);
@@ -137,6 +150,13 @@ void change_second(struct node *node);
 bool change_update_row(const struct node *node, struct members_row *row);
 /* Another change is being written, or this node does not lead slot 0. */
 bool change_must_wait(const struct node *node);
+/* Returns `wanted` if no member has ever had that id, else the lowest such id. wanted may be 0. */
+node_id change_choose_id(const struct members *table, node_id wanted);
+/* Makes the next table, and sets change->id of a new node. The caller frees *next, also after an error. */
+enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
+                           struct why *why);
+/* Proposes the next table, unless change_must_wait. */
+enum err change_propose(struct node *node, const struct members *next);
 /* Adds all nodes of 'cluster.members' that the table does not have, in one step. */
 enum err change_add_configured(struct node *node, struct why *why);
 
@@ -144,9 +164,9 @@ enum err change_add_configured(struct node *node, struct why *why);
 /* Finds out which node listens at the address of the node to add. Returns false if this was done already, or is not
  * possible. True: call continues with member_change. */
 bool probe_start(struct node *node, struct node_call *call, const struct node_member_change *change);
-/* Whether a node can be added that should be node id at address.
+/* Whether a node can be added that should have this name and address.
  * Errors: ERR_CONFLICT  why says what to correct */
-enum err probe_check(const struct node *node, node_id id, const char *address, const struct node_found *found,
+enum err probe_check(const struct node *node, const char *name, const char *address, const struct node_found *found,
                      struct why *why);
 
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
@@ -156,7 +176,7 @@ enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struc
 enum err bootstrap_boot(struct node *node, struct why *why);
 void bootstrap_tick(struct node *node);
 /* A cluster has accepted this blank node, which joins it at the next tick. cluster: the stored row of the other node
- * (wire/identity.h). Takes the content of table. Errors: ERR_BAD_FORMAT */
+ * (wire/identity.h). Takes the content of table. Errors: ERR_BAD_FORMAT; ERR_NEW_DIRECTORY if it is not this member */
 enum err offer_take(struct node *node, struct bytes cluster, struct members *table);
 void offer_clear(struct offer *offer);
 
@@ -167,6 +187,13 @@ void grow_second(struct node *node);
 bool grow_is_unsure(const struct node *node);
 /* Returns false if the answer is not for this file. */
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found);
+
+/* ---- replace.c ------------------------------------------------------------------------------- */
+void replace_second(struct node *node);
+/* Returns false if the answer is not for this file. */
+bool replace_found(struct node *node, uint64_t number, const struct node_found *found);
+/* Raises the alarm node_replaced if this node is replacing an earlier member with its name. */
+void replace_raise_alarm(struct node *node);
 
 /* ---- reconfigure.c --------------------------------------------------------------------------- */
 void reconfigure_second(struct node *node);

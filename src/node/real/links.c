@@ -46,10 +46,11 @@ static enum err recall_peer(struct real *real, struct net_member *member, struct
     if (err == ERR_NOT_FOUND)
         return OK;
     if (err != OK) {
-        return why_set(why, err,
-                       "cannot read the saved identity of node %u: remove this node from the "
-                       "cluster, and add it again with an empty data directory and a new id",
-                       (unsigned)member->id);
+        return why_set(
+            why, err,
+            "cannot read the saved identity of node %u: start this node with an empty data directory, so that "
+            "it is replaced",
+            (unsigned)member->id);
     }
     member->incarnation = row.incarnation;
     member->boot = row.boot;
@@ -112,10 +113,16 @@ static void on_peer_refused(node_id peer, bool is_by_peer, enum err err, const c
     node_peer_refused(real->node, peer, is_by_peer, err, text);
 }
 
-static void on_called(node_id from, const struct cluster_identity *identity, void *arg)
+static void on_called(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
 {
     struct real *real = arg;
-    node_called(real->node, from, identity);
+    node_called(real->node, from, name, identity);
+}
+
+static void on_blank(node_id member, struct why *why, void *arg)
+{
+    struct real *real = arg;
+    node_explain_blank(real->node, member, why);
 }
 
 static void on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg)
@@ -127,11 +134,13 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
                                     .speaks = answer->speaks,
                                     .accepts = answer->refusal == OK,
                                     .node = answer->node,
+                                    .incarnation = answer->incarnation,
                                     .feature_level = answer->feature_level,
                                     .slot_count = answer->slot_count,
                                     .identity = answer->identity,
                                     .cluster_id = answer->cluster_id,
                                     .text = ""};
+        memcpy(found.name, answer->name, sizeof(found.name));
     }
     node_found(real->node, number, &found);
 }
@@ -212,7 +221,7 @@ void links_set_identity(void *arg, const struct cluster_identity *identity)
 {
     struct real *real = arg;
     if (real->net != NULL)
-        net_set_identity(real->net, identity);
+        net_set_identity(real->net, identity, node_self(real->node));
 }
 
 void links_get_stats(void *arg, struct node_link_stats *ret)
@@ -246,7 +255,9 @@ static enum err links_members(struct real *real, const struct members *table, st
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         struct net_member *member = &ret[i];
-        *member = (struct net_member){.id = row->id, .is_removed = !members_is_live(row)};
+        *member = (struct net_member){
+            .id = row->id, .is_removed = !members_is_live(row), .is_leaving = row->state == MEMBERS_LEAVING};
+        memcpy(member->name, row->name, sizeof(member->name));
         (void)snprintf(member->address, sizeof(member->address), "%s", node_address_of(real->node, row));
         enum err err = row->id == node_self(real->node) || member->is_removed ? OK : recall_peer(real, member, why);
         if (err != OK)
@@ -289,7 +300,8 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     struct net_options net;
     net_options_init(&net);
     net.loop = real->loop;
-    net.self = options->id;
+    net.self = node_self(real->node);
+    net.name = options->name;
     net.cluster_id = options->cluster_id;
     net.identity = *node_identity(real->node);
     net.incarnation = identity->incarnation;
@@ -304,7 +316,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.software = LETHE_VERSION;
     net.zone = options->zone;
     for (uint32_t i = 0; i < options->members_count; i++)
-        if (options->members[i].id == options->id)
+        if (strcmp(options->members[i].name, options->name) == 0)
             net.peer_address = options->members[i].address;
     net.members = members;
     enum err err = links_members(real, node_members(real->node), members, &net.members_count, why);
@@ -322,6 +334,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
                                      .on_peer_down = on_peer_down,
                                      .on_peer_refused = on_peer_refused,
                                      .on_called = on_called,
+                                     .on_blank = on_blank,
                                      .arg = real};
     err = net_start(&net, &real->net, why);
     free(members);

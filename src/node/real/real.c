@@ -332,7 +332,7 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store.accept_short_log = options->members_count > 1;
     store.has_peers = node_has_peers;
     store.cluster_id = options->cluster_id;
-    store.node_id = options->id;
+    store.node_id = MAX(name_number(options->name), 1u); /* until it belongs to a cluster */
     store.slot_count = options->slot_count;
     store.new_incarnation = random_u64();
     store.block_cache_bytes = memory.blocks;

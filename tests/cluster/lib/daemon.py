@@ -68,7 +68,7 @@ class Node:
         # Set it to another build to use that from the next start on.
         self.program = os.environ.get(f"LETHED_{self.id}", LETHED)
         os.makedirs(directory, exist_ok=True)
-        self.settings = {"node": {"id": node_id, "data_dir": self.data_dir}, "http": {"listen": self.address},
+        self.settings = {"node": {"name": str(node_id), "data_dir": self.data_dir}, "http": {"listen": self.address},
                          "storage": {"memory_bytes": "256MiB"}}
         for section, values in (*defaults.items(), *(settings or {}).items()):
             self.settings.setdefault(section, {}).update(values)

@@ -34,7 +34,7 @@ def make_joiner(context, cluster, node_id):
 def add(context, cluster, node, **more):
     """Starts a node and adds it through another node that is ready. A node that was just added may not be
     ready yet."""
-    body = {"id": node.id, "address": node.peer_address, **more}
+    body = {"name": str(node.id), "address": node.peer_address, **more}
     others = wait_until(lambda: [other for other in cluster.nodes if other.is_ready()], PATIENCE,
                         "a node is ready to add another")
     node.start()

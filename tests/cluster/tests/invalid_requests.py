@@ -32,7 +32,7 @@ def foreign(context, cluster, node_id, **own):
 def senseless(cluster):
     first = cluster.nodes[0]
     taken = cluster.nodes[1].settings["cluster"]["listen"]
-    one = {"id": 9, "address": "127.0.0.1:1"}
+    one = {"name": "9", "address": "127.0.0.1:1"}
     refuse(first, "POST", "/v1/admin/nodes", dict(one, id=2), (409,), ["node 2 is a member already"])
     refuse(first, "POST", "/v1/admin/nodes", dict(one, address=taken), (409,), ["address"])
     refuse(first, "POST", "/v1/admin/nodes", dict(one, id=0), (400, 422), [])
@@ -85,6 +85,6 @@ def run(context):
     leaver = cluster.nodes.pop()
     wait_done(cluster.nodes)
     leaver.kill()
-    refuse(cluster.nodes[0], "POST", "/v1/admin/nodes", {"id": 4, "address": "127.0.0.1:1"}, (409,),
+    refuse(cluster.nodes[0], "POST", "/v1/admin/nodes", {"name": "4", "address": "127.0.0.1:1"}, (409,),
            ["cannot be reused"])
     context.finish(cluster)

@@ -38,7 +38,7 @@ class Life:
     def join(self, **more):
         node = make_joiner(self.context, self.cluster, next(self.ids))
         node.start()
-        self.request("POST", "/v1/admin/nodes", {"id": node.id, "address": node.peer_address, **more})
+        self.request("POST", "/v1/admin/nodes", {"name": str(node.id), "address": node.peer_address, **more})
         self.nodes().append(node)
 
     def add(self):

@@ -21,7 +21,7 @@ def join_at_once(context, cluster, joiners):
     for node in joiners:
         node.wait_ready(path="/livez")
     for node in joiners:
-        plan = insist(context, cluster, "POST", "/v1/admin/nodes", {"id": node.id, "address": node.peer_address})
+        plan = insist(context, cluster, "POST", "/v1/admin/nodes", {"name": str(node.id), "address": node.peer_address})
     cluster.nodes += joiners
     return [move["slot"] for move in plan["moves"] if {node.id for node in joiners} <= set(move["to"])]
 

@@ -83,7 +83,7 @@ def other_members(context):
         joiner = make_joiner(context, cluster, number)
         joiner.start()
         insist(context, cluster, "POST", "/v1/admin/nodes",
-               {"id": number, "address": joiner.peer_address})
+               {"name": str(number), "address": joiner.peer_address})
         cluster.nodes.append(joiner)
         behind.miss_deletes()
         wait_done(behind.staying, 90)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A node is removed from the cluster while it is down, and returns with its old data, including deleted
-messages. No member accepts it, it returns 503, and it does not disturb the leaders. Its id cannot be used
-again; a new node with a new id replaces it."""
+messages. No member accepts it, it returns 503, and it does not disturb the leaders. A new node
+takes its place."""
 import http.client
 import time
 
@@ -49,8 +49,8 @@ def run(context):
     expect(code_of(third) == (503, "node_removed"), "the removed node serves again after another start")
     third.kill()
     status, document = ask(cluster.node(1), "POST", "/v1/admin/nodes",
-                           {"id": 3, "address": "127.0.0.1:1"})
-    expect(status == 409 and "cannot be reused" in document["detail"], f"{status} {document}")
+                           {"name": "3", "address": "127.0.0.1:1"})
+    expect(status == 409 and "no node answers" in document["detail"], f"{status} {document}")
     add(context, cluster, make_joiner(context, cluster, 4))
     wait_done(cluster.nodes)
     load.nodes = list(cluster.nodes)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The data directory of a node is lost, and the node starts again under its old id. The others refuse it,
-also after they were restarted, and the error says how to replace it. One request does so."""
+"""The data directory of a node is lost, and the node starts again under its name. The others refuse it, also
+after they were restarted. With 'cluster.auto_replace' off, the error says how to replace it. One request does so."""
 import shutil
 import time
 
@@ -13,7 +13,7 @@ SECONDS = 20
 
 
 def run(context):
-    cluster = context.cluster(3).start()
+    cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     load = context.load(cluster, {"W1": 2, "W2": 3}, rate=150)
     time.sleep(context.seconds / 3)
     wait_until(lambda: (placement(cluster.node(1)) or {}).get("revision"), PATIENCE,
@@ -27,7 +27,7 @@ def run(context):
         other.stop()
         other.start().wait_ready()
     third.start()
-    wait_until(lambda: "new data directory" in third.log_text(1), PATIENCE, "the empty node is refused")
+    wait_until(lambda: "has lost its data" in third.log_text(1), PATIENCE, "the empty node is refused")
     time.sleep(context.seconds / 3)
     expect(not third.is_ready(), "the empty node is ready")
     expect("replace" in third.log_text(1), "its log does not say how to replace it")

@@ -23,7 +23,7 @@ def restart_others(cluster):
 
 
 def run(context):
-    cluster = context.cluster(3).start()
+    cluster = context.cluster(3, settings={"cluster": {"auto_replace": "false"}}).start()
     client, third = context.client(cluster), cluster.node(3)
     load = context.load(cluster, {"W1": 2, "W2": 3}, rate=200)
     time.sleep(1)

@@ -35,7 +35,6 @@ def run(context):
     expect(client.append(node, channel)["status"] == 201, "the first process was disturbed")
     expect(node.stop() == 0, "SIGTERM does not end with 0")
 
-    refused(context, "other node", ["node"], node_id=2, cluster={"id": "mine", "slot_count": 4})
     refused(context, "other cluster", ["cluster"], cluster={"id": "other", "slot_count": 4})
     refused(context, "other slot count", ["slot"], cluster={"id": "mine", "slot_count": 8})
 

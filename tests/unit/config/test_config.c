@@ -9,7 +9,7 @@ START_TEST(test_defaults)
     struct load load = load_with(NULL, NULL, NULL);
     ck_assert_int_eq(load.err, OK);
     ck_assert_int_eq(load.action, CONFIG_RUN);
-    ck_assert_uint_eq(load.config.id, 1);
+    ck_assert_str_eq(load.config.name, "");
     ck_assert_str_eq(load.config.listen, "127.0.0.1:5001");
     ck_assert_uint_eq(load.config.max_body_bytes, 8 * 1024 * 1024);
     ck_assert_uint_eq(load.config.request_timeout_ms, 10000);
@@ -24,18 +24,18 @@ END_TEST
 
 START_TEST(test_precedence_of_sources)
 {
-    const char *file = "node: {id: 2, data_dir: a}\nhttp:\n  listen: 127.0.0.1:1\n  threads: 3\n";
+    const char *file = "node: {name: 2, data_dir: a}\nhttp:\n  listen: 127.0.0.1:1\n  threads: 3\n";
     struct load load = load_with(file, WORDS("LETHE_HTTP_LISTEN=127.0.0.1:2", "LETHE_NODE_DATA_DIR=b"),
                                  WORDS("--http-listen", "127.0.0.1:3", "--set", "log.level=debug"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_str_eq(load.config.listen, "127.0.0.1:3");
     ck_assert_str_eq(load.config.data_dir, "b");
-    ck_assert_uint_eq(load.config.id, 2);
+    ck_assert_str_eq(load.config.name, "2");
     ck_assert_uint_eq(load.config.threads, 3);
     ck_assert_str_eq(load.config.log_level, "debug");
     ck_assert_int_eq(load.config.sources[CONFIG_OPTION_listen], CONFIG_FLAG);
     ck_assert_int_eq(load.config.sources[CONFIG_OPTION_data_dir], CONFIG_ENV);
-    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_id], CONFIG_FILE);
+    ck_assert_int_eq(load.config.sources[CONFIG_OPTION_name], CONFIG_FILE);
     ck_assert_int_eq(load.config.sources[CONFIG_OPTION_log_format], CONFIG_DEFAULT);
     config_done(&load.config);
 }
@@ -45,11 +45,11 @@ START_TEST(test_flag_forms)
 {
     struct load load =
         load_with(NULL, NULL,
-                  WORDS("--data-dir=x", "--node-id", "7", "--auth-allow-insecure", "--http-listen=0.0.0.0:80",
+                  WORDS("--data-dir=x", "--node-name", "7", "--auth-allow-insecure", "--http-listen=0.0.0.0:80",
                         "--storage-memory-bytes=1GiB", "--dedup-window-hours=2", "--storage-backup-expire-days=3"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_str_eq(load.config.data_dir, "x");
-    ck_assert_uint_eq(load.config.id, 7);
+    ck_assert_str_eq(load.config.name, "7");
     ck_assert(load.config.auth_allow_insecure);
     ck_assert_uint_eq(load.config.memory_bytes, 1ull << 30);
     ck_assert_uint_eq(load.config.dedup_window_ms, 2 * 3600000);
@@ -83,24 +83,24 @@ END_TEST
 START_TEST(test_bad_flags)
 {
     expect_refusal(load_with(NULL, NULL, WORDS("--http-lisen", "x")), "did you mean '--http-listen'");
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id")), "needs a value");
+    expect_refusal(load_with(NULL, NULL, WORDS("--node-name")), "needs a value");
     expect_refusal(load_with(NULL, NULL, WORDS("start")), "unexpected argument");
     expect_refusal(load_with(NULL, NULL, WORDS("--help=yes")), "must be true or false");
     expect_refusal(load_with(NULL, NULL, WORDS("--listen", "x")), "did you mean '--http-listen'");
-    expect_refusal(load_with(NULL, NULL, WORDS("--set", "node.id")), "needs KEY=VALUE");
-    expect_refusal(load_with(NULL, NULL, WORDS("--set", "node.ids=3")), "did you mean 'node.id'");
+    expect_refusal(load_with(NULL, NULL, WORDS("--set", "node.name")), "needs KEY=VALUE");
+    expect_refusal(load_with(NULL, NULL, WORDS("--set", "node.names=3")), "did you mean 'node.name'");
     expect_refusal(load_with(NULL, NULL, WORDS("--set", "zzzzzzzz=3")), "unknown option 'zzzzzzzz'");
 }
 END_TEST
 
 START_TEST(test_values_out_of_range)
 {
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=0")),
-                   "flag --node-id: 'node.id' must be from 1 to 65535, not 0");
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=65536")), "from 1 to 65535");
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=-1")), "must be a whole number");
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=99999999999999999999")), "must be a whole number");
-    expect_refusal(load_with(NULL, NULL, WORDS("--node-id=")), "must be a whole number");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=0")),
+                   "flag --http-threads: 'http.threads' must be from 1 to 128, not 0");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=129")), "from 1 to 128");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=-1")), "must be a whole number");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=99999999999999999999")), "must be a whole number");
+    expect_refusal(load_with(NULL, NULL, WORDS("--http-threads=")), "must be a whole number");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=1")), "from 1KiB to 8MiB");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-max-body-bytes=8MB")), "a size like 8MiB");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=10")), "a time like 250ms");
@@ -116,9 +116,9 @@ END_TEST
 
 START_TEST(test_environment)
 {
-    struct load load = load_with(NULL, WORDS("LETHE_CLUSTER_NODE_ID=9", "HOME=/", "LETHE_SERVER=x"), NULL);
+    struct load load = load_with(NULL, WORDS("LETHE_NODE_NAME=lethe-9", "HOME=/", "LETHE_SERVER=x"), NULL);
     ck_assert_int_eq(load.err, OK);
-    ck_assert_uint_eq(load.config.id, 9);
+    ck_assert_str_eq(load.config.name, "lethe-9");
     ck_assert_uint_eq(load.config.warnings.count, 0);
     config_done(&load.config);
 
@@ -128,10 +128,10 @@ START_TEST(test_environment)
     ck_assert_ptr_nonnull(strstr(load.config.warnings.items[0], "LETHE_HTTP_LISTN"));
     config_done(&load.config);
 
-    expect_refusal(load_with(NULL, WORDS("LETHE_NODE_ID=1", "LETHE_CLUSTER_NODE_ID=1"), NULL),
+    expect_refusal(load_with(NULL, WORDS("LETHE_NODE_NAME=1", "LETHE_NODE_NAME_FILE=1"), NULL),
                    "set by two environment variables");
-    expect_refusal(load_with(NULL, WORDS("LETHE_NODE_ID=x"), NULL),
-                   "environment variable LETHE_NODE_ID: 'node.id' must be a whole number");
+    expect_refusal(load_with(NULL, WORDS("LETHE_HTTP_THREADS=x"), NULL),
+                   "environment variable LETHE_HTTP_THREADS: 'http.threads' must be a whole number");
 }
 END_TEST
 
@@ -159,8 +159,8 @@ START_TEST(test_printed_file_gives_the_same_values)
 {
     struct load one =
         load_with(NULL, NULL,
-                  WORDS("--cluster-members=1@localhost:1, 2@b:2", "--cluster-id=c\"1\\", "--log-format=json",
-                        "--http-request-timeout=1500ms", "--storage-memory-bytes=50000000"));
+                  WORDS("--cluster-members=1@localhost:1, 2@b:2", "--node-name=1", "--cluster-id=c\"1\\",
+                        "--log-format=json", "--http-request-timeout=1500ms", "--storage-memory-bytes=50000000"));
     ck_assert_msg(one.err == OK, "%s", one.why.text);
     struct buf text = BUF_INIT;
     config_print(&one.config, &text);

@@ -2,15 +2,17 @@
 /* Checks that involve several options. */
 #include "load.h"
 
+#include <unistd.h>
+
 START_TEST(test_members)
 {
-    struct load load = load_with("node: {id: 2}\ncluster:\n  id: c\n  members:\n"
+    struct load load = load_with("node: {name: 2}\ncluster:\n  id: c\n  members:\n"
                                  "    - 3@c:11110\n    - 1@a:11110\n    - 2@[::1]:11110\n",
                                  NULL, NULL);
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_uint_eq(load.config.members_count, 3);
-    ck_assert_uint_eq(load.config.members[0].id, 1);
-    ck_assert_uint_eq(load.config.members[2].id, 3);
+    ck_assert_str_eq(load.config.members[0].name, "1");
+    ck_assert_str_eq(load.config.members[2].name, "3");
     ck_assert_str_eq(load.config.members[1].address, "[::1]:11110");
     config_done(&load.config);
 }
@@ -32,7 +34,7 @@ START_TEST(test_derived_addresses)
         char *listen = (char *)(i % 2 == 0 ? "0.0.0.0:5001" : "[::]:5001");
         struct load load = load_with(
             NULL, NULL,
-            WORDS("--node-id", "2", "--cluster-members", members, "--http-listen", listen, "--auth-allow-insecure"));
+            WORDS("--node-name", "2", "--cluster-members", members, "--http-listen", listen, "--auth-allow-insecure"));
         ck_assert_msg(load.err == OK, "%s", load.why.text);
         ck_assert_str_eq(load.config.cluster_listen, rows[i][1]);
         ck_assert_str_eq(load.config.http_advertise, rows[i][2]);
@@ -52,19 +54,36 @@ START_TEST(test_bad_members)
 {
     static const char *const rows[][2] = {
         {"1@a", "not host:port"},
-        {"a:1", "not id@host:port"},
-        {"x@a:1", "not id@host:port"},
-        {"@a:1", "not id@host:port"},
-        {"0@a:1", "from 1 to 65535"},
-        {"65536@a:1", "from 1 to 65535"},
-        {"1@a:1,1@b:1", "two members have the id 1"},
+        {"10.0.0.1:1", "needs a name"},
+        {"[::1]:1", "needs a name"},
+        {"@a:1", "1 to 63 letters"},
+        {"a.b@a:1", "1 to 63 letters"},
+        {"a.x:1,a.y:1", "two members have the name 'a'"},
         {"1@a:1,2@a:1", "two members have the address 'a:1'"},
-        {"2@a:1", "no such member"},
+        {"2@a:1,3@b:1", "set 'node.name'"},
         {"1@a:70000", "must be from 0 to 65535"},
         {"1@::1:7", "must have brackets"},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         expect_refusal(load_with(NULL, NULL, WORDS("--cluster-members", (char *)rows[i][0])), rows[i][1]);
+    expect_refusal(load_with(NULL, NULL, WORDS("--cluster-members=a:1", "--node-name=b")), "no such member");
+    expect_refusal(load_with(NULL, NULL, WORDS("--node-name=a/b")), "1 to 63 letters");
+}
+END_TEST
+
+START_TEST(test_the_host_name_is_the_default_name)
+{
+    char host[256] = "", members[400];
+    ck_assert_int_eq(gethostname(host, sizeof(host) - 1), 0);
+    host[strcspn(host, ".")] = '\0';
+    snprintf(members, sizeof(members), "other-host.lethe:7,%s@localhost:8", host);
+    struct load load = load_with(NULL, NULL, WORDS("--cluster-members", members));
+    if (name_is_valid(bytes_of_string(host))) {
+        ck_assert_msg(load.err == OK, "%s", load.why.text);
+        ck_assert_str_eq(load.config.name, host);
+        ck_assert_str_eq(load.config.cluster_listen, "localhost:8");
+    }
+    config_done(&load.config);
 }
 END_TEST
 
@@ -89,14 +108,14 @@ START_TEST(test_exposure_without_authentication)
         ck_assert_msg(load.err == OK, "%s", load.why.text);
         config_done(&load.config);
     }
-    expect_refusal(
-        load_with(NULL, NULL,
-                  WORDS("--cluster-listen", "0.0.0.0:1", "--cluster-members", "1@a:1,2@b:1", "--cluster-id", "c")),
-        "'cluster.listen' is 0.0.0.0:1");
-    struct load load =
-        load_with(NULL, NULL,
-                  WORDS("--cluster-listen", "0.0.0.0:1", "--cluster-members", "1@a:1,2@b:1", "--cluster-id", "c",
-                        "--cluster-tls-key", "a", "--cluster-tls-authority", "b", "--cluster-tls-certificate", "c"));
+    expect_refusal(load_with(NULL, NULL,
+                             WORDS("--cluster-listen", "0.0.0.0:1", "--cluster-members", "1@a:1,2@b:1", "--node-name=1",
+                                   "--cluster-id", "c")),
+                   "'cluster.listen' is 0.0.0.0:1");
+    struct load load = load_with(NULL, NULL,
+                                 WORDS("--cluster-listen", "0.0.0.0:1", "--cluster-members", "1@a:1,2@b:1",
+                                       "--node-name=1", "--cluster-id", "c", "--cluster-tls-key", "a",
+                                       "--cluster-tls-authority", "b", "--cluster-tls-certificate", "c"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     config_done(&load.config);
 }
@@ -177,12 +196,12 @@ END_TEST
 /* Exchanges all types of reloadable options with their sources, and no others. */
 START_TEST(test_exchange)
 {
-    struct load a = load_with(NULL, NULL, WORDS("--log-modules", "net=debug", "--node-id", "1"));
+    struct load a = load_with(NULL, NULL, WORDS("--log-modules", "net=debug", "--node-name", "1"));
     struct load b =
         load_with(NULL, NULL,
                   WORDS("--log-modules", "http=warn,node=info", "--log-level", "debug", "--http-max-body-bytes", "2MiB",
                         "--http-request-timeout", "3s", "--http-max-connections", "7", "--cluster-balance=false",
-                        "--node-id", "2", "--metrics-prefix", "other_"));
+                        "--node-name", "2", "--metrics-prefix", "other_"));
     ck_assert_msg(a.err == OK && b.err == OK, "%s %s", a.why.text, b.why.text);
     config_exchange_reloadable(&a.config, &b.config);
     ck_assert_uint_eq(a.config.log_modules.count, 2);
@@ -195,7 +214,7 @@ START_TEST(test_exchange)
     ck_assert_int_eq(b.config.sources[CONFIG_OPTION_log_level], CONFIG_DEFAULT);
     ck_assert_uint_eq(b.config.log_modules.count, 1);
     ck_assert_str_eq(b.config.log_level, "info");
-    ck_assert_uint_eq(a.config.id, 1);
+    ck_assert_str_eq(a.config.name, "1");
     ck_assert_str_eq(a.config.metrics_prefix, "lethe_");
     config_exchange_reloadable(&a.config, &b.config);
     ck_assert_str_eq(a.config.log_modules.items[0], "net=debug");
@@ -225,6 +244,6 @@ END_TEST
 Suite *suite_rules(void)
 {
     return UNIT_SUITE("rules", 10, test_members, test_derived_addresses, test_bad_members,
-                      test_exposure_without_authentication, test_addresses, test_log_modules, test_cors_origins,
-                      test_exchange, test_metrics_prefix);
+                      test_the_host_name_is_the_default_name, test_exposure_without_authentication, test_addresses,
+                      test_log_modules, test_cors_origins, test_exchange, test_metrics_prefix);
 }

@@ -29,16 +29,17 @@ END_TEST
 
 START_TEST(test_lists)
 {
-    struct load load = load_with("cluster:\n  id: c\n  members:\n    - 1@localhost:1\n    - '2@b:2'\n", NULL, NULL);
+    struct load load =
+        load_with("cluster:\n  id: c\n  members:\n    - 1@localhost:1\n    - '2@b:2'\n", NULL, WORDS("--node-name=1"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_uint_eq(load.config.cluster_members.count, 2);
     ck_assert_str_eq(load.config.cluster_members.items[1], "2@b:2");
     config_done(&load.config);
-    load = load_with("cluster: {id: c, members: '1@localhost:1, 2@b:1,,3@c:1 '}", NULL, NULL);
+    load = load_with("cluster: {id: c, members: '1@localhost:1, 2@b:1,,3@c:1 '}", NULL, WORDS("--node-name=1"));
     ck_assert_uint_eq(load.config.cluster_members.count, 3);
     ck_assert_str_eq(load.config.cluster_members.items[2], "3@c:1");
     config_done(&load.config);
-    expect_fault("node: {id: [1, 2]}", ":1:12", "must be a single value");
+    expect_fault("node: {name: [1, 2]}", ":1:14", "must be a single value");
     expect_fault("cluster: {members: [[a]]}", ":1:21", "only strings");
 }
 END_TEST
@@ -49,17 +50,17 @@ START_TEST(test_errors_with_position)
     expect_fault("htpp:\n  listen: x\n", ":1:1: ", "unknown option 'htpp'");
     expect_fault("http:\n  threads: many\n", ":2:12: ", "a whole number, not 'many'");
     expect_fault("http: 5\n", ":1:7: ", "'http' is a section");
-    expect_fault("node:\n  id: {a: 1}\n", ":2:7: ", "'node.id' must be a single value");
-    expect_fault("node:\n  id: 1\n  id: 2\n", ":3:3: ", "'node.id' is given twice");
-    expect_fault("node: {id: 1}\nnode.id: 2\n", ":2:1: ", "'node.id' is given twice");
+    expect_fault("node:\n  name: {a: 1}\n", ":2:9: ", "'node.name' must be a single value");
+    expect_fault("node:\n  name: 1\n  name: 2\n", ":3:3: ", "'node.name' is given twice");
+    expect_fault("node: {name: 1}\nnode.name: 2\n", ":2:1: ", "'node.name' is given twice");
     expect_fault("node: [1]\n", ":1:7: ", "'node' is a section");
     expect_fault("- a\n", ":1:1: ", "must contain sections");
-    expect_fault("node: {id: 1}\n---\nnode: {id: 1}\n", ":2:1: ", "more than one document");
+    expect_fault("node: {name: 1}\n---\nnode: {name: 1}\n", ":2:1: ", "more than one document");
     expect_fault("node: &a {id: 1}\n", ":1:7: ", "anchors");
     expect_fault("a: *b\n", ":1:1: ", "unknown option");
     expect_fault("? [a]\n: b\n", ":1:3: ", "a key must be a string");
-    expect_fault("node: {id: \"1\\0\"}\n", ":1:12: ", "NUL");
-    expect_fault("node: {id: 1\n", ":2:1: ", "did not find");
+    expect_fault("node: {name: \"1\\0\"}\n", ":1:14: ", "NUL");
+    expect_fault("node: {name: 1\n", ":2:1: ", "did not find");
     expect_fault("\tnode: 1\n", ":1:1: ", "cannot start any token");
 }
 END_TEST

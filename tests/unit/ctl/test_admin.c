@@ -19,13 +19,13 @@ START_TEST(test_node_changes)
         const char *words[8], *line, *body;
     } rows[] = {{{"node", "add", "4@h:11110", "--zone", "z"},
                  "POST /v1/admin/nodes HTTP",
-                 "{\"id\":4,\"address\":\"h:11110\",\"zone\":\"z\",\"dry_run\":false}"},
+                 "{\"name\":\"4\",\"address\":\"h:11110\",\"zone\":\"z\",\"dry_run\":false}"},
                 {{"node", "add", "4@[::1]:1", "--learner"},
                  "POST /v1/admin/nodes HTTP",
-                 "{\"id\":4,\"address\":\"[::1]:1\",\"learner\":true,\"dry_run\":false}"},
+                 "{\"name\":\"4\",\"address\":\"[::1]:1\",\"learner\":true,\"dry_run\":false}"},
                 {{"node", "replace", "3", "4@h:11110"},
                  "POST /v1/admin/nodes HTTP",
-                 "{\"id\":4,\"address\":\"h:11110\",\"replaces\":3,\"dry_run\":false}"},
+                 "{\"name\":\"4\",\"address\":\"h:11110\",\"replaces\":3,\"dry_run\":false}"},
                 {{"node", "drain", "3"}, "POST /v1/admin/nodes/3:drain HTTP", "{\"dry_run\":false}"},
                 {{"node", "undrain", "3"}, "POST /v1/admin/nodes/3:undrain HTTP", "{\"dry_run\":false}"},
                 {{"node", "promote", "3"}, "POST /v1/admin/nodes/3:promote HTTP", "{\"dry_run\":false}"},
@@ -41,7 +41,7 @@ START_TEST(test_node_changes)
         struct probe asked = {.rows = {{"POST /v1/admin/nodes", PLACEMENT("false", "3")},
                                        {"DELETE /v1/admin/nodes", PLACEMENT("false", "3")}}};
         ck_assert_msg(probe_run(&asked, words) == CTL_NOT_CONFIRMED, "%zu", i);
-        ck_assert(probe_told(&asked, "   4  active  z                0      3"));
+        ck_assert(probe_told(&asked, "   4  -     active  z                0      3"));
         ck_assert(probe_sent(&asked, "\"dry_run\":true}") || probe_sent(&asked, "?dry_run=true "));
         ck_assert(!probe_sent(&asked, "\"dry_run\":false}") && !probe_sent(&asked, "DELETE /v1/admin/nodes/3 HTTP"));
         words[count] = "--yes";
@@ -65,15 +65,21 @@ END_TEST
 
 START_TEST(test_node_usage)
 {
-    static const char *const members[] = {"4",     "@h:1",      "4@h",   "4@:1",     "4@h:0",
-                                          "4@h:x", "4@h:65536", "0@h:1", "70000@h:1"};
+    static const char *const members[] = {"4",     "@h:1",      "4@h",     "4@:1",      "4@h:0",
+                                          "4@h:x", "4@h:65536", "a.b@h:1", "10.0.0.4:1"};
     struct probe probe = {.rows = {REFUSED}};
     for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++)
         ck_assert_msg(PROBE(&probe, "node", "add", members[i], "--yes") == CTL_USAGE, "%s", members[i]);
-    ck_assert_int_eq(PROBE(&probe, "node", "replace", "4", "4@h:1", "--yes"), CTL_USAGE);
-    ck_assert_int_eq(PROBE(&probe, "node", "drain", "x", "--yes"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "node", "drain", "x/", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "node"), CTL_USAGE);
     ck_assert_str_eq(probe.requests, "");
+    struct probe named = {
+        .rows = {{"GET /v1/admin/placement", "{\"nodes\":[{\"id\":5,\"name\":\"b\",\"state\":\"active\"},"
+                                             "{\"id\":7,\"name\":\"b\",\"state\":\"leaving\"}]}"},
+                 {"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
+    ck_assert_int_eq(PROBE(&named, "node", "replace", "b", "b.lethe:1", "--yes"), CTL_OK);
+    ck_assert(probe_sent(&named, "{\"name\":\"b\",\"address\":\"b.lethe:1\",\"replaces\":5,"));
+    ck_assert_int_eq(PROBE(&named, "node", "drain", "c", "--yes"), CTL_USAGE);
 }
 END_TEST
 
@@ -243,13 +249,13 @@ START_TEST(test_bundle)
         .rows = {CLUSTER,
                  VERSION,
                  {"GET /v1/admin/config", "{\"values\":[{\"key\":\"x.password\",\"value\":\"hunter3\"},"
-                                          "{\"key\":\"node.id\",\"value\":\"1\"}]}"},
+                                          "{\"key\":\"node.name\",\"value\":\"1\"}]}"},
                  {"GET /metrics", "lethe_x 5\n"}}};
     ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path, "--log", log, "--token", "my-own-t0ken"), CTL_OK);
     ck_assert_int_eq(file_read(path, 1 << 20, &got, NULL), OK);
     const char *all = buf_string(&got);
     ck_assert_ptr_nonnull(memmem(all, got.len, "a Bearer [removed] z\n", 21));
-    ck_assert_ptr_nonnull(memmem(all, got.len, "\"node.id\",\"value\":\"1\"", 21));
+    ck_assert_ptr_nonnull(memmem(all, got.len, "\"node.name\",\"value\":\"1\"", 23));
     ck_assert_ptr_nonnull(memmem(all, got.len, "lethe_x 5\n", 10));
     ck_assert_ptr_nonnull(memmem(all, got.len, "node-1/jobs.json: status 501\n", 29));
     ck_assert_ptr_null(memmem(all, got.len, "hunter3", 7));

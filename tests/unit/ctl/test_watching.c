@@ -36,7 +36,7 @@ START_TEST(test_status)
                                 "replicas  1: 1 up to date\n"
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
-    ck_assert(probe_said(&well, "   1  yes    up         1        1    0  9.8"));
+    ck_assert(probe_said(&well, "   1  -     yes    up         1        1    0  9.8"));
     struct probe degraded = {.rows = {CLUSTER("1", "1"), VERSION, READY, SLOTS}};
     ck_assert_int_eq(PROBE(&degraded, "status"), CTL_REFUSED);
     ck_assert(probe_said(&degraded, "NOT HEALTHY"));
@@ -53,7 +53,7 @@ START_TEST(test_status)
                                      {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
                                                         "\"replicas\":[{\"node\":1,\"lag\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
-    ck_assert(probe_said(&unknown, "   1  yes    up         1        1    -  9.8"));
+    ck_assert(probe_said(&unknown, "   1  -     yes    up         1        1    -  9.8"));
     ck_assert(probe_said(&unknown, "   0     -  -     leaderless    -  -"));
     struct probe alarmed = {
         .rows = {CLUSTER("1", "0"),

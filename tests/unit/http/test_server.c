@@ -419,23 +419,24 @@ END_TEST
 START_TEST(operations_on_nodes)
 {
     start();
-    ck_assert_int_eq(post("/v1/admin/nodes", "{\"id\":7,\"address\":\"h:1\",\"zone\":\"rack-1\"}"), 202);
+    ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":\"rack-1\"}"), 202);
     ck_assert(client_has(&client, "Location: /v1/jobs/members-3\r\n"));
-    ck_assert_str_eq(client.body, "{\"revision\":3,\"replica_count\":3,\"done\":false,\"job\":\"members-3\","
-                                  "\"feature_level\":4,\"slots\":{\"total\":4,"
-                                  "\"settled\":2},\"nodes\":[{\"id\":7,\"state\":\"draining\",\"learner\":false,"
-                                  "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"
-                                  "\"slot\":2,\"from\":[7],\"to\":[8]}]}");
-    ck_assert_int_eq(post("/v1/admin/nodes", "{\"id\":7,\"address\":\"h:1\",\"dry_run\":true}"), 200);
+    ck_assert_str_eq(client.body,
+                     "{\"revision\":3,\"replica_count\":3,\"done\":false,\"job\":\"members-3\","
+                     "\"feature_level\":4,\"slots\":{\"total\":4,"
+                     "\"settled\":2},\"nodes\":[{\"id\":7,\"name\":\"\",\"state\":\"draining\",\"learner\":false,"
+                     "\"zone\":\"rack-1\",\"slots_before\":4,\"slots_after\":3}],\"moves\":[{"
+                     "\"slot\":2,\"from\":[7],\"to\":[8]}]}");
+    ck_assert_int_eq(post("/v1/admin/nodes", "{\"name\":\"7\",\"address\":\"h:1\",\"dry_run\":true}"), 200);
     static const char *const bad[] = {"{\"address\":\"h:1\"}",
-                                      "{\"id\":7}",
-                                      "{\"id\":0,\"address\":\"h:1\"}",
-                                      "{\"id\":65536,\"address\":\"h:1\"}",
-                                      "{\"id\":7,\"address\":5}",
-                                      "{\"id\":7,\"address\":\"h:1\\n\"}",
-                                      "{\"id\":7,\"address\":\"h:1\",\"learner\":1}",
-                                      "{\"id\":7,\"address\":\"h:1\",\"learner\":true,\"replaces\":2}",
-                                      "{\"id\":7,\"address\":\"h:1\",\"zone\":[]}"};
+                                      "{\"name\":\"7\"}",
+                                      "{\"name\":7,\"address\":\"h:1\"}",
+                                      "{\"name\":\"a.b\",\"address\":\"h:1\"}",
+                                      "{\"name\":\"7\",\"address\":5}",
+                                      "{\"name\":\"7\",\"address\":\"h:1\\n\"}",
+                                      "{\"name\":\"7\",\"address\":\"h:1\",\"learner\":1}",
+                                      "{\"name\":\"7\",\"address\":\"h:1\",\"learner\":true,\"replaces\":2}",
+                                      "{\"name\":\"7\",\"address\":\"h:1\",\"zone\":[]}"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         ck_assert_msg(post("/v1/admin/nodes", bad[i]) == 400, "%s", bad[i]);
     ck_assert_int_eq(post("/v1/admin/nodes/3:promote", ""), 202);
@@ -543,7 +544,7 @@ END_TEST
 
 START_TEST(returns_the_configuration)
 {
-    static const struct http_config_value values[] = {{"node.id", "1", "flag", true, NULL},
+    static const struct http_config_value values[] = {{"node.name", "1", "flag", true, NULL},
                                                       {"auth.tokens_file", "hidden", "file", false, NULL}};
     struct http_options options;
     struct why why;
@@ -556,7 +557,7 @@ START_TEST(returns_the_configuration)
     ck_assert_int_eq(http_start(&options, node, &http, &why), OK);
     client_open(&client, http_address(http));
     ck_assert_int_eq(ask("GET", "/v1/admin/config", NULL, NULL), 200);
-    ck_assert_str_eq(client.body, "{\"values\":[{\"key\":\"node.id\",\"value\":\"1\",\"source\":"
+    ck_assert_str_eq(client.body, "{\"values\":[{\"key\":\"node.name\",\"value\":\"1\",\"source\":"
                                   "\"flag\",\"reloadable\":true},{\"key\":"
                                   "\"auth.tokens_file\",\"value\":\"hidden\","
                                   "\"source\":\"file\",\"reloadable\":false}]}");

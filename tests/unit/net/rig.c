@@ -207,6 +207,8 @@ void rig_init(struct rig *rig, node_id id)
     net_options_init(&rig->options);
     rig->options.handshake_ms = rig->options.silent_ms = 4 * UNIT_WAIT_MS; /* longer than any test waits */
     rig->options.self = id;
+    snprintf(rig->name, sizeof(rig->name), "%u", (unsigned)id);
+    rig->options.name = rig->name;
     rig->options.cluster_id = "test-cluster";
     rig->options.identity = (struct cluster_identity){.id = {7}};
     rig->options.incarnation = 1000 + id;
@@ -292,6 +294,7 @@ void rig_join(struct rig *rigs, unsigned count)
         struct setting setting = {.rig = &rigs[i], .count = count};
         for (unsigned k = 0; k < count; k++) {
             setting.members[k].id = rigs[k].id;
+            memcpy(setting.members[k].name, rigs[k].name, NAME_SIZE);
             snprintf(setting.members[k].address, NET_ADDRESS_MAX_BYTES, "%s", rigs[k].address);
         }
         rig_do(&rigs[i], set_members, &setting);
@@ -302,6 +305,7 @@ void rig_member(struct rig *rig, node_id id, const char *address)
 {
     struct setting setting = {.rig = rig, .count = id != 0 ? 1 : 0};
     setting.members[0].id = id;
+    snprintf(setting.members[0].name, NAME_SIZE, "%u", (unsigned)id);
     setting.members[0].is_removed = address == NULL;
     snprintf(setting.members[0].address, NET_ADDRESS_MAX_BYTES, "%s", address != NULL ? address : "");
     rig_do(rig, set_members, &setting);
@@ -315,7 +319,7 @@ struct naming {
 static void set_identity(void *arg)
 {
     const struct naming *naming = arg;
-    net_set_identity(naming->rig->net, naming->identity);
+    net_set_identity(naming->rig->net, naming->identity, naming->rig->id);
 }
 
 void rig_identity(struct rig *rig, const struct cluster_identity *identity)
@@ -551,6 +555,9 @@ void raw_hello_fill(struct hello *hello, node_id id, node_id to)
         .cluster_id = bytes_of_string("test-cluster"),
         .identity = {.id = {7}},
     };
+    snprintf(hello->name, NAME_SIZE, "%u", (unsigned)id);
+    if (to != 0)
+        snprintf(hello->to_name, NAME_SIZE, "%u", (unsigned)to);
 }
 
 void raw_hello(struct raw *raw, const struct hello *hello)

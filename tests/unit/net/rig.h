@@ -28,6 +28,7 @@ struct raw;
 
 struct rig {
     node_id id;
+    char name[NAME_SIZE]; /* its id */
     struct net_options options;
     struct net_tls_files tls;
     char tls_texts[3][256];

@@ -51,11 +51,26 @@ static void change_identity(struct hello *hello)
 }
 static void change_to_self(struct hello *hello)
 {
-    hello->node = 1;
+    strcpy(hello->name, "1");
 }
 static void change_to(struct hello *hello)
 {
+    strcpy(hello->to_name, "3");
+}
+static void change_to_id(struct hello *hello)
+{
     hello->to = 3;
+}
+static void change_id(struct hello *hello)
+{
+    hello->node = 1;
+}
+/* Node 2 has lost its data, and its provisional id is that of the receiver. */
+static void change_to_empty(struct hello *hello)
+{
+    hello->node = 1;
+    hello->incarnation = 9;
+    hello->identity = (struct cluster_identity){0};
 }
 static void change_slots(struct hello *hello)
 {
@@ -64,12 +79,14 @@ static void change_slots(struct hello *hello)
 static void change_member(struct hello *hello)
 {
     hello->node = 4;
+    strcpy(hello->name, "4");
     hello->identity = (struct cluster_identity){0};
 }
 /* An empty node in place of node 2. */
 static void change_to_new(struct hello *hello)
 {
     hello->node = 4;
+    strcpy(hello->name, "4");
     hello->identity = (struct cluster_identity){0};
     hello->peer_address = bytes_of_string("127.0.0.1:9");
 }
@@ -90,8 +107,11 @@ static const struct refusal refusals[] = {
     {NET_REFUSAL_VERSION, ERR_WRONG_FORMAT, "upgrade one version", change_version},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "belongs to cluster 'another'", change_cluster},
     {NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY, "has data of the cluster 0700000000010000, since", change_identity},
-    {NET_REFUSAL_SELF, ERR_WRONG_IDENTITY, "two processes have the node id", change_to_self},
+    {NET_REFUSAL_SELF, ERR_WRONG_IDENTITY, "two processes have the name", change_to_self},
     {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 1 is at the address", change_to},
+    {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 1 has the id 1, not 3", change_to_id},
+    {NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY, "node 2 has the data directory of node 1", change_id},
+    {NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY, "node 2 has a new data directory", change_to_empty},
     {NET_REFUSAL_SLOT_COUNT, ERR_WRONG_IDENTITY, "has 32 slots", change_slots},
     {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "is not a member", change_member},
     {NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY, "'lethectl node replace 2 4@127.0.0.1:9'", change_to_new},
@@ -138,6 +158,27 @@ START_TEST(handshakes_are_refused_with_a_reason)
     ck_assert(!raw_is_closed_within(&good, 100)); /* refused connections do not affect it */
     ck_assert_uint_eq(rig_status(&rig).peers[0].incarnation, 1002);
     raw_close(&good);
+    rig_stop(&rig);
+}
+END_TEST
+
+/* Its certificate is still valid, and says nothing about ids. */
+START_TEST(a_removed_node_cannot_make_up_an_id)
+{
+    static struct rig rig;
+    struct raw raw;
+    struct hello hello;
+    struct hello_reply reply;
+    rig_init(&rig, 1);
+    rig_start(&rig);
+    rig_member(&rig, 2, NULL);
+    raw_connect(&raw, net_port(rig.net));
+    raw_hello_fill(&hello, 2, 1);
+    hello.node = 9;
+    raw_hello(&raw, &hello);
+    raw_reply(&raw, &reply);
+    ck_assert_int_eq(reply.err, ERR_WRONG_IDENTITY);
+    raw_close(&raw);
     rig_stop(&rig);
 }
 END_TEST
@@ -190,7 +231,7 @@ START_TEST(known_incarnation_and_boot_are_checked)
 {
     static struct rig rig;
     rig_init(&rig, 1);
-    struct net_member member = {.id = 2, .address = "127.0.0.1:9", .incarnation = 1002, .boot = 9};
+    struct net_member member = {.id = 2, .name = "2", .address = "127.0.0.1:9", .incarnation = 1002, .boot = 9};
     rig.options.members = &member;
     rig.options.members_count = 1;
     rig_start(&rig);
@@ -246,7 +287,7 @@ struct known {
 static void set_known(void *arg)
 {
     const struct known *known = arg;
-    struct net_member member = {.id = 2, .address = "127.0.0.1:9", .incarnation = known->incarnation};
+    struct net_member member = {.id = 2, .name = "2", .address = "127.0.0.1:9", .incarnation = known->incarnation};
     net_set_members(known->rig->net, &member, 1);
 }
 
@@ -363,8 +404,12 @@ START_TEST(a_stored_nonce_is_checked)
     raw_hello_fill(&hello, 2, 1);
     memory = (struct memory){.answer = OK};
     rig.options.events.on_peer_learn = on_peer_learn;
-    struct net_member member = {
-        .id = 2, .address = "127.0.0.1:9", .incarnation = hello.incarnation, .boot = hello.boot, .has_nonce = true};
+    struct net_member member = {.id = 2,
+                                .name = "2",
+                                .address = "127.0.0.1:9",
+                                .incarnation = hello.incarnation,
+                                .boot = hello.boot,
+                                .has_nonce = true};
     memcpy(member.nonce, hello.nonce, sizeof(member.nonce));
     rig.options.members = &member;
     rig.options.members_count = 1;
@@ -636,11 +681,11 @@ END_TEST
 Suite *suite_handshake(void)
 {
     return UNIT_SUITE(
-        "handshake", 60, two_nodes_connect, handshakes_are_refused_with_a_reason, an_empty_node_accepts_any_cluster,
-        known_incarnation_and_boot_are_checked, the_recorded_data_directory_replaces_the_one_that_was_met,
-        an_accepted_peer_is_stored_before_the_reply, a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked,
-        an_old_copy_with_more_starts_is_refused, the_connecting_side_checks_the_reply,
-        a_node_does_not_connect_to_itself, a_restarted_node_connects_again, a_copied_data_directory_is_refused,
-        removed_members_are_disconnected, a_newer_member_is_accepted, start_reports_invalid_options,
-        a_probe_finds_out_who_listens);
+        "handshake", 60, two_nodes_connect, handshakes_are_refused_with_a_reason, a_removed_node_cannot_make_up_an_id,
+        an_empty_node_accepts_any_cluster, known_incarnation_and_boot_are_checked,
+        the_recorded_data_directory_replaces_the_one_that_was_met, an_accepted_peer_is_stored_before_the_reply,
+        a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked, an_old_copy_with_more_starts_is_refused,
+        the_connecting_side_checks_the_reply, a_node_does_not_connect_to_itself, a_restarted_node_connects_again,
+        a_copied_data_directory_is_refused, removed_members_are_disconnected, a_newer_member_is_accepted,
+        start_reports_invalid_options, a_probe_finds_out_who_listens);
 }

@@ -99,6 +99,7 @@ static enum err change(struct world *world, node_id at, struct node_member_chang
 static struct node_member_change adding(node_id id, node_id replaces)
 {
     struct node_member_change ret = {.what = NODE_MEMBER_ADD, .id = id, .replaces = replaces};
+    snprintf(ret.name, sizeof(ret.name), "%u", (unsigned)id);
     (void)snprintf(ret.address, sizeof(ret.address), "node%u:11110", (unsigned)id);
     return ret;
 }
@@ -325,6 +326,18 @@ START_TEST(a_removed_node_cannot_return)
     ck_assert_int_eq(test_call_read(world, 3, &call, 0, NODE_LOCAL, 0, 1000), ERR_REMOVED);
     world_cut(world, 0, 3, false);
     (void)change(world, 1, adding(3, 0), "cannot be reused");
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_member_that_is_up_keeps_its_name)
+{
+    struct world *world = member_world(3, 3, 4);
+    struct node_member_change namesake = adding(3, 3);
+    namesake.id = 0;
+    fill(world, 1, 1);
+    world_run(world, 3000);
+    (void)change(world, 1, namesake, "is a member, and is up");
     world_free(world);
 }
 END_TEST
@@ -989,6 +1002,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_wiped_node_is_refused_and_replaced);
     tcase_add_test(tcase, a_new_node_forwards_no_read_before_it_knows_its_cluster);
     tcase_add_test(tcase, a_removed_node_cannot_return);
+    tcase_add_test(tcase, a_member_that_is_up_keeps_its_name);
     tcase_add_test(tcase, impossible_changes_are_refused);
     tcase_add_test(tcase, a_learner_holds_all_slots_and_votes_after_its_promotion);
     tcase_add_test(tcase, a_draining_node_leads_nothing);

@@ -135,7 +135,6 @@ static struct node_options options_of(const char *dir)
 {
     struct node_options options;
     node_options_init(&options);
-    options.id = 1;
     options.data_dir = dir;
     options.cluster_id = "unit";
     options.slot_count = 16;
@@ -246,12 +245,13 @@ struct trio {
 static void trio_start(struct trio *trio, int i)
 {
     struct node_options options = options_of(trio->dirs[i]);
-    options.id = (node_id)i + 1;
+    options.name = trio->members[i].name;
     if (trio->has_short_log) {
         options.log_keep_applied = options.log_min_keep = 8;
         options.log_keep_hours = 0;
         options.catchup_chunk_rows = 5;
     }
+    options.auto_replace = false;
     options.members = trio->members;
     options.members_count = 3;
     (void)snprintf(options.listen, sizeof(options.listen), "%s", trio->members[i].address);
@@ -294,7 +294,8 @@ static void trio_init(struct trio *trio, int base, bool has_short_log)
     *trio = (struct trio){.has_short_log = has_short_log};
     int port = base + (int)getpid() % 4000 * 3 - 1;
     for (int i = 0; i < 3; i++) {
-        trio->members[i].id = (node_id)i + 1;
+        trio->members[i].id = 0;
+        (void)snprintf(trio->members[i].name, NAME_SIZE, "%d", i + 1);
         port = next_free_port(port);
         (void)snprintf(trio->members[i].address, NODE_ADDRESS_MAX_BYTES, "127.0.0.1:%d", port);
         trio->dirs[i] = unit_temp_dir();

@@ -144,9 +144,8 @@ START_TEST(state_comes_back_under_another_identity)
     options.cluster_id = "old";
     options.node_id = 1;
     options.slot_count = OLD_SLOTS;
-    ck_assert_int_eq(store_open(&options, &store, NULL), ERR_WRONG_IDENTITY);
-    options.node_id = 7;
     ck_assert_ok(store_open(&options, &store, why)); /* the log matches the promise file */
+    ck_assert_uint_eq(store_identity(store)->node_id, 7);
     ck_assert_uint_eq(store_identity(store)->incarnation, 555);
     assert_cluster(store, 5);
     for (uint32_t slot = 0; slot < OLD_SLOTS; slot++) {

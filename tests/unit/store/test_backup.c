@@ -306,10 +306,9 @@ START_TEST(only_own_backups_are_listed_and_removed)
     backed_open(&b);
     make(&b, "one", 500);
     const struct store_identity *owner = store_identity(b.f.store);
-    struct store_identity others[] = {*owner, *owner, *owner};
+    struct store_identity others[] = {*owner, *owner};
     others[0].cluster_id[0] ^= 1;
-    others[1].node_id++;
-    others[2].incarnation++;
+    others[1].incarnation++;
     for (size_t i = 0; i < ARRAY_LEN(others); i++) {
         assert_ok(backup_list(b.dir, &others[i], &list, NULL));
         ck_assert_uint_eq(list.count, 0);

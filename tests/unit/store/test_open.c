@@ -226,9 +226,6 @@ START_TEST(a_store_of_another_node_or_cluster_is_refused)
     f.options.cluster_id = "other";
     assert_refused(&f, ERR_WRONG_IDENTITY, "cluster 'test', but 'cluster.id' is 'other'");
     f.options = own;
-    f.options.node_id = 8;
-    assert_refused(&f, ERR_WRONG_IDENTITY, "node 7, but 'node.id' is 8");
-    f.options = own;
     f.options.slot_count = 128;
     assert_refused(&f, ERR_WRONG_IDENTITY, "64 slots, but 'cluster.slot_count' is 128");
     ck_assert(strstr(f.why.text, "'cluster.slot_count'") != NULL);
@@ -301,7 +298,7 @@ START_TEST(log_behind_its_promise_is_refused)
         fixture_close(&f);
         if (cases[i].refused) {
             assert_refused(&f, ERR_LOG_TOO_SHORT, "slot 63");
-            ck_assert(strstr(f.why.text, "add it again") != NULL);
+            ck_assert(strstr(f.why.text, "so that it is replaced") != NULL);
             f.options.accept_short_log = true;
         }
         assert_ok(fixture_try(&f));
@@ -340,7 +337,7 @@ START_TEST(a_database_without_promise_file_or_the_reverse_is_refused)
     promise(&f, 63, 6, 2, 20, 5);
     fixture_close(&f);
     remove_promise(&f);
-    assert_refused(&f, ERR_LOG_TOO_SHORT, "restore it, or remove this node");
+    assert_refused(&f, ERR_LOG_TOO_SHORT, "restore it, or empty the data directory");
     f.options.accept_short_log = true;
     assert_ok(fixture_try(&f));
     fixture_close(&f);
@@ -384,7 +381,7 @@ START_TEST(an_interrupted_creation_is_repeated)
     forget_identity(&f);
     fixture_close(&f);
     assert_refused(&f, ERR_LOG_TOO_SHORT, "promise file is not");
-    ck_assert(strstr(f.why.text, "add it again") != NULL);
+    ck_assert(strstr(f.why.text, "so that it is replaced") != NULL);
     fixture_done(&f);
 }
 END_TEST

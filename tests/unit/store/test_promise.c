@@ -173,7 +173,7 @@ static void number_newest(struct fixture *f, uint64_t number)
     }
     buf_set_le32(&file, newest + NUMBER_AT, (uint32_t)number);
     buf_set_le32(&file, newest + NUMBER_AT + 4, (uint32_t)(number >> 32));
-    uint32_t bound = crc32c(bytes_of(file.data + 24, 8)); /* incarnation */
+    uint32_t bound = crc32c(bytes_of(file.data + 16, 8)); /* incarnation */
     buf_set_le32(&file, newest + COVERED, crc32c_more(bound, bytes_of(file.data + newest, COVERED)));
     assert_ok(engine->ops->replace_promise(engine, buf_bytes(&file), &f->why));
     engine->ops->close(engine);

@@ -101,6 +101,7 @@ static void write_members(struct buf *buf)
     row->state = MEMBERS_ACTIVE;
     row->feature_level = 1;
     (void)snprintf(row->address, sizeof(row->address), "host1:11110");
+    (void)snprintf(row->name, sizeof(row->name), "a");
     (void)snprintf(row->zone, sizeof(row->zone), "rack-1");
     members.places_count = 1;
     members.places = alloc_array(1, sizeof(*members.places));
@@ -247,7 +248,7 @@ static void write_response(struct buf *buf)
 
 static struct hello hello_of_node_1(void)
 {
-    struct hello ret = {.version_min = 1, .version_max = 1, .lane = HELLO_LANE_MAIN};
+    struct hello ret = {.version_min = 1, .version_max = 1, .lane = HELLO_LANE_MAIN, .name = "a", .to_name = "b"};
     ret.node = 1;
     ret.to = 2;
     ret.incarnation = 0x1122334455667788;
@@ -378,20 +379,20 @@ static const struct sample {
      "4c45544801060000250000007d37d4fb888e98a8c0e08081010a6e6f745f6c656164657203000"
      "00c6e6f64652033206c6561647300"},
     {"hello", write_hello, probe_known_frames,
-     "4c4554480101000072000000ac10d2cc010101010288ef99abc5e88c911105ababababababababab"
+     "4c45544801010000760000005def086e010101010288ef99abc5e88c911105ababababababababab"
      "ababababababab014001020300000000000000000000000000e80704626c75650d31302e302e302e"
      "313a373730310d31302e302e302e313a3737303005302e312e30067261636b2d3110737461727420"
-     "342e737461727420332e"},
+     "342e737461727420332e01610162"},
     {"hello_reply", write_hello_reply, probe_known_frames,
-     "4c4554480102000092000000d48b5ec40e77726f6e675f6964656e746974790f616e6f7468657220"
+     "4c4554480102000096000000ab7a18ba0e77726f6e675f6964656e746974790f616e6f7468657220"
      "636c757374657200010101010288ef99abc5e88c911105abababababababababababababababab01"
      "4001020300000000000000000000000000e80704626c75650d31302e302e302e313a373730310d31"
      "302e302e302e313a3737303005302e312e30067261636b2d3110737461727420342e737461727420"
-     "332e"},
+     "332e01610162"},
     {"members", write_members, probe_command,
-     "010700007f2ffb1a000000000000000004420103010201010000010b686f7374313a313131313000"
-     "067261636b2d3102040088ef99abc5e88c9111000000000101010102050102e80700010102010100"
-     "02010200"},
+     "010700000f862c37000000000000000004450103010201010000010b686f7374313a313131313000"
+     "067261636b2d31016102040088ef99abc5e88c911100000000000101010102050102e80700010102"
+     "01010002010200"},
     {"user_deletion", write_user_deletion, probe_command,
      "01080000da8d997109000000000000000106757365722d3101000f03616e6ee80703017204046764"
      "707200000000"},

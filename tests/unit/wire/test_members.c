@@ -37,7 +37,8 @@ static bool is_same(const struct members *a, const struct members *b)
         const struct members_row *x = &a->rows[i], *y = &b->rows[i];
         if (x->id != y->id || x->state != y->state || x->learner != y->learner || x->incarnation != y->incarnation ||
             x->feature_level != y->feature_level || strcmp(x->address, y->address) != 0 ||
-            strcmp(x->http_address, y->http_address) != 0 || strcmp(x->zone, y->zone) != 0)
+            strcmp(x->http_address, y->http_address) != 0 || strcmp(x->zone, y->zone) != 0 ||
+            strcmp(x->name, y->name) != 0)
             return false;
     }
     for (uint32_t i = 0; i < a->places_count; i++)

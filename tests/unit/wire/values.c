@@ -180,6 +180,7 @@ void gen_members(struct rng *rng, struct members *ret)
         row->incarnation = gen_number(rng);
         row->feature_level = (uint32_t)rng_below(rng, 9);
         (void)snprintf(row->address, sizeof(row->address), "host%u:%u", (unsigned)id, i + 1);
+        (void)snprintf(row->name, sizeof(row->name), "%s", gen_bool(rng) ? "" : "lethe-0");
         (void)snprintf(row->zone, sizeof(row->zone), "%s", gen_bool(rng) ? "" : "rack-1");
     }
     ret->places_count = (uint32_t)rng_below(rng, 70);
@@ -438,6 +439,8 @@ void gen_hello(struct rng *rng, struct arena *arena, struct hello *ret)
     ret->http_address = gen_text(rng, arena, 0, 30);
     ret->software = gen_text(rng, arena, 0, WIRE_SOFTWARE_MAX_BYTES);
     ret->zone = gen_text(rng, arena, 0, WIRE_ZONE_MAX_BYTES);
+    (void)snprintf(ret->name, sizeof(ret->name), "node-%u", (unsigned)rng_below(rng, 100));
+    (void)snprintf(ret->to_name, sizeof(ret->to_name), "%s", gen_bool(rng) ? "" : "b");
     ret->identity.id[3] = (uint8_t)rng_below(rng, 3);
     ret->identity.began_ms = rng_next(rng);
     size_t starts = (size_t)rng_below(rng, HELLO_STARTS_MAX + 1) * HELLO_START_BYTES;
@@ -676,7 +679,7 @@ bool same_hello(const struct hello *a, const struct hello *b)
            bytes_is_equal(a->cluster_id, b->cluster_id) && bytes_is_equal(a->peer_address, b->peer_address) &&
            bytes_is_equal(a->http_address, b->http_address) &&
            memcmp(&a->identity, &b->identity, sizeof(a->identity)) == 0 && bytes_is_equal(a->software, b->software) &&
-           bytes_is_equal(a->zone, b->zone);
+           bytes_is_equal(a->zone, b->zone) && strcmp(a->name, b->name) == 0 && strcmp(a->to_name, b->to_name) == 0;
 }
 
 bool same_hello_reply(const struct hello_reply *a, const struct hello_reply *b)

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/name.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+bool name_is_valid(struct bytes name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        uint8_t c = name.data[i];
+        if (!((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' || c == '_'))
+            return false;
+    }
+    return name.len > 0 && name.len < NAME_SIZE;
+}
+
+uint64_t name_number(const char *name)
+{
+    size_t digits = strspn(name, "0123456789");
+    uint64_t number = digits <= 5 && name[digits] == '\0' && name[0] != '0' ? strtoul(name, NULL, 10) : 0;
+    return number <= UINT16_MAX ? number : 0;
+}
+
+int name_compare(const char *a, const char *b)
+{
+    uint64_t left = name_number(a) - 1, right = name_number(b) - 1; /* no number: the highest */
+    return left != right ? (left < right ? -1 : 1) : strcmp(a, b);
+}
+
+enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)
+{
+    const char *at = strchr(text, '@');
+    struct bytes name = bytes_of(text, at != NULL ? (size_t)(at - text) : strcspn(text, ".:"));
+    if (at == NULL && (text[0] == '[' || strspn(text, "0123456789.") == strcspn(text, ":")))
+        return why_set(why, ERR_BAD_PARAMETER, "'%.100s' has no host name, so it needs a name: NAME@HOST:PORT", text);
+    if (!name_is_valid(name))
+        return why_set(why, ERR_BAD_PARAMETER, "'%.100s': the name of a node must have " NAME_RULE, text);
+    memcpy(ret_name, name.data, name.len);
+    ret_name[name.len] = '\0';
+    *ret_address = at != NULL ? at + 1 : text;
+    return OK;
+}

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The name of a node ('node.name'). It stays when the node gets another data directory, and with it another id.
+ * Thread: any. */
+#ifndef BASE_NAME_H
+#define BASE_NAME_H
+
+#include "base/bytes.h"
+#include "base/why.h"
+
+enum { NAME_SIZE = 64 }; /* with the NUL; a label of a host name fits */
+#define NAME_RULE "1 to 63 letters, digits, '-' and '_'"
+
+bool name_is_valid(struct bytes name);
+/* The id from 1 to 65535 that the name spells; 0: it is not such a number. */
+uint64_t name_number(const char *name);
+/* Orders like strcmp, but numbers come first, by their value. */
+int name_compare(const char *a, const char *b);
+/* Splits "[NAME@]HOST:PORT". NAME defaults to the first label of HOST. *ret_address borrows from text, and is not checked.
+ * Errors: ERR_BAD_PARAMETER  NAME is invalid, or is missing and HOST is an IP address */
+MUST_USE enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address,
+                                    struct why *why);
+
+#endif

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A node that has lost its disk replaces itself. It returns blank under its name, and the other nodes refuse it, because
+ * they know that name with another data directory. The leader of slot 0 then asks who is at the member's address. If it
+ * is that blank node, the leader does what 'lethectl node replace' does: the name gets a new member with a new id, which
+ * takes the slots of the old one. So the node never votes with what it has forgotten.
+ *
+ * If the old data directory returns before the replacement is done, and the new one is gone, the leader cancels the
+ * replacement. The old member has forgotten nothing. */
+#include <stdio.h>
+#include <string.h>
+
+#include "node/engine/alarm.h"
+#include "node/members/state.h"
+#include "sys/log.h"
+
+enum {
+    TIMEOUT_MS = 3000,
+    LOG_EVERY_MS = 30000,
+    /* Each replacement uses a row of the table for ever. */
+    HOUR_MS = 3600000,
+    PER_HOUR_MAX = 5,
+    ROWS_MAX = MEMBERS_ROWS_MAX / 2
+};
+
+/* The name whose member the operation replaces by another one with that name; NULL: it does something else. */
+static const char *replaced_name(const struct members *table, const struct members_operation *operation)
+{
+    const struct members_row *old = members_find(table, operation->replaced);
+    const struct members_row *new = members_find(table, operation->node);
+    return old != NULL && new != NULL &&strcmp(old->name, new->name) == 0 ? old->name : NULL;
+}
+
+static const char *running_name(const struct members *table)
+{
+    return table->operation.state == MEMBERS_OPERATION_RUNNING ? replaced_name(table, &table->operation) : NULL;
+}
+
+static uint32_t count_recent(const struct node *node, const char *name)
+{
+    const struct members *table = &node->membership->table;
+    uint32_t ret = 0;
+    for (uint32_t i = 0; i <= table->earlier_count; i++) {
+        const struct members_operation *operation = i < table->earlier_count ? &table->earlier[i] : &table->operation;
+        const char *replaced = replaced_name(table, operation);
+        ret += replaced != NULL && strcmp(replaced, name) == 0 && operation->started_ms + HOUR_MS > node_time_ms(node);
+    }
+    return ret;
+}
+
+/* One node at a time. But a replacement that has interrupted another operation ends only with that one, which may need
+ * this node. */
+static const char *find_other(const struct members *table, const char *name)
+{
+    const char *other = running_name(table);
+    bool has_interrupted =
+        table->earlier_count > 0 && table->earlier[table->earlier_count - 1].state != MEMBERS_OPERATION_DONE;
+    return other == NULL || strcmp(other, name) == 0 || has_interrupted || MUTANT(replaces_all_at_once) ? NULL : other;
+}
+
+/* The table says where slots should be. That a slot has a majority where it is now, only its leader shows. */
+static enum err check_leaders(const struct node *node, struct why *why)
+{
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        node_id leader = announce_find_leader(node, slot);
+        if (leader == 0 && node->groups[0].role != RAFT_LEADER)
+            leader = node->groups[slot].reported_leader;
+        if (!node_peer_is_up(node, leader)) {
+            return why_set(why, ERR_CONFLICT,
+                           "slot %u has no majority without it: start the other nodes, or see 'lethed recover'", slot);
+        }
+    }
+    return OK;
+}
+
+/* Makes the table in which a new member replaces the one of row, or says why that must wait. The caller frees *next. */
+static enum err plan(const struct node *node, const struct members_row *row, node_id id, struct members *next,
+                     struct why *why)
+{
+    const struct members *table = &node->membership->table;
+    const char *other = find_other(table, row->name);
+    if (row->state == MEMBERS_LEAVING)
+        return why_set(why, ERR_CONFLICT, "it is being removed: add it again afterwards");
+    if (!node->options.auto_replace && !MUTANT(replaces_unasked)) {
+        return why_set(why, ERR_CONFLICT, "'cluster.auto_replace' is off: run 'lethectl node replace %u %s@%.60s'",
+                       (unsigned)row->id, row->name, node_address_of(node, row));
+    }
+    if (count_recent(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
+        return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
+    enum err err = MUTANT(replaces_without_majority) ? OK : check_leaders(node, why);
+    if (err != OK)
+        return err;
+    if (other != NULL)
+        return why_set(why, ERR_CONFLICT, "node %s is being replaced first", other);
+    struct node_member_change change = {.what = NODE_MEMBER_ADD, .id = id, .replaces = row->id};
+    memcpy(change.name, row->name, sizeof(change.name));
+    (void)snprintf(change.address, sizeof(change.address), "%s",
+                   row->address[0] != 0 ? row->address : node_address_of(node, row));
+    return change_make_table(node, &change, next, why);
+}
+
+void node_explain_blank(const struct node *node, node_id member, struct why *why)
+{
+    const struct members_row *row = members_find(&node->membership->table, member);
+    struct members next = {0};
+    struct why obstacle = {0};
+    assert(row != NULL);
+    if (plan(node, row, 0, &next, &obstacle) == OK)
+        (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data, and is about to be replaced", row->name);
+    else
+        (void)why_set(why, ERR_NEW_DIRECTORY, "node %s has lost its data; %s", row->name, obstacle.text);
+    members_done(&next);
+}
+
+bool replace_found(struct node *node, uint64_t number, const struct node_found *found)
+{
+    struct membership *membership = node->membership;
+    if (membership->suspect_probe == 0 || membership->suspect_probe != number)
+        return false;
+    membership->suspect_probe = 0;
+    table_look(node);
+    const struct members_row *row = members_find(&membership->table, membership->suspect);
+    if (change_must_wait(node) || !members_is_live(row) || found->incarnation == row->incarnation ||
+        probe_check(node, row->name, row->address, found, NULL) != OK) {
+        return true; /* its handshakes fail for another reason */
+    }
+    /* While the table has no data directory of the member, the first one that this node meets counts. */
+    if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
+        return true;
+    struct members next = {0};
+    struct why why = {0};
+    node_id id = change_choose_id(&membership->table, found->node);
+    if (plan(node, row, id, &next, &why) != OK) {
+        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "a node has lost its data, and cannot be replaced yet",
+                  "name=%s detail=%s", row->name, LOG_QUOTED(why.text));
+    } else {
+        struct members_row *new = members_find(&next, id);
+        new->incarnation = found->incarnation; /* so no node can give this id to a later data directory */
+        new->feature_level = found->feature_level;
+        if (change_propose(node, &next) == OK) {
+            log_warn("node", "a node has lost its data, replacing it", "name=%s node=%u replaces=%u", row->name,
+                     (unsigned)id, (unsigned)row->id);
+        }
+    }
+    members_done(&next);
+    return true;
+}
+
+static void cancel_if_back(struct node *node)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_operation *operation = &table->operation;
+    if (running_name(table) == NULL || !node->options.auto_replace || MUTANT(old_disk_waits) ||
+        node_peer_is_up(node, operation->node)) {
+        return;
+    }
+    if (operation->replaced != node->options.id && node->world.heard_ms(node->world.arg, operation->replaced) == 0)
+        return;
+    struct node_member_change change = {.what = NODE_MEMBER_CANCEL, .revision = operation->revision};
+    struct members next = {0};
+    if (change_make_table(node, &change, &next, NULL) == OK && change_propose(node, &next) == OK) {
+        log_warn("node", "a node has its old data again, cancelling its replacement", "name=%s node=%u",
+                 running_name(table), (unsigned)operation->replaced);
+    }
+    members_done(&next);
+}
+
+void replace_second(struct node *node)
+{
+    struct membership *membership = node->membership;
+    if (change_must_wait(node))
+        return;
+    cancel_if_back(node);
+    /* In turns, so that a node that must wait does not keep another one waiting. */
+    for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
+        const struct peer *peer = &node->peers[membership->suspect_turn++ % node->peers_count];
+        struct peer_notes *notes = notes_of(node, peer);
+        if (!notes->was_refused || peer->state == MEMBERS_LEAVING || node_peer_is_up(node, peer->member.id))
+            continue;
+        notes->was_refused = false;
+        uint64_t number = ++membership->probes;
+        if (node->world.probe(node->world.arg, number, peer->member.address, TIMEOUT_MS)) {
+            membership->suspect = peer->member.id;
+            membership->suspect_probe = number;
+        }
+    }
+}
+
+void replace_raise_alarm(struct node *node)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_row *self = members_find(table, node->options.id);
+    if (self == NULL || self->state == MEMBERS_LEAVING || table->operation.state != MEMBERS_OPERATION_RUNNING)
+        return;
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        if (row->state == MEMBERS_LEAVING && strcmp(row->name, self->name) == 0) {
+            alarm_raise(node, NODE_ALARM_NODE_REPLACED,
+                        "node %s started with an empty data directory: its id was %u, and is %u now", self->name,
+                        (unsigned)row->id, (unsigned)self->id);
+            return;
+        }
+    }
+}
