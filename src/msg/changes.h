@@ -17,7 +17,6 @@
 #define MSG_CHANGES_H
 
 #include "base/channel.h"
-#include "base/check.h"
 #include "base/err.h"
 #include "base/ranges.h"
 
@@ -111,14 +110,7 @@ struct msg_changes {
 };
 
 /* The position of a reader that has asked with `given`, and has applied only some of `edited` and `deleted`. */
-static inline struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given)
-{
-    if (change->edited_index > given.scan_index && !MUTANT(edit_goes_back)) {
-        given.scan_seq = 0;
-        given.scan_index = change->edited_index;
-    }
-    return given;
-}
+struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given);
 
 /* The position of a reader that has applied all deletes of the answer, and its messages up to seq. */
 static inline struct msg_position msg_change_after(const struct msg_change *change, uint64_t seq)

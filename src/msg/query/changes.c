@@ -576,3 +576,12 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
         *ret = (struct msg_changes){items, count, asking.bytes, applied_index};
     return err;
 }
+
+struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given)
+{
+    if (change->edited_index > given.scan_index && !MUTANT(edit_goes_back)) {
+        given.scan_seq = 0;
+        given.scan_index = change->edited_index;
+    }
+    return given;
+}
