@@ -165,6 +165,7 @@ paths:
       - $ref: '#/components/parameters/from_uid'
       - $ref: '#/components/parameters/client_msg_no'
       - $ref: '#/components/parameters/expected_last_seq'
+      - $ref: '#/components/parameters/timestamp'
       - $ref: '#/components/parameters/if_match'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
@@ -356,7 +357,9 @@ paths:
                 payload_encoding: base64
           application/x-ndjson:
             schema:
-              $ref: '#/components/schemas/NewMessage'
+              oneOf:
+              - $ref: '#/components/schemas/BatchMessage'
+              - $ref: '#/components/schemas/NewHole'
       responses:
         '200':
           description: One result per message, in the order of the request.
@@ -795,7 +798,9 @@ paths:
                 payload: hi
           application/x-ndjson:
             schema:
-              $ref: '#/components/schemas/NewChannelMessage'
+              oneOf:
+              - $ref: '#/components/schemas/BatchChannelMessage'
+              - $ref: '#/components/schemas/NewChannelHole'
       responses:
         '200':
           description: One result per message, in the order of the request.
@@ -1280,6 +1285,31 @@ paths:
               example:
                 from_uid: ann
                 blocked: false
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/blocks:
+    get:
+      operationId: listBlocks
+      tags:
+      - users
+      summary: Lists the blocked users, in the order of their names.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The users that any slot refuses.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Blocks'
+              example:
+                blocks:
+                - from_uid: ann
         default:
           $ref: '#/components/responses/Error'
   /v1/consumers:
@@ -3633,6 +3663,10 @@ components:
       - version_mismatch
       - end_beyond_last
       - client_msg_no_reused
+      - timestamp_too_early
+      - timestamp_in_future
+      - seq_taken
+      - seq_skipped
       - batch_failed
       - user_blocked
       - needs_quorum
@@ -3684,6 +3718,10 @@ components:
         version_mismatch: '412: expected_version is not the version of the message'
         end_beyond_last: '422: the range ends after the last message'
         client_msg_no_reused: '422: this client_msg_no was used with another payload'
+        timestamp_too_early: '422: the timestamp is before that of the last message'
+        timestamp_in_future: '422: the timestamp is in the future'
+        seq_taken: '409: another message has this seq'
+        seq_skipped: '409: this seq may have been used before'
         batch_failed: '422: another message of the atomic batch failed'
         user_blocked: '403: messages of this user are refused'
         needs_quorum: '412: a slot would lose its majority without this node'
@@ -3737,8 +3775,58 @@ components:
         expected_last_seq:
           type: integer
           minimum: 0
+        timestamp:
+          type: integer
+          format: int64
+          minimum: 100000000000
+          description: >-
+            The original time, in milliseconds since 1970. Pages, `before` and limits by age use it. It must not be before
+            the channel's last message, also if that is deleted, and not in the future. Default: the time of arrival.
       required:
       - payload
+    OriginalMembers:
+      type: object
+      description: What a message of a batch can keep of its history.
+      properties:
+        message_seq:
+          type: integer
+          format: int64
+          minimum: 1
+          maximum: 4503599627370496
+          description: >-
+            The original seq. Not in atomic batches; needs the role `read` too. The message is stored only
+            if this is the next seq (else 412). If the seq has the same message or a later version, or is deleted,
+            the result is a
+            duplicate, however long ago that was; for a deleted one, `message_id`, `timestamp` and `log_index` are 0. If
+            it has another message or is skipped, this message and the later ones of its channel get 409.
+        version:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Of an edited message. Above 1, it needs `edited_at`.
+        edited_at:
+          type: integer
+          format: int64
+          description: The time of the last edit. It needs `timestamp`, and is neither before that nor in the future.
+        expires_at:
+          type: integer
+          format: int64
+          description: In place of `ttl`. It must be whole seconds after `timestamp`.
+    NewHole:
+      type: object
+      description: >-
+        Seqs that have no messages, in an import. It has either `deleted` or `skipped`, and needs the role `delete` too.
+        It continues its channel like a message with `message_seq`, and never removes a message (409). The result has
+        its last seq.
+      properties:
+        deleted:
+          $ref: '#/components/schemas/Interval'
+        skipped:
+          $ref: '#/components/schemas/Interval'
+        timestamp:
+          type: integer
+          format: int64
+          description: The time of its last message.
     NewChannelMessage:
       allOf:
       - $ref: '#/components/schemas/NewMessage'
@@ -6640,13 +6728,33 @@ components:
       - status
       - checks
       - warnings
+    BatchMessage:
+      allOf:
+      - $ref: '#/components/schemas/NewMessage'
+      - $ref: '#/components/schemas/OriginalMembers'
+    BatchChannelMessage:
+      allOf:
+      - $ref: '#/components/schemas/NewChannelMessage'
+      - $ref: '#/components/schemas/OriginalMembers'
+    NewChannelHole:
+      allOf:
+      - $ref: '#/components/schemas/NewHole'
+      - type: object
+        properties:
+          channel_type:
+            type: integer
+          channel_id:
+            type: string
+        required:
+        - channel_type
+        - channel_id
     BatchBody:
       type: object
       properties:
         messages:
           type: array
           items:
-            $ref: '#/components/schemas/NewMessage'
+            $ref: '#/components/schemas/BatchMessage'
           maxItems: 1024
       required:
       - messages
@@ -6656,7 +6764,7 @@ components:
         messages:
           type: array
           items:
-            $ref: '#/components/schemas/NewChannelMessage'
+            $ref: '#/components/schemas/BatchChannelMessage'
           maxItems: 1024
       required:
       - messages
@@ -7126,6 +7234,20 @@ components:
       required:
       - from_uid
       - blocked
+    Blocks:
+      type: object
+      properties:
+        blocks:
+          type: array
+          items:
+            type: object
+            properties:
+              from_uid:
+                type: string
+            required:
+            - from_uid
+      required:
+      - blocks
     UserExportLine:
       description: A line of the export of a user.
       oneOf:
@@ -7509,6 +7631,14 @@ components:
         format: int64
         minimum: 0
         maximum: 9223372036854775807
+    timestamp:
+      name: timestamp
+      in: query
+      description: The original time of the message, as in `NewMessage`. Only allowed if the body is not JSON.
+      schema:
+        type: integer
+        format: int64
+        minimum: 100000000000
     from_seq:
       name: from_seq
       in: query

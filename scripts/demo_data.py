@@ -2,7 +2,7 @@
 """Creates and compares the data of scripts/demo.
 
     demo_data.py make INPUT               write the changelogs of installed packages as lines of JSON
-    demo_data.py delete INPUT PLAN URL    delete ranges in many channels, and write them to PLAN
+    demo_data.py delete INPUT PLAN URL    delete ranges and old messages in many channels, and write them to PLAN
     demo_data.py compare INPUT PLAN FILE  compare an export with the input without the deletes ("-": none)
     demo_data.py holes PLAN URL           check that deleted messages return 410, and that pages list them
     demo_data.py pick EXPORT              print channel, seq and a line of a message that its neighbours lack
@@ -10,9 +10,11 @@
     demo_data.py wait URL SECONDS         wait until the server is ready
     demo_data.py ports COUNT              print the first of COUNT consecutive free ports on loopback
 
-There is one channel per package, and one message per changelog entry, oldest first. Systems without
-changelogs, such as most containers, use the file lists of the packages. Exits with 1 after an error.
+There is one channel per package, and one message per changelog entry, oldest first, with its date. Systems
+without changelogs, such as most containers, use the file lists of the packages, with the times of the files. Exits
+with 1 after an error.
 """
+import email.utils
 import glob
 import gzip
 import json
@@ -65,22 +67,42 @@ def author_uid(author):
     return clean
 
 
+def past_ms(seconds):
+    """A valid timestamp, or None."""
+    return int(seconds * 1000) if 10**8 <= seconds < time.time() - 60 else None
+
+
+def date_ms(date):
+    parts = email.utils.parsedate_tz(date)
+    try:
+        return parts and past_ms(email.utils.mktime_tz(parts))
+    except (ValueError, OverflowError):
+        return None
+
+
 def changelog_of(path):
-    """(package, its entries as (author, payload), oldest first)"""
-    entries = [(author_uid(author), {"version": version, "date": date, "text": text})
+    """(package, its entries as (author, timestamp or None, payload))"""
+    entries = [(author_uid(author), date_ms(date), {"version": version, "text": text})
                for author, date, version, text in entries_of(path)]
     return os.path.basename(os.path.dirname(path)), entries[::-1]
+
+
+def file_ms(name):
+    try:
+        return past_ms(os.lstat(name).st_mtime)
+    except (OSError, ValueError):
+        return None
 
 
 def files_of(path):
     """The same for the file list of a package, with an entry per file and dpkg as the author."""
     with open(path, encoding="utf-8", errors="replace") as file:
-        entries = [("dpkg", {"text": line.rstrip("\n")[:TEXT_MAX]}) for line in file]
+        entries = [("dpkg", file_ms(name), {"text": name[:TEXT_MAX]}) for name in file.read().splitlines()]
     return os.path.basename(path)[:-len(".list")], entries
 
 
 def write(target, pattern, entries_in):
-    """Writes all messages. Returns (channels, messages, bytes of payload, unreadable files)."""
+    """Writes all messages that have a time. Returns (channels, messages, bytes of payload, unreadable files)."""
     messages = channels = skipped = payload_bytes = 0
     with open(target, "w", encoding="utf-8") as out:
         for path in sorted(glob.glob(pattern)):
@@ -89,12 +111,13 @@ def write(target, pattern, entries_in):
             except (OSError, EOFError, zlib.error):
                 skipped += 1
                 continue
+            entries = sorted((entry for entry in entries if entry[1]), key=lambda entry: entry[1])
             channels += bool(entries)
             messages += len(entries)
-            for uid, payload in entries:
+            for uid, timestamp, payload in entries:
                 payload_bytes += len(json.dumps(payload, ensure_ascii=False).encode())
                 line = {"channel_type": CHANNEL_TYPE, "channel_id": package, "from_uid": uid,
-                        "payload": payload}
+                        "timestamp": timestamp, "payload": payload}
                 out.write(json.dumps(line, ensure_ascii=False) + "\n")
     return channels, messages, payload_bytes, skipped
 
@@ -113,13 +136,22 @@ def make(target):
 
 
 def load(path):
-    """channel -> list of (from_uid, payload), index 0 is seq 1."""
+    """channel -> list of (from_uid, timestamp, payload), index 0 is seq 1."""
     channels = {}
     with open(path, encoding="utf-8") as file:
         for line in file:
             item = json.loads(line)
-            channels.setdefault(item["channel_id"], []).append((item["from_uid"], item["payload"]))
+            channels.setdefault(item["channel_id"], []).append(content_of(item))
     return channels
+
+
+def content_of(item):
+    return item["from_uid"], item["timestamp"], item["payload"]
+
+
+def messages_in(export):
+    """The other lines of an export are holes."""
+    return (item for item in map(json.loads, export) if "payload" in item)
 
 
 def load_plan(path):
@@ -171,11 +203,34 @@ def ranges_for(channel, count):
     return []
 
 
+def delete_old(server, channels, plan):
+    """One job deletes the oldest tenth of all messages, or the oldest ones if more have the same time."""
+    times = sorted(timestamp for messages in channels.values() for _, timestamp, _ in messages)
+    before, wanted = times[len(times) // 10] + 1, 0
+    for channel, messages in channels.items():
+        old = sum(timestamp < before for _, timestamp, _ in messages)
+        wanted += len(set(range(1, old + 1)).difference(*(range(a, b + 1) for a, b in plan.get(channel, []))))
+        if old:
+            plan.setdefault(channel, []).append([1, old])
+    selector = {"channel_type": CHANNEL_TYPE, "before": before}
+
+    def count():
+        return server.call("POST", "/v1/messages:count", json.dumps(selector))[1]["messages"]
+    if count() != wanted:
+        fail("%d messages are older than %d, not %d" % (count(), before, wanted))
+    status, reply = server.call("POST", "/v1/messages:delete", json.dumps(selector | {"reason": "demo"}))
+    if status != 202:
+        fail("the delete by age answers %d %r" % (status, reply))
+    wait_until(lambda: count() == 0, RETRY_S, "the old messages are deleted", pause=0.2)
+    first, last = (time.strftime("%Y-%m-%d", time.gmtime(ms / 1000)) for ms in (times[0], before))
+    print("  a delete by age deleted %d messages from %s to %s" % (wanted, first, last))
+
+
 def delete(source, target, url):
-    server, plan = Server(url), {}
+    server, plan, channels = Server(url), {}, load(source)
     deleted = requests = 0
     started = time.monotonic()
-    for channel, messages in sorted(load(source).items()):
+    for channel, messages in sorted(channels.items()):
         gone = set()
         for start, end in ranges_for(channel, len(messages)):
             status, reply = server.call("POST", channel_path(channel) + "/deletes", json.dumps(
@@ -189,10 +244,11 @@ def delete(source, target, url):
             requests += 1
         deleted += len(gone)
     seconds = time.monotonic() - started
-    with open(target, "w", encoding="utf-8") as out:
-        json.dump(plan, out)
     print("  %d deletes in %d channels deleted %d messages in %.2f s (%.2f ms each)"
           % (requests, len(plan), deleted, seconds, seconds * 1000 / max(requests, 1)))
+    delete_old(server, channels, plan)
+    with open(target, "w", encoding="utf-8") as out:
+        json.dump(plan, out)
 
 
 def compare(source, plan_path, exported):
@@ -200,8 +256,7 @@ def compare(source, plan_path, exported):
     count = 0
     seen = {channel: 0 for channel in wanted}
     with open(exported, encoding="utf-8") as file:
-        for line in file:
-            item = json.loads(line)
+        for item in messages_in(file):
             channel, seq = item["channel_id"], item["message_seq"]
             if channel not in wanted or not 1 <= seq <= len(wanted[channel]):
                 fail("read %s seq %d, which was never stored" % (channel, seq))
@@ -213,8 +268,7 @@ def compare(source, plan_path, exported):
             for missed in range(seen[channel] + 1, seq):
                 if missed not in gone:
                     fail("%s seq %d is missing" % (channel, missed))
-            uid, payload = wanted[channel][seq - 1]
-            if item.get("from_uid") != uid or item.get("payload") != payload:
+            if content_of(item) != wanted[channel][seq - 1]:
                 fail("%s seq %d is not what was stored" % (channel, seq))
             seen[channel] = seq
             count += 1
@@ -248,7 +302,7 @@ def holes(plan_path, url):
 
 def pick(export):
     with open(export, encoding="utf-8") as file:
-        messages = [one | one["payload"] for one in map(json.loads, file)]
+        messages = [one | one["payload"] for one in messages_in(file)]
     letters = {}  # the demo indexes the channels that begin like the one that is picked
     for one in messages:
         letters.setdefault(one["channel_id"][0], []).append(one)

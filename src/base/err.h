@@ -41,6 +41,10 @@
     X(VERSION_MISMATCH, "version_mismatch", STATE, "expected_version is not the version of the message")               \
     X(END_BEYOND_LAST, "end_beyond_last", STATE, "the range ends after the last message")                              \
     X(CLIENT_MSG_NO_REUSED, "client_msg_no_reused", STATE, "this client_msg_no was used with another payload")         \
+    X(TIMESTAMP_TOO_EARLY, "timestamp_too_early", STATE, "the timestamp is before that of the last message")           \
+    X(TIMESTAMP_IN_FUTURE, "timestamp_in_future", STATE, "the timestamp is in the future")                             \
+    X(SEQ_TAKEN, "seq_taken", STATE, "another message has this seq")                                                   \
+    X(SEQ_SKIPPED, "seq_skipped", STATE, "this seq may have been used before")                                         \
     X(BATCH_FAILED, "batch_failed", STATE, "another message of the atomic batch failed")                               \
     X(USER_BLOCKED, "user_blocked", STATE, "messages of this user are refused")                                        \
     X(NEEDS_MAINTENANCE, "needs_quorum", STATE, "a slot would lose its majority without this node")                    \

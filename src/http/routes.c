@@ -15,7 +15,8 @@
 #define READ_PARAMETERS                                                                            \
     "from_seq to_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until position consistency max_staleness min_index wait redirect"
-#define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq"
+#define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp"
+#define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq version edited_at expires_at deleted skipped"
 #define SELECTOR "from_uid channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_NDJSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
@@ -41,7 +42,7 @@ const struct route routes[] = {
     {"GET", "/ui/{file}", "ui", ui_file_run, PUBLIC, .offers = {MEDIA_SCRIPT, MEDIA_CSS, MEDIA_SVG}},
 
     {"POST", CHANNEL "/messages", "send", send_run, ROLE_WRITE, .offers = JSON,
-     .parameters = "from_uid client_msg_no expected_last_seq redirect", .takes = TAKES_JSON | TAKES_RAW,
+     .parameters = "from_uid client_msg_no expected_last_seq timestamp redirect", .takes = TAKES_JSON | TAKES_RAW,
      .members = MESSAGE_MEMBERS, .takes_if_match = true, .needs_queue_space = true},
     {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = {MEDIA_JSON, MEDIA_NDJSON},
      .parameters = READ_PARAMETERS},
@@ -49,7 +50,7 @@ const struct route routes[] = {
      .parameters = "start_seq end_seq " DELETE_OPTIONS " redirect", .takes_if_match = true},
     {"POST", CHANNEL "/messages:batch", "send_batch", batch_channel_run, ROLE_WRITE,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic redirect", .takes = TAKES_JSON | TAKES_NDJSON,
-     .members = "messages", .message_members = MESSAGE_MEMBERS},
+     .members = "messages", .message_members = BATCH_MEMBERS},
     {"GET", CHANNEL "/messages:tail", "tail", tail_run, ROLE_READ,
      .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "position after_seq consistency max_staleness min_index redirect"},
     {"GET", "/v1/changes", "changes", feed_run, ROLE_READ | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON, MEDIA_EVENTS},
@@ -84,7 +85,7 @@ const struct route routes[] = {
      .takes = TAKES_JSON, .members = "channels newest"},
     {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .takes = TAKES_JSON | TAKES_NDJSON,
-     .members = "messages", .message_members = "channel_type channel_id " MESSAGE_MEMBERS},
+     .members = "messages", .message_members = "channel_type channel_id " BATCH_MEMBERS},
     {"POST", "/v1/messages:stream", "send_stream", stream_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON},
      .message_members = "channel_type channel_id " MESSAGE_MEMBERS},
     {"GET", "/v1/deletes/{delete_id}/certificate", "delete_certificate", delete_certificate_run,
@@ -107,6 +108,7 @@ const struct route routes[] = {
      .offers = JSON, .parameters = DELETE_ORIGIN " dry_run erase before channel_type channel_prefix block"},
     {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/users/{from_uid}", "user", user_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
+    {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
 
     {"PUT", "/v1/consumers/{name}", "set_consumer", consumer_put_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = "channel_type channel_prefix cursor"},

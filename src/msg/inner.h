@@ -10,6 +10,8 @@
 #include "msg/msg.h"
 
 /* skipped.c: row_channel.skipped */
+/* The list is in the channel row, which each delete writes. Beyond this length, seqs count as deleted instead. */
+enum { SKIPPED_RANGES_MAX = 100 };
 uint32_t skipped_count(struct bytes skipped); /* number of ranges */
 struct range skipped_at(struct bytes skipped, uint32_t i);
 /* The number of seqs in range that were never used. */

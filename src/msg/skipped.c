@@ -5,10 +5,7 @@
  * Format: for each range, le64 start and le64 end, ascending. */
 #include "msg/inner.h"
 
-enum {
-    RANGE_BYTES = 16,
-    SPLITS_MAX = 100, /* the list is in the channel row, which each append writes */
-};
+enum { RANGE_BYTES = 16 };
 
 uint32_t skipped_count(struct bytes skipped)
 {
@@ -58,7 +55,7 @@ struct bytes skipped_add(struct bytes skipped, struct range range)
 struct bytes skipped_remove(struct bytes skipped, struct range range)
 {
     struct buf buf = BUF_INIT;
-    bool is_long = skipped_count(skipped) >= SPLITS_MAX;
+    bool is_long = skipped_count(skipped) >= SKIPPED_RANGES_MAX;
     for (uint32_t i = 0; i < skipped_count(skipped); i++) {
         struct range one = skipped_at(skipped, i);
         bool is_apart = one.end < range.start || one.start > range.end;

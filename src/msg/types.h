@@ -20,7 +20,10 @@
 struct msg_append_result {
     /* OK, or SEQ_MISMATCH, CLIENT_MSG_NO_REUSED or BATCH_FAILED if the message was not stored. If an atomic batch
      * fails, the messages that caused it have one of the first two, and the others BATCH_FAILED. A duplicate of a
-     * stored message is OK even then, so check the results of all messages. */
+     * stored message is OK even then, so check the results of all messages.
+     * With SEQ_TAKEN and SEQ_SKIPPED, seq is the one that is in the way. With TIMESTAMP_TOO_EARLY and
+     * TIMESTAMP_IN_FUTURE, timestamp_ms is the bound. With these errors, `deleted` means that it may be a deleted message.
+     * For a hole, and for a deleted message that was recognized by its seq, only seq and the flags are set. */
     enum err err;
     uint64_t seq, message_id, timestamp_ms;
     uint64_t log_index;      /* of the entry that stored it; for a duplicate, an earlier one */

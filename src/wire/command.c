@@ -71,6 +71,27 @@ static uint16_t flags_of_kind(uint8_t kind)
                                     : 0;
 }
 
+FIELDS_INLINE struct fields original_fields(const struct command_original *original)
+{
+    static const struct field table[] = {
+        {"timestamp", FIELD_NUMBER, FIELD_AT(command_original, timestamp_ms), INT64_MAX},
+        {"message_seq", FIELD_NUMBER, FIELD_AT(command_original, seq), ORIGINAL_SEQ_MAX},
+        {"end_seq", FIELD_NUMBER, FIELD_AT(command_original, end_seq), ORIGINAL_SEQ_MAX},
+        {"skipped", FIELD_NUMBER, FIELD_AT(command_original, is_skipped), 1},
+    };
+    return (struct fields){table, ARRAY_LEN(table), (void *)original};
+}
+
+static enum err check_original(const struct command *command, const struct command_original *original, struct why *why)
+{
+    if (original->seq != 0 && (command->flags & COMMAND_ATOMIC))
+        return why_set(why, ERR_BAD_PARAMETER, "a message of an atomic append has a seq");
+    if (original->end_seq != 0 && (original->seq == 0 || original->seq > original->end_seq))
+        return why_set(why, ERR_BAD_PARAMETER, "invalid hole %llu-%llu", (unsigned long long)original->seq,
+                       (unsigned long long)original->end_seq);
+    return fields_check(original_fields(original), why);
+}
+
 static enum err check_append(const struct command *command, struct why *why)
 {
     const struct command_append *append = &command->append;
@@ -91,6 +112,8 @@ static enum err check_append(const struct command *command, struct why *why)
                            (unsigned long long)messages, ENTRY_MESSAGES_MAX);
         for (uint32_t k = 0; k < part->messages_count && err == OK; k++)
             err = fields_check(message_fields(&part->messages[k]), why);
+        for (uint32_t k = 0; part->originals != NULL && k < part->messages_count && err == OK; k++)
+            err = check_original(command, &part->originals[k], why);
         if (err != OK)
             return err;
     }
@@ -219,10 +242,18 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
     codec_bool(codec, &part->has_expected_last_seq);
     if (part->has_expected_last_seq)
         CODEC_NUMBERS(codec, &part->expected_last_seq);
-    codec_bool(codec, &part->has_expected_delete_version);
+    uint8_t more = (uint8_t)(part->has_expected_delete_version | (part->originals != NULL) << 1);
+    codec_u8(codec, &more, 3);
+    bool has_originals = (more & 2) != 0;
+    if (codec_is_reading(codec))
+        part->has_expected_delete_version = (more & 1) != 0;
     if (part->has_expected_delete_version)
         CODEC_NUMBERS(codec, &part->expected_delete_version);
     CODEC_ARRAY(codec, part->messages, part->messages_count, messages_max, one_message);
+    if (has_originals && codec_is_reading(codec) && !codec->in.failed)
+        part->originals = arena_zero(codec->arena, part->messages_count * sizeof(*part->originals));
+    for (uint32_t i = 0; has_originals && i < part->messages_count && !codec->in.failed; i++)
+        fields_codec(codec, original_fields(&part->originals[i]));
 }
 
 /* The limit of messages is for all parts together, so that a short command cannot take much memory. */

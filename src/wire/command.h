@@ -47,6 +47,17 @@ enum command_flag {
     COMMAND_ERASE = 8    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
 };
 
+/* Leaves a channel as many seqs again below 2^53, up to which JavaScript counts exactly. */
+#define ORIGINAL_SEQ_MAX ((uint64_t)1 << 52)
+
+/* What an imported message keeps. All zero: nothing. */
+struct command_original {
+    uint64_t timestamp_ms; /* 0: the time of the command */
+    uint64_t seq;          /* 0: the next one. Must be 0 with COMMAND_ATOMIC */
+    uint64_t end_seq;      /* not 0: a hole from seq to end_seq. Its message is ignored */
+    bool is_skipped;       /* the seqs of the hole were never used; otherwise they are deleted */
+};
+
 /* Messages of one channel, in order. */
 struct command_part {
     struct channel channel;
@@ -54,6 +65,7 @@ struct command_part {
     bool has_expected_last_seq, has_expected_delete_version;
     uint64_t expected_last_seq, expected_delete_version;
     const struct message_body *messages;
+    const struct command_original *originals; /* one per message; NULL: all are zero */
     uint32_t messages_count;
 };
 

@@ -417,7 +417,8 @@ def test_import_of_its_own_export(daemon):
     """An export ends where the channel ended when it began."""
     client, channel = Client(daemon), (2, "loop")
     client.fill(channel, 3000)
-    code, out, err = lethectl(daemon, "lethectl export 2/loop -q | lethectl import -q --batch 100")
+    code, out, err = lethectl(daemon, "lethectl export 2/loop -q | sed 's/\"timestamp\":[0-9]*,//' |"
+                                      " lethectl import -q --append --batch 100")
     check(code == 0 and "stored 3,000 messages" in out, code, out, err)
     equal(client.page(channel, "limit=1")["last_seq"], 6000)
 
@@ -431,7 +432,7 @@ def test_import_continues_after_bad_lines(daemon):
 
 def test_tools_read_the_deepest_payload(daemon):
     Client(daemon).send((2, "deep"), json.loads("[" * 64 + "]" * 64), payload_encoding="json")
-    code, out, err = lethectl(daemon, "lethectl export 2/deep -q | lethectl import -q && lethectl get 2/deep")
+    code, out, err = lethectl(daemon, "lethectl export 2/deep -q | lethectl import -q --append && lethectl get 2/deep")
     check(code == 0 and "stored 1 " in out, code, out, err)
 
 

@@ -16,7 +16,7 @@ import tempfile
 from ..cluster.lib import BIN, ROOT, STEADY, Failure, Runner, check, equal
 from ..ops.script_cluster import ScriptCluster
 
-PAGES = ["README.md", "docs/api-guide.md", "docs/erasure.md"]
+PAGES = ["README.md", "docs/api-guide.md", "docs/erasure.md", "docs/import.md"]
 SECONDS = 240
 
 

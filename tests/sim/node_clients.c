@@ -321,6 +321,7 @@ static void forge(struct machine *machine, const struct command *command, struct
 static enum step op_send(struct op *op, struct machine *machine, const struct words *words)
 {
     struct message_body messages[SEND_MAX];
+    struct command_original originals[SEND_MAX];
     char payloads[SEND_MAX][80], numbers[SEND_MAX][32];
     const char *expected = words_option(words, "expect_last");
     uint64_t size = words_number(words, "size", 0);
@@ -347,6 +348,7 @@ static enum step op_send(struct op *op, struct machine *machine, const struct wo
                                 .has_expected_last_seq = expected != NULL,
                                 .expected_last_seq = words_number(words, "expect_last", 0),
                                 .messages = messages,
+                                .originals = op_originals(op, messages, originals),
                                 .messages_count = op->count};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     if (is_forged)
@@ -368,6 +370,7 @@ enum step clients_send(struct clients *clients, struct machine *machine, const s
     const char *from = words_option(words, "from");
     snprintf(op->no, sizeof(op->no), "%s", no == NULL ? "" : no);
     snprintf(op->from, sizeof(op->from), "%s", from == NULL ? "" : from);
+    op_plan_import(op, words);
     /* Payloads are different, except for messages with the same client_msg_no. */
     if (no != NULL)
         snprintf(op->payload, sizeof(op->payload), "%.20s:%.20s", words->words_count > 3 ? words->word[3] : "x", no);
@@ -384,13 +387,17 @@ enum step clients_retry(struct clients *clients, struct machine *machine, const 
     uint64_t back = words_number(words, "back", 1);
     const struct op *first = of == NULL ? NULL : clients_find(clients, of);
     for (uint32_t i = clients->count; first == NULL && of == NULL && i > 0; i--)
-        if (clients->ops[i - 1]->no[0] != '\0' && --back == 0)
+        if (clients->ops[i - 1]->kind == OP_SEND &&
+            (clients->ops[i - 1]->no[0] != '\0' || clients->ops[i - 1]->seq != 0) && --back == 0)
             first = clients->ops[i - 1];
     if (first == NULL)
         return of == NULL ? STEP_NOTHING : STEP_UNKNOWN;
     struct op *op = op_new(clients, machine, words, OP_SEND);
     op->count = first->count;
     op->slot = first->slot;
+    op->seq = first->seq;
+    op->time_ms = first->time_ms;
+    op->holes = first->holes;
     memcpy(op->channel, first->channel, sizeof(op->channel));
     memcpy(op->no, first->no, sizeof(op->no));
     memcpy(op->from, first->from, sizeof(op->from));

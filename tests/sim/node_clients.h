@@ -19,7 +19,8 @@ struct op {
     char as[24], channel[24], no[24], payload[64]; /* as: its name in the scenario */
     char from[24];
     uint32_t count;
-    uint64_t seq, version; /* of an edit; version: the expected one */
+    uint64_t seq, version;   /* of an edit; version: the expected one */
+    uint64_t time_ms, holes; /* of an import, with seq; holes: a bit for each message that is one */
     bool is_open, is_done;
     bool finalizes; /* finalizes an upgrade */
     enum err err;
@@ -68,6 +69,10 @@ enum step clients_user(struct clients *clients, struct machine *machine, const s
 enum step clients_command(struct clients *clients, struct machine *machine, const struct words *words, slot_id slot,
                           const struct command *command);
 enum step clients_consume(struct clients *clients, struct machine *machine, const struct words *words);
+/* node_import.c: reads the options of a send that make it an import; returns the originals of its messages, or NULL. */
+void op_plan_import(struct op *op, const struct words *words);
+const struct command_original *op_originals(const struct op *op, struct message_body *messages,
+                                            struct command_original *space);
 bool ranges_parse(const char *text, struct ranges *ret);
 /* Called by the witness for an op in an applied command. */
 void clients_applied(struct clients *clients, slot_id slot, uint64_t index, const struct message_body *message);

@@ -144,7 +144,8 @@ static uint64_t last_delete(struct machine *machine, slot_id slot, raft_index to
     node_group_status(machine->node, slot, &status);
     for (uint32_t c = 0; c < model->channels_count; c++)
         for (uint64_t seq = 1; seq <= model->channels[c].last_seq; seq++)
-            last = MAX(last, last_removal(&model->channels[c].messages[seq - 1], MIN(status.applied, to)));
+            if (!model->channels[c].messages[seq - 1].is_hole)
+                last = MAX(last, last_removal(&model->channels[c].messages[seq - 1], MIN(status.applied, to)));
     return last;
 }
 

@@ -291,6 +291,8 @@ static void check_channel(struct rescue_run *run, slot_id slot, const struct wit
         struct witness_text text = witness_text(message, common);
         bool lacks_text = witness_text(message, deleted_through).version > text.version;
         bool is_deleted = lacks_text || (message->delete_index != 0 && message->delete_index <= deleted_through);
+        if (message->is_hole) /* no journal has it */
+            is_deleted = is_known || (message->covered_index != 0 && message->covered_index <= deleted_through);
         while (shown < page.messages_count && page.messages[shown].seq < seq)
             shown++;
         bool is_shown = shown < page.messages_count && page.messages[shown].seq == seq &&

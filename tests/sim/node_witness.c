@@ -110,10 +110,10 @@ static void check_stamp(const struct witness *witness, slot_id slot, uint64_t in
 /* I44: what is forgotten after a time is at least that old. The age of a message counts from its timestamp, which
  * a boot clock of the wrong speed can make too early. stamp_ms: UINT64_MAX if there is none. */
 static void check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
-                      uint64_t least_ms, const char *what)
+                      uint64_t least_ms, const char *what, bool is_original)
 {
     uint64_t from_ms = proposed_ms(witness, slot, from_index);
-    if (witness->world->sim->has_skewed_stamps)
+    if (witness->world->sim->has_skewed_stamps || is_original)
         from_ms = MIN(from_ms, stamp_ms);
     uint64_t age_ms = world_true_ms(witness->world) - from_ms;
     if (age_ms + CLOCK_ERROR_MS < least_ms && !witness->world->sim->has_wrong_ages)
@@ -156,12 +156,16 @@ static const struct witness_dedup *find_dedup(const struct witness_slot *slot, c
 }
 
 static void model_append(struct witness *witness, slot_id slot, struct witness_channel *channel, uint64_t index,
-                         uint32_t position, uint64_t time_ms, const struct message_body *from)
+                         uint32_t position, uint64_t time_ms, const struct message_body *from,
+                         const struct command_original *original, bool is_first_of_name)
 {
     channel->messages =
         room_for_one(channel->messages, channel->last_seq, &channel->capacity, sizeof(*channel->messages));
     channel->row_index = channel->row_index == 0 ? index : channel->row_index;
-    channel->last_timestamp_ms = time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
+    if (original->timestamp_ms != 0)
+        channel->last_timestamp_ms = original->timestamp_ms;
+    else if (original->end_seq == 0)
+        channel->last_timestamp_ms = time_ms >= channel->last_timestamp_ms ? time_ms : channel->last_timestamp_ms + 1;
     struct witness_message *message = &channel->messages[channel->last_seq++];
     *message = (struct witness_message){
         .append_index = index,
@@ -171,7 +175,10 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
         .from_uid = arena_copy(&witness->arena, from->from_uid),
         .client_msg_no = arena_copy(&witness->arena, from->client_msg_no),
     };
-    if (from->client_msg_no.len == 0)
+    message->has_original_time = original->timestamp_ms != 0;
+    message->is_hole = original->end_seq != 0;
+    message->delete_index = message->is_hole ? index : 0;
+    if (from->client_msg_no.len == 0 || !is_first_of_name)
         return;
     struct witness_slot *at = &witness->slots[slot];
     uint64_t capacity = at->dedup_capacity;
@@ -190,9 +197,13 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
 
 static void apply_message(struct witness *witness, slot_id slot, struct witness_channel *channel, uint64_t index,
                           uint32_t position, uint64_t time_ms, bool is_mismatch, const struct message_body *message,
-                          struct msg_append_result *ret)
+                          const struct command_original *original, struct msg_append_result *ret)
 {
     const struct witness_dedup *dedup = find_dedup(&witness->slots[slot], channel, message);
+    bool is_first_of_name = dedup == NULL;
+    if (dedup != NULL && original->seq != 0 && channel->messages[dedup->seq - 1].delete_index == 0 &&
+        channel->messages[dedup->seq - 1].edits_count == 0)
+        dedup = NULL;
     if (dedup != NULL && channel->messages[dedup->seq - 1].delete_index == 0 &&
         channel->messages[dedup->seq - 1].edits_count == 0 && !bytes_is_equal(dedup->payload, message->payload)) {
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
@@ -208,8 +219,15 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
         ret->err = ERR_USER_BLOCKED;
     } else if (is_mismatch) {
         ret->err = ERR_SEQ_MISMATCH;
+    } else if (witness_refuses_original(channel, original, time_ms, ret)) {
+        tally_add(&witness->world->sim->events, err_slug(ret->err), 1);
+    } else if (original->end_seq != 0) {
+        while (channel->last_seq < original->end_seq)
+            model_append(witness, slot, channel, index, position, time_ms, message, original, false);
+        ret->seq = original->end_seq;
+        tally_add(&witness->world->sim->events, "HOLE", 1);
     } else {
-        model_append(witness, slot, channel, index, position, time_ms, message);
+        model_append(witness, slot, channel, index, position, time_ms, message, original, is_first_of_name);
         const struct witness_message *stored = &channel->messages[channel->last_seq - 1];
         *ret = (struct msg_append_result){.seq = channel->last_seq,
                                           .message_id = stored->id,
@@ -231,10 +249,21 @@ static void apply_append(struct witness *witness, slot_id slot, uint64_t index, 
         const struct command_part *part = &append->parts[p];
         struct witness_channel *channel = channel_made(witness, slot, part->channel);
         bool is_mismatch = part->has_expected_last_seq && part->expected_last_seq != witness_last_seq(channel, index);
+        enum err refusal = OK;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
+            const struct command_original original =
+                part->originals == NULL ? (struct command_original){0} : part->originals[m];
+            struct msg_append_result *result = &entry->appends[position];
             clients_applied(witness->world->sim->clients, slot, index, &part->messages[m]);
-            apply_message(witness, slot, channel, index, position, command->time_ms, is_mismatch, &part->messages[m],
-                          &entry->appends[position]);
+            if (!witness_seq_is_used(channel, index, &part->messages[m], &original, &refusal, result))
+                apply_message(witness, slot, channel, index, position, command->time_ms, is_mismatch,
+                              &part->messages[m], &original, result);
+            else
+                tally_add(&witness->world->sim->events,
+                          result->err != OK ? err_slug(result->err)
+                          : result->deleted ? "IMPORT_DELETED"
+                                            : "IMPORT_KNOWN",
+                          1);
         }
     }
 }
@@ -315,9 +344,10 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
                 message->delete_index = index;
                 message->has_expired = delete_is_by_retention(&delete_->origin);
             }
-            if (bytes_is_equal(delete_->origin.reason, bytes_of_string("max_age")))
+            message->covered_index = message->covered_index == 0 ? index : message->covered_index;
+            if (bytes_is_equal(delete_->origin.reason, bytes_of_string("max_age")) && !message->is_hole)
                 check_age(witness, slot, message->append_index, message->timestamp_ms, channel->limits.max_age_ms,
-                          "a message");
+                          "a message", message->has_original_time);
             result->logged = true;
         }
     }
@@ -340,7 +370,7 @@ static void apply_generation(struct witness *witness, slot_id id, uint64_t index
             if (slot->dedup[i].generation != slot->generations[0])
                 slot->dedup[kept++] = slot->dedup[i];
             else
-                check_age(witness, id, slot->dedup[i].log_index, UINT64_MAX, window_ms, "a client_msg_no");
+                check_age(witness, id, slot->dedup[i].log_index, UINT64_MAX, window_ms, "a client_msg_no", false);
         slot->dedup_count = kept;
         slot->generations_count--;
         memmove(slot->generations, slot->generations + 1, slot->generations_count * sizeof(slot->generations[0]));

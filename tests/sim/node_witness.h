@@ -19,6 +19,8 @@ struct witness_message {
     uint64_t append_index, delete_index; /* delete_index 0: not deleted */
     uint64_t forget_index;               /* when its channel was forgotten; 0: never */
     bool has_expired;                    /* retention has deleted it */
+    bool has_original_time, is_hole;     /* a hole is deleted by the entry that appends it */
+    uint64_t covered_index;              /* of a hole: the first delete whose ranges have it; 0: none */
     uint64_t id, timestamp_ms;
     struct bytes payload, from_uid, client_msg_no; /* payload: the first one */
     struct witness_text *edits;                    /* in the arena */
@@ -139,6 +141,11 @@ struct witness_text witness_text(const struct witness_message *message, uint64_t
 bool witness_text_fits(struct witness_text want, const struct message_body *got);
 /* Returns whether the edit took effect. */
 bool witness_apply_edit(struct witness *witness, slot_id slot, uint64_t index, const struct command *command);
+/* node_import.c. Both set *ret and return true if the message is not to be stored. */
+bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, const struct message_body *message,
+                         const struct command_original *original, enum err *refusal, struct msg_append_result *ret);
+bool witness_refuses_original(const struct witness_channel *channel, const struct command_original *original,
+                              uint64_t time_ms, struct msg_append_result *ret);
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);

@@ -307,6 +307,37 @@ static void draw_edit(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+/* Messages with their times, mostly with seqs and holes. They are often repeated after a delete. */
+static void draw_import(struct rng *rng, struct buf *line, void *state)
+{
+    static const char *const times[] = {" age=last", " age=last",    " age=last", " age=100000",
+                                        " age=2000", " ahead=20000", ""};
+    struct drawn *d = state;
+    unsigned count = (unsigned)rng_between(rng, 1, 8);
+    char channel = any_channel(rng);
+    buf_printf(line, "send %u %c \"i\" count=%u", any_node(rng, d), channel, count);
+    buf_append_string(line, times[rng_below(rng, ARRAY_LEN(times))]);
+    if (one_in(rng, 5))
+        buf_printf(line, " seq=%u", (unsigned)rng_between(rng, 1, d->seq_guess / CHANNELS + 3));
+    else if (!one_in(rng, 5))
+        buf_append_string(line, " seq=next");
+    if (one_in(rng, 2))
+        buf_printf(line, " holes=%u", (unsigned)rng_below(rng, 1u << count));
+    if (one_in(rng, 2))
+        buf_printf(line, " no=k%u", one_in(rng, 3) ? (unsigned)rng_below(rng, 3) : ++d->numbers);
+    if (one_in(rng, 2))
+        buf_printf(line, " from=%s", any_user(rng));
+    buf_put_u8(line, '\n');
+    d->seq_guess += count;
+    if (one_in(rng, 2))
+        return;
+    bool forgets = one_in(rng, 4);
+    buf_printf(line, "run 300\ndelete %u %c %s\nrun 300\n", any_node(rng, d), channel, forgets ? "all" : "tail:2");
+    if (forgets)
+        buf_printf(line, "forget %u %c\nrun 300\n", any_node(rng, d), channel);
+    buf_printf(line, "retry %u\n", any_node(rng, d));
+}
+
 static void draw_delete(struct rng *rng, struct buf *line, void *state)
 {
     const struct drawn *d = state;
@@ -908,6 +939,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {4, draw_settle},
         {16, draw_send},
         {6, draw_retry},
+        {4, draw_import},
         {7, draw_delete},
         {9, draw_edit},
         {2, draw_user},
@@ -970,6 +1002,7 @@ static const struct generator generator = {
             "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED RESTORE_DELETES_EDITED "
             "rolling ROLLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
+            "HOLE IMPORT_KNOWN IMPORT_DELETED seq_taken seq_skipped timestamp_too_early timestamp_in_future "
             "REFUSED UNKNOWN",
 };
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* export and user export: write the messages of one channel, all channels or one user as lines of JSON, which import
- * can read. The export of a channel ends with the last message that its first page knows, so that it also ends while
- * others send, for example an import of its own output. */
+ * can read (docs/import.md). The export of a channel has every seq, as a message or in a hole. It ends with the last
+ * one that its first page knows, so that it also ends while others send, for example an import of its own output. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
+#include "ctl/messages/settings.h"
 #include "sys/clock.h"
 #include "text/jwrite.h"
 
@@ -20,29 +21,79 @@ struct export
     FILE *out;       /* owned unless stdout */
     struct client_progress progress;
     struct buf path, line;
-    uint64_t messages, channels, damaged;
+    uint64_t messages, damaged;
+    /* The current channel: */
+    const struct ctl_channel *channel; /* borrowed */
+    const json_t *listed;              /* borrowed; its item in the list of channels, or NULL */
+    uint64_t to_seq;
+    int code;
 };
 
-static int write_line(struct export *export)
+static int write_text(struct export *export)
 {
-    struct buf *line = &export->line;
-    buf_append_string(line, "\n");
-    if (fwrite(line->data, 1, line->len, export->out) != line->len)
+    const struct buf *line = &export->line;
+    if (line->len > 0 && fwrite(line->data, 1, line->len, export->out) != line->len)
         return ctl_fail(CTL_LOCAL, "cannot write: %s", strerror(errno));
-    export->messages++;
     return CTL_OK;
 }
 
-static int write_message(struct export *export, const struct ctl_channel *channel, const struct jvalue *message)
+/* Ends the line of a message. */
+static int write_line(struct export *export)
 {
+    buf_append_string(&export->line, "\n");
+    int code = write_text(export);
+    export->messages += code == CTL_OK;
+    return code;
+}
+
+static void begin_line(struct export *export)
+{
+    buf_clear(&export->line);
+    buf_printf(&export->line, "{\"channel_type\":%u,\"channel_id\":", export->channel->type);
+    jwrite_string(&export->line, bytes_of_string(export->channel->id));
+}
+
+/* A hole at the end has the time of the last message: an age and the next timestamp depend on it. */
+static int read_last_time(struct export *export, uint64_t end_seq, uint64_t *ret_ms)
+{
+    json_t *reply = NULL;
+    buf_clear(&export->path);
+    ctl_channel_path(export->channel, "", &export->path);
+    if (export->ctl->flags.consistency != NULL)
+        client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
+    int code = export->listed != NULL ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
+    const json_t *channel = export->listed != NULL ? export->listed : reply;
+    *ret_ms = jtree_get_u64(channel, "last_seq", 0) == end_seq ? jtree_get_u64(channel, "last_timestamp", 0) : 0;
+    json_decref(reply);
+    return code;
+}
+
+/* Damaged messages are lost, but nobody has deleted them. So they are written as skipped. */
+static void write_item(const struct ctl_item *item, void *arg)
+{
+    struct export *export = arg;
     struct buf *line = &export->line;
-    buf_clear(line);
-    buf_printf(line, "{\"channel_type\":%u,\"channel_id\":", channel->type);
-    jwrite_string(line, bytes_of_string(channel->id));
-    size_t start = line->len;
-    buf_append_bytes(line, message->raw);
-    line->data[start] = ','; /* joins the two objects */
-    return write_line(export);
+    uint64_t time_ms = 0;
+    if (export->code == CTL_OK && item->gap != NULL && item->end == export->to_seq)
+        export->code = read_last_time(export, item->end, &time_ms);
+    if (export->code != CTL_OK)
+        return;
+    begin_line(export);
+    if (item->gap == NULL) {
+        size_t start = line->len;
+        buf_append_bytes(line, item->json->raw);
+        line->data[start] = ','; /* joins the two objects */
+        export->code = write_line(export);
+        return;
+    }
+    export->damaged += strcmp(item->gap, "damaged") == 0 ? item->end + 1 - item->start : 0;
+    buf_printf(line, ",\"%s\":{\"start_seq\":%llu,\"end_seq\":%llu}",
+               strcmp(item->gap, "deleted") == 0 ? "deleted" : "skipped", (unsigned long long)item->start,
+               (unsigned long long)item->end);
+    if (time_ms != 0)
+        jwrite_member_u64(line, "timestamp", time_ms);
+    buf_append_string(line, "}\n");
+    export->code = write_text(export);
 }
 
 /* to_seq 0: no bound */
@@ -63,39 +114,39 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     uint64_t from_seq = flags->has_from_seq ? flags->from_seq : 1;
-    uint64_t to_seq = flags->has_to_seq ? flags->to_seq : 0;
-    bool more = true;
-    int code = CTL_OK;
-    while (code == CTL_OK && more) {
+    export->channel = channel;
+    export->to_seq = flags->has_to_seq ? flags->to_seq : 0;
+    for (bool more = true; export->code == CTL_OK && more;) {
         struct jvalue *root = NULL;
-        page_path(export, channel, from_seq, to_seq);
-        code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
-        const struct jvalue *messages = client_json_find(root, "messages");
-        JSON_EACH (message, messages) {
-            if (code != CTL_OK)
-                break;
-            from_seq = client_json_u64(message, "message_seq", from_seq) + 1;
-            code = write_message(export, channel, message);
-        }
-        const struct jvalue *damaged = client_json_find(root, "damaged");
-        JSON_EACH (range, damaged)
-            export->damaged += client_json_u64(range, "end_seq", 0) + 1 - client_json_u64(range, "start_seq", 0);
+        page_path(export, channel, from_seq, export->to_seq);
+        export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
         uint64_t last_seq = client_json_u64(root, "last_seq", 0);
-        if (to_seq == 0 || to_seq > last_seq)
-            to_seq = last_seq;
-        more = client_json_bool(root, "more", false) && client_json_count(messages) > 0 && from_seq <= to_seq;
+        if (export->to_seq == 0 || export->to_seq > last_seq)
+            export->to_seq = last_seq;
+        uint64_t next_seq = ctl_each_seq(root, from_seq, write_item, export);
+        more = client_json_bool(root, "more", false);
+        if (more && next_seq == from_seq)
+            export->code =
+                ctl_fail(CTL_REFUSED, "a page of %u/%s is empty, but not the last", channel->type, channel->id);
+        if (!more && next_seq <= export->to_seq)
+            write_item(&(struct ctl_item){next_seq, export->to_seq, "skipped", NULL}, export);
+        more = more && next_seq <= export->to_seq;
+        from_seq = next_seq;
         client_json_free(root);
         client_progress_set(&export->progress, export->messages);
     }
-    export->channels++;
-    return code;
+    buf_clear(&export->line);
+    int code = export->code == CTL_OK ? ctl_export_limits(export->ctl, channel, &export->line) : export->code;
+    return code == CTL_OK ? write_text(export) : code;
 }
 
 static int on_channel(const json_t *one, void *arg)
 {
+    struct export *export = arg;
     const struct ctl_channel channel = {(uint8_t)jtree_get_u64(one, "channel_type", 0),
                                         jtree_get_text(one, "channel_id", "")};
-    return export_channel(arg, &channel);
+    export->listed = one;
+    return export_channel(export, &channel);
 }
 
 static int export_all(struct export *export)
@@ -109,7 +160,11 @@ static int export_all(struct export *export)
         client_url_append_query_u64(&path, "type", flags->type);
     int code = ctl_each(export->ctl, buf_string(&path), "channels", UINT64_MAX, on_channel, export, NULL);
     buf_done(&path);
-    return code;
+    if (code != CTL_OK || flags->prefix != NULL || flags->has_type)
+        return code;
+    buf_clear(&export->line);
+    code = ctl_export_settings(export->ctl, &export->line);
+    return code == CTL_OK ? write_text(export) : code;
 }
 
 /* Opens the output. close_out must follow. */

@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* import: stores messages from lines of JSON, over several connections.
+/* import: stores lines of JSON, over several connections. docs/import.md describes the lines.
  *
- * The messages of a channel keep the order of their lines: each channel belongs to one lane (a thread
- * with one connection), which sends one request at a time. Messages that the server refused for now
- * (503, 429) are sent again, in order. A batch of unknown outcome is sent again only if each of its
- * messages has a client_msg_no, which --number adds; otherwise the import stops with an error. */
+ * The lines of a channel keep their order: each channel belongs to one lane (a thread with one connection), which sends
+ * one request at a time. A message without a seq gets the next one of its channel in the input. So every request can be
+ * repeated, and so can the whole import. After a line has failed, its channel gets no more lines.
+ *
+ * With --append, no line has a seq. A request of unknown outcome is then sent again only if each of its messages has a
+ * client_msg_no, which --number adds; otherwise the import stops.
+ *
+ * Settings come last, because they could delete or refuse messages of the input. */
 #include "base/alloc.h"
-#include "base/hash.h"
 #include "client/json.h"
 #include "client/progress.h"
 #include "client/table.h"
-#include "client/url.h"
-#include "ctl/common/command.h"
+#include "ctl/common/show.h"
+#include "ctl/messages/settings.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/thread.h"
@@ -22,7 +25,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum {
     BATCH_MAX_BYTES = 4 * 1024 * 1024,
@@ -31,17 +33,45 @@ enum {
     LANES_MAX = 64,
     RETRIES_MAX = 60,
     RETRY_MS = 200,
-    SHOWN_FAULTS = 10
+    OVERTAKING_LINES = 65536 /* a batch that is not full waits for at most so many lines of other lanes */
 };
 
-/* The lines of a request, with the offset and the input line number of each. */
-struct batch {
-    struct buf body;
-    uint32_t offsets[BATCH_MAX_MESSAGES + 1];
-    uint64_t lines[BATCH_MAX_MESSAGES];
-    size_t count;
-    bool is_numbered; /* all have a client_msg_no */
+/* A channel of the input. */
+struct target {
+    struct ctl_channel channel;
+    struct lane *lane;
+    uint64_t last_seq;    /* of its lines so far. Thread: the reader's */
+    uint64_t failed_line; /* its first one; 0: none. Thread: the lane's */
+    char id[];
 };
+
+struct item {
+    uint64_t line;
+    struct target *target;
+    struct range text; /* offsets in the batch; the end is exclusive */
+    bool is_hole, may_repeat;
+    bool is_settled; /* it is counted */
+};
+
+struct batch {
+    struct buf text;
+    struct item items[BATCH_MAX_MESSAGES];
+    size_t count;
+};
+
+/* A line with a setting. */
+struct deferred {
+    uint64_t line;
+    struct target *target; /* NULL: it is for the cluster */
+    json_t *json;          /* owned */
+};
+
+struct deferreds {
+    struct deferred *items;
+    uint32_t count, capacity;
+};
+
+enum outcome { STORED, OTHER_STORED, KNOWN, DELETED, FAILED, OUTCOMES };
 
 struct lane {
     struct import *import; /* borrowed */
@@ -49,6 +79,13 @@ struct lane {
     struct client *client;         /* owned */
     struct batch *filling;         /* owned; the reader's */
     struct batch *waiting, *spare; /* owned; under import->mutex */
+    struct deferreds limits;       /* the reader's, until it closes the import */
+    /* The thread's: */
+    struct item *sent[BATCH_MAX_MESSAGES]; /* those of the current request */
+    size_t sent_count, sent_max;
+    struct buf body, problem;
+    struct client_reply reply;
+    struct arena arena;
 };
 
 struct import {
@@ -56,53 +93,25 @@ struct import {
     const char *path; /* of the route */
     struct lane lanes[LANES_MAX];
     size_t lanes_count;
-    FILE *in;
-    uint64_t line;  /* number of the last line read */
-    uint64_t taken; /* lines that were read and are not empty */
-    bool is_channel_fixed;
     struct client_progress progress;
+    /* The reader's: */
+    FILE *in;
+    uint64_t line, bytes;            /* read so far */
+    struct map *targets;             /* owned; type and id -> struct target */
+    const struct ctl_channel *fixed; /* of --channel, or NULL */
+    struct deferreds settings;
+    struct buf text;
+    struct arena arena;
 
     struct mutex mutex;
     struct cond changed;
     bool is_closed, is_broken;
     int code;
-    uint64_t stored, duplicates, deleted, failed, bytes;
+    uint64_t counts[OUTCOMES];
+    bool has_conflict; /* a seq of the input was not free */
 };
 
-static void batch_clear(struct batch *batch)
-{
-    buf_clear(&batch->body);
-    batch->count = 0;
-    batch->is_numbered = true;
-}
-
-static struct batch *batch_new(void)
-{
-    struct batch *batch = alloc_zero(sizeof(*batch));
-    batch->is_numbered = true;
-    return batch;
-}
-
-static void batch_free(struct batch *batch)
-{
-    if (batch == NULL)
-        return;
-    buf_done(&batch->body);
-    free(batch);
-}
-
-static void batch_add(struct batch *batch, struct bytes line, uint64_t number, bool is_numbered)
-{
-    assert(batch->count < BATCH_MAX_MESSAGES);
-    batch->offsets[batch->count] = (uint32_t)batch->body.len;
-    batch->lines[batch->count++] = number;
-    batch->is_numbered = batch->is_numbered && is_numbered;
-    buf_append_bytes(&batch->body, line);
-    buf_append_string(&batch->body, "\n");
-    batch->offsets[batch->count] = (uint32_t)batch->body.len;
-}
-
-/* ---- a lane's thread ------------------------------------------------------------------------- */
+/* ---- results --------------------------------------------------------------------------------- */
 
 static void stop_all(struct import *import, int code)
 {
@@ -114,26 +123,73 @@ static void stop_all(struct import *import, int code)
     mutex_unlock(&import->mutex);
 }
 
-/* Counts a line as failed. Thread: also the reader's */
-static void fail_line(struct import *import, uint64_t line, int code, const char *text)
+static bool is_broken(struct import *import)
 {
     mutex_lock(&import->mutex);
-    import->failed++;
-    if (import->code == CTL_OK)
-        import->code = code;
-    if (import->failed <= SHOWN_FAULTS)
-        fprintf(stderr, "line %llu: %s\n", (unsigned long long)line, text);
-    else if (import->failed == SHOWN_FAULTS + 1)
-        fprintf(stderr, "more errors are counted, but not shown\n");
+    bool ret = import->is_broken;
+    mutex_unlock(&import->mutex);
+    return ret;
+}
+
+static void count(struct import *import, enum outcome outcome)
+{
+    mutex_lock(&import->mutex);
+    import->counts[outcome]++;
     mutex_unlock(&import->mutex);
 }
 
-static void tell_fault(struct import *import, uint64_t line, int status, struct bytes result)
+/* Counts and names the lines from first to last as failed. */
+static void fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text)
 {
-    struct buf text = BUF_INIT;
-    client_print_problem(status, result, &text);
-    fail_line(import, line, CTL_REFUSED, buf_string(&text));
-    buf_done(&text);
+    mutex_lock(&import->mutex);
+    import->counts[FAILED] += last - first + 1;
+    if (import->code == CTL_OK)
+        import->code = code;
+    if (first == last)
+        fprintf(stderr, "line %llu: %s\n", (unsigned long long)first, text);
+    else
+        fprintf(stderr, "lines %llu to %llu: %s\n", (unsigned long long)first, (unsigned long long)last, text);
+    mutex_unlock(&import->mutex);
+}
+
+/* ---- a lane's thread ------------------------------------------------------------------------- */
+
+static void fail_item(struct lane *lane, struct item *item, int status, struct bytes problem)
+{
+    struct import *import = lane->import;
+    buf_clear(&lane->problem);
+    client_print_problem(status, problem, &lane->problem);
+    fail_lines(import, item->line, item->line, CTL_REFUSED, buf_string(&lane->problem));
+    item->is_settled = true;
+    if (!import->ctl->flags.is_appending)
+        item->target->failed_line = item->line;
+    mutex_lock(&import->mutex);
+    import->has_conflict |= status == 409;
+    mutex_unlock(&import->mutex);
+}
+
+static bool is_stopped(const struct item *item)
+{
+    return !item->is_settled && item->target->failed_line != 0;
+}
+
+/* Fails the lines whose channels have a failed line. */
+static void fail_stopped(struct lane *lane, struct batch *batch)
+{
+    for (struct item *item = batch->items, *end = item + batch->count; item < end; item++) {
+        uint64_t first = item->line;
+        if (!is_stopped(item))
+            continue;
+        for (;
+             item + 1 < end && is_stopped(item + 1) && item[1].target == item->target && item[1].line == item->line + 1;
+             item++)
+            item->is_settled = true;
+        item->is_settled = true;
+        buf_clear(&lane->problem);
+        buf_printf(&lane->problem, "not stored, because line %llu of the same channel has failed",
+                   (unsigned long long)item->target->failed_line);
+        fail_lines(lane->import, first, item->line, CTL_REFUSED, buf_string(&lane->problem));
+    }
 }
 
 static struct bytes next_line(struct bytes *rest)
@@ -146,127 +202,159 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
-/* Counts the results of a batch, and moves messages to send again to *again, in order. False if the
- * outcome of some is unknown and they cannot be sent again. */
-static bool take_results(struct import *import, struct batch *batch, struct client_reply *reply, struct batch *again)
+/* status 0: there was no reply. */
+static bool is_unknown(int status)
 {
-    struct bytes rest = buf_bytes(&reply->body);
-    uint64_t stored = 0, duplicates = 0, deleted = 0;
-    batch_clear(again);
-    size_t i = 0;
-    for (; i < batch->count && rest.len > 0; i++) {
-        struct bytes line = next_line(&rest);
-        struct jvalue *node = NULL;
-        if (client_json_read(line, &node, NULL) != OK)
-            break;
-        int status = (int)client_json_u64(node, "status", 0);
-        if (status == 200 || status == 201) {
-            bool is_deleted = client_json_bool(node, "deleted", false);
-            bool is_duplicate = client_json_bool(node, "duplicate", false);
-            deleted += is_deleted;
-            duplicates += is_duplicate && !is_deleted;
-            stored += !is_duplicate;
-        } else if (status == 503 || status == 429) {
-            uint32_t at = batch->offsets[i];
-            batch_add(again, bytes_of(batch->body.data + at, batch->offsets[i + 1] - at - 1), batch->lines[i],
-                      batch->is_numbered);
-        } else if (status == 504 || status == 500 || status == 0) {
-            client_json_free(node);
-            break; /* unknown outcome, also of all messages after it */
-        } else {
-            tell_fault(import, batch->lines[i], status, line);
-        }
-        client_json_free(node);
-    }
-    mutex_lock(&import->mutex);
-    import->stored += stored;
-    import->duplicates += duplicates;
-    import->deleted += deleted;
-    import->bytes += i == batch->count ? batch->body.len : 0;
-    mutex_unlock(&import->mutex);
-    for (size_t j = i; j < batch->count && batch->is_numbered; j++) {
-        uint32_t at = batch->offsets[j];
-        batch_add(again, bytes_of(batch->body.data + at, batch->offsets[j + 1] - at - 1), batch->lines[j], true);
-    }
-    return i == batch->count || batch->is_numbered;
+    return status == 0 || status == 500 || status == 504;
 }
 
-/* Sends a batch once. True: *again holds what must be sent again, if anything. */
-static bool send_once(struct lane *lane, struct batch *batch, struct client_reply *reply, struct batch *again)
+static bool may_pass(int status)
+{
+    return is_unknown(status) || status == 429 || status == 503 || status == 507;
+}
+
+/* Stops the import if the item may have been stored, and would then be stored twice. */
+static void keep_item(struct lane *lane, const struct item *item, int status)
+{
+    if (is_unknown(status) && !item->may_repeat && !is_broken(lane->import))
+        stop_all(lane->import, ctl_fail(CTL_UNKNOWN, "line %llu: outcome unknown", (unsigned long long)item->line));
+}
+
+static void take_results(struct lane *lane)
+{
+    struct bytes rest = buf_bytes(&lane->reply.body);
+    for (size_t i = 0; i < lane->sent_count; i++) {
+        struct item *item = lane->sent[i];
+        struct bytes line = next_line(&rest);
+        const struct jvalue *result = NULL;
+        arena_clear(&lane->arena);
+        int status =
+            jvalue_parse(line, 1, &lane->arena, &result, NULL) == OK ? (int)client_json_u64(result, "status", 0) : 0;
+        if (status == 200 || status == 201) {
+            item->is_settled = true;
+            count(lane->import, client_json_bool(result, "deleted", false)     ? DELETED
+                                : client_json_bool(result, "duplicate", false) ? KNOWN
+                                : item->is_hole                                ? OTHER_STORED
+                                                                               : STORED);
+        } else if (may_pass(status)) {
+            buf_clear(&lane->problem);
+            client_print_problem(status, line, &lane->problem);
+            keep_item(lane, item, status);
+        } else if (!is_stopped(item)) {
+            fail_item(lane, item, status, line);
+        }
+    }
+}
+
+/* Whether the server has refused a whole request because of some of its lines. */
+static bool is_for_lines(struct client_reply *reply)
+{
+    return reply->status == 400 || reply->status == 413 ||
+           (reply->status == 403 && strstr(buf_string(&reply->body), "\"user_blocked\"") != NULL);
+}
+
+static void send_items(struct lane *lane)
 {
     struct import *import = lane->import;
+    struct client_reply *reply = &lane->reply;
     struct why why = {0};
-    const struct client_request request = {.method = CLIENT_POST,
-                                           .path = import->path,
-                                           .content_type = "application/x-ndjson",
-                                           .accept = "application/x-ndjson",
-                                           .body = buf_bytes(&batch->body),
-                                           .may_repeat = batch->is_numbered};
+    struct client_request request = {.method = CLIENT_POST,
+                                     .path = import->path,
+                                     .content_type = "application/x-ndjson",
+                                     .accept = "application/x-ndjson",
+                                     .body = buf_bytes(&lane->body),
+                                     .may_repeat = true};
+    for (size_t i = 0; i < lane->sent_count; i++)
+        request.may_repeat &= lane->sent[i]->may_repeat;
     enum err err = client_call(lane->client, &request, reply, &why);
-    bool is_unknown = err == ERR_OUTCOME_UNKNOWN || err == ERR_TIMEOUT ||
-                      (err == OK && (reply->status == 504 || reply->status == 500));
-    bool is_refused = err == ERR_IO || (err == OK && (reply->status == 503 || reply->status == 429));
-    if (is_refused || (is_unknown && batch->is_numbered)) {
-        batch_clear(again);
-        for (size_t i = 0; i < batch->count; i++) {
-            uint32_t at = batch->offsets[i];
-            batch_add(again, bytes_of(batch->body.data + at, batch->offsets[i + 1] - at - 1), batch->lines[i],
-                      batch->is_numbered);
-        }
-        return true;
-    }
-    if (err == OK && reply->status == 200 && take_results(import, batch, reply, again))
-        return true;
-    if (is_unknown || (err == OK && reply->status == 200)) {
-        ctl_fail(CTL_UNKNOWN, "lines %llu to %llu: outcome unknown%s%s", (unsigned long long)batch->lines[0],
-                 (unsigned long long)batch->lines[batch->count - 1], err != OK ? ": " : "", err != OK ? why.text : "");
-        stop_all(import, CTL_UNKNOWN);
-    } else if (err == OK) {
-        tell_fault(import, batch->lines[0], reply->status, buf_bytes(&reply->body));
-        stop_all(import, CTL_REFUSED);
+    int status = err == OK ? reply->status : err == ERR_IO ? 503 : 0;
+    buf_clear(&lane->problem);
+    if (err != OK)
+        buf_append_string(&lane->problem, why.text);
+    else if (status != 200)
+        client_print_problem(status, buf_bytes(&reply->body), &lane->problem);
+    if (status == 200) {
+        take_results(lane);
+        lane->sent_max = MIN(2 * lane->sent_max, (size_t)BATCH_MAX_MESSAGES);
+    } else if (may_pass(status)) {
+        for (size_t i = 0; i < lane->sent_count; i++)
+            keep_item(lane, lane->sent[i], status);
+    } else if (!is_for_lines(reply)) {
+        stop_all(import, ctl_fail(CTL_REFUSED, "%s", buf_string(&lane->problem)));
+    } else if (lane->sent_count == 1) {
+        fail_item(lane, lane->sent[0], status, buf_bytes(&reply->body));
     } else {
-        stop_all(import, ctl_fail(ctl_code_of_error(err), "%s", why.text));
+        lane->sent_max = lane->sent_count / 2;
+        lane->sent_count = 0; /* the next attempt differs */
     }
-    return false;
 }
 
-static bool is_broken(struct import *import)
+/* Makes a request of the lines that have no result. Returns false if there are none. */
+static bool select_items(struct lane *lane, struct batch *batch)
 {
-    mutex_lock(&import->mutex);
-    bool ret = import->is_broken;
-    mutex_unlock(&import->mutex);
-    return ret;
+    fail_stopped(lane, batch);
+    buf_clear(&lane->body);
+    lane->sent_count = 0;
+    for (struct item *item = batch->items; item < batch->items + batch->count; item++) {
+        if (item->is_settled || lane->sent_count == lane->sent_max)
+            continue;
+        lane->sent[lane->sent_count++] = item;
+        buf_append(&lane->body, batch->text.data + item->text.start, item->text.end - item->text.start);
+    }
+    return lane->sent_count > 0;
 }
 
-static void send_batch(struct lane *lane, struct batch *batch, struct client_reply *reply)
+/* Waits before another attempt, or stops the import. */
+static void pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem)
 {
-    struct batch *again = batch_new(), *now = batch;
-    struct batch *other = batch_new();
+    if (tries < RETRIES_MAX)
+        ctl_sleep_ms(RETRY_MS);
+    else
+        stop_all(import, ctl_fail(CTL_UNREACHABLE, "line %llu has no result after %d attempts: %s",
+                                  (unsigned long long)line, RETRIES_MAX, problem));
+}
+
+static void send_batch(struct lane *lane, struct batch *batch)
+{
+    for (unsigned tries = 0; !is_broken(lane->import) && select_items(lane, batch);) {
+        send_items(lane);
+        if (lane->sent_count == 0 || lane->sent[0]->is_settled)
+            tries = 0;
+        else if (!is_broken(lane->import))
+            pause_or_stop(lane->import, ++tries, lane->sent[0]->line, buf_string(&lane->problem));
+    }
+}
+
+static void make_settings(struct import *import, struct client *client, const struct deferreds *list, bool is_held)
+{
+    struct ctl_setting setting = {.client = client, .may_delete = import->ctl->flags.is_yes};
     unsigned tries = 0;
-    while (now->count > 0 && !is_broken(lane->import)) {
-        struct batch *next = now == again ? other : again;
-        size_t before = now->count;
-        if (!send_once(lane, now, reply, next))
-            break;
-        if (next->count == before && ++tries > RETRIES_MAX) {
-            stop_all(lane->import, ctl_fail(CTL_UNREACHABLE, "line %llu: the server refused it %d times",
-                                            (unsigned long long)next->lines[0], RETRIES_MAX));
-            break;
+    for (size_t i = 0; i < list->count && !is_broken(import);) {
+        const struct deferred *one = &list->items[i];
+        setting.line = one->json;
+        setting.channel = one->target == NULL ? NULL : &one->target->channel;
+        setting.is_held = is_held || (one->target != NULL && one->target->failed_line != 0);
+        int code = ctl_import_setting(&setting);
+        if (code == CTL_UNREACHABLE) {
+            pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
+            continue;
         }
-        if (next->count > 0)
-            usleep(RETRY_MS * 1000);
-        now = next;
+        if (code == CTL_OK)
+            count(import, setting.is_known ? KNOWN : OTHER_STORED);
+        else
+            fail_lines(import, one->line, one->line, code, buf_string(&setting.problem));
+        tries = 0;
+        i++;
     }
-    batch_free(again);
-    batch_free(other);
+    map_free(setting.blocks, NULL);
+    buf_done(&setting.problem);
 }
 
+/* If the import breaks, lane->waiting stays, with the lines that have no result. */
 static void run_lane(void *arg)
 {
     struct lane *lane = arg;
     struct import *import = lane->import;
-    struct client_reply reply;
-    client_reply_init(&reply);
     mutex_lock(&import->mutex);
     while (!import->is_broken && (lane->waiting != NULL || !import->is_closed)) {
         if (lane->waiting == NULL) {
@@ -275,200 +363,291 @@ static void run_lane(void *arg)
         }
         struct batch *batch = lane->waiting;
         mutex_unlock(&import->mutex);
-        send_batch(lane, batch, &reply);
-        batch_clear(batch);
+        send_batch(lane, batch);
         mutex_lock(&import->mutex);
+        if (import->is_broken)
+            break;
+        buf_clear(&batch->text);
+        batch->count = 0;
         lane->waiting = NULL;
         lane->spare = batch;
         cond_broadcast(&import->changed);
     }
+    bool is_done = !import->is_broken;
     mutex_unlock(&import->mutex);
-    client_reply_done(&reply);
+    if (is_done)
+        make_settings(import, lane->client, &lane->limits, false);
 }
 
 /* ---- the reader's thread --------------------------------------------------------------------- */
 
 static uint64_t progress_of(const struct import *import)
 {
-    return import->progress.total != 0 ? import->bytes
-                                       : import->stored + import->duplicates + import->deleted + import->failed;
+    return import->progress.total != 0 ? import->bytes : import->line;
 }
 
-/* Passes the collected batch to the lane's thread, once that has finished the previous one. */
-static void hand_over(struct import *import, struct lane *lane)
+/* Passes the collected batch to the lane's thread, once that has finished the previous one. Returns false if the import
+ * has stopped. */
+static bool hand_over(struct import *import, struct lane *lane)
 {
-    if (lane->filling->count == 0)
-        return;
     mutex_lock(&import->mutex);
-    while (lane->waiting != NULL && !import->is_broken)
+    while (lane->filling->count > 0 && lane->waiting != NULL && !import->is_broken)
         cond_wait(&import->changed, &import->mutex);
-    if (!import->is_broken) {
+    bool ret = !import->is_broken;
+    if (ret && lane->filling->count > 0) {
         lane->waiting = lane->filling;
         lane->filling = lane->spare;
         lane->spare = NULL;
         cond_broadcast(&import->changed);
     }
-    uint64_t done = progress_of(import);
     mutex_unlock(&import->mutex);
-    client_progress_set(&import->progress, done);
+    client_progress_set(&import->progress, progress_of(import));
+    return ret;
 }
 
-static struct lane *lane_of(struct import *import, const struct jvalue *node)
+/* NULL: the line names no valid channel. */
+static struct target *target_of(struct import *import, const struct jvalue *line, struct why *why)
 {
-    struct bytes id = client_json_text_of(client_json_find(node, "channel_id"));
-    return &import->lanes[hash64_of(id, 0) % import->lanes_count];
+    const struct ctl_channel *fixed = import->fixed;
+    const struct jvalue *id = jvalue_find(line, "channel_id");
+    uint64_t type = fixed != NULL ? fixed->type : client_json_u64(line, "channel_type", UINT64_MAX);
+    struct channel channel = {(uint8_t)type, fixed != NULL ? bytes_of_string(fixed->id) : client_json_text_of(id)};
+    if (fixed == NULL && id == NULL)
+        why_set(why, ERR_BAD_CHANNEL, "no channel_id: use --channel TYPE/ID");
+    else if (type > UINT8_MAX)
+        why_set(why, ERR_BAD_CHANNEL, "'channel_type' must be a whole number from 0 to 255");
+    if (why->err != OK || channel_check(channel, why) != OK)
+        return NULL;
+    uint8_t key[1 + CHANNEL_ID_MAX_BYTES] = {channel.type};
+    memcpy(key + 1, channel.id.data, channel.id.len);
+    struct target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
+    if (target == NULL) {
+        target = alloc_zero(sizeof(*target) + channel.id.len + 1);
+        memcpy(target->id, channel.id.data, channel.id.len);
+        target->channel = (struct ctl_channel){channel.type, target->id};
+        target->lane = &import->lanes[map_count(import->targets) % import->lanes_count];
+        map_put(import->targets, bytes_of(key, 1 + channel.id.len), target);
+    }
+    return target;
 }
 
-/* Writes the line again with the members that a new message can have: an export also has those that the
- * server sets, and "" as client_msg_no of messages without one. With --number, such a message gets one
- * from the number of the line, so that the line can be sent again. */
-static void write_line(struct import *import, const struct jvalue *node, bool is_numbered, struct buf *line)
+/* Writes the members that the server takes. An export also has those that the server sets, and "" as the client_msg_no
+ * of a message without one. Returns whether the line has a client_msg_no. */
+static bool write_members(struct import *import, const struct jvalue *line, struct buf *out)
 {
-    const char *name = is_numbered ? NULL : import->ctl->flags.number_name;
-    buf_clear(line);
-    buf_append_string(line, "{");
-    JSON_EACH (member, node) {
-        if (words_has("message_seq message_id timestamp version edited_at", member->key) ||
-            (import->is_channel_fixed && words_has("channel_type channel_id", member->key)) ||
-            (!is_numbered && words_has("client_msg_no", member->key)))
+    const struct ctl_flags *flags = &import->ctl->flags;
+    const struct jvalue *no = jvalue_find(line, "client_msg_no");
+    bool is_named = no != NULL && (no->kind != JVALUE_STRING || no->string.len > 0);
+    buf_append_string(out, "{");
+    JSON_EACH (member, line) {
+        if (words_has("message_id", member->key) || (member == no && !is_named) ||
+            (flags->is_appending && words_has("message_seq", member->key)) ||
+            (import->fixed != NULL && words_has("channel_type channel_id", member->key)))
             continue;
-        jwrite_comma(line);
-        jwrite_string(line, member->key);
-        buf_append_string(line, ":");
-        buf_append_bytes(line, member->raw);
+        jwrite_comma(out);
+        jwrite_string(out, member->key);
+        buf_append_string(out, ":");
+        buf_append_bytes(out, member->raw);
     }
-    if (name != NULL) {
-        struct buf number = BUF_INIT;
-        buf_printf(&number, "%s-%llu", name, (unsigned long long)import->line);
-        jwrite_member_text(line, "client_msg_no", buf_string(&number));
-        buf_done(&number);
-    }
-    buf_append_string(line, "}");
-}
-
-static void take_line(struct import *import, struct buf *line)
-{
-    struct jvalue *node = NULL;
-    struct why why = {0};
-    import->taken++;
-    if (line->len > LINE_MAX_BYTES) {
-        fail_line(import, import->line, CTL_LOCAL, "longer than 8 MiB");
-        return;
-    }
-    if (client_json_read(buf_bytes(line), &node, &why) != OK || node->kind != JVALUE_OBJECT) {
-        fail_line(import, import->line, CTL_LOCAL, node == NULL ? why.text : "not a JSON object");
-        client_json_free(node);
-        return;
-    }
-    bool is_numbered = client_json_text_of(client_json_find(node, "client_msg_no")).len > 0;
-    write_line(import, node, is_numbered, line);
-    is_numbered = is_numbered || import->ctl->flags.number_name != NULL;
-    bool has_channel = client_json_find(node, "channel_id") != NULL;
-    struct lane *lane = lane_of(import, node);
-    client_json_free(node);
-    if (!has_channel && !import->is_channel_fixed) {
-        fail_line(import, import->line, CTL_LOCAL, "no channel_id: use --channel TYPE/ID");
-        return;
-    }
-    struct batch *batch = lane->filling;
-    if (batch->count > 0 && batch->body.len + line->len > BATCH_MAX_BYTES)
-        hand_over(import, lane);
-    batch_add(lane->filling, buf_bytes(line), import->line, is_numbered);
-    if (lane->filling->count >= import->ctl->flags.batch)
-        hand_over(import, lane);
-}
-
-/* Returns false at the end, or with an error in *ret_code. */
-static bool read_line(struct import *import, struct buf *line, char **raw, size_t *raw_size, int *ret_code)
-{
-    ssize_t len = getline(raw, raw_size, import->in);
-    if (len < 0) {
-        if (ferror(import->in))
-            *ret_code = ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno));
-        return false;
-    }
-    while (len > 0 && ((*raw)[len - 1] == '\n' || (*raw)[len - 1] == '\r'))
-        len--;
-    import->line++;
-    buf_clear(line);
-    buf_append(line, *raw, (size_t)len);
+    if (is_named || flags->number_name == NULL || jvalue_find(line, "payload") == NULL)
+        return is_named;
+    struct buf number = BUF_INIT;
+    buf_printf(&number, "%s-%llu", flags->number_name, (unsigned long long)import->line);
+    jwrite_member_text(out, "client_msg_no", buf_string(&number));
+    buf_done(&number);
     return true;
 }
 
-static int read_all(struct import *import)
+/* Returns false if the import has stopped before it took the line. */
+static bool take_message(struct import *import, const struct jvalue *line, struct target *target)
 {
-    struct buf line = BUF_INIT;
+    const struct ctl_flags *flags = &import->ctl->flags;
+    const struct jvalue *hole = jvalue_find(line, "deleted");
+    hole = hole != NULL ? hole : jvalue_find(line, "skipped");
+    bool is_hole = hole != NULL;
+    if (is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
+        target->last_seq = client_json_u64(hole, "end_seq", target->last_seq);
+    else
+        target->last_seq = client_json_u64(line, "message_seq", target->last_seq + 1);
+    if (import->line < flags->from_line || (is_hole && flags->is_appending))
+        return true;
+    buf_clear(&import->text);
+    bool is_named = write_members(import, line, &import->text);
+    if (!flags->is_appending && !is_hole && jvalue_find(line, "message_seq") == NULL)
+        jwrite_member_u64(&import->text, "message_seq", target->last_seq);
+    buf_append_string(&import->text, "}\n");
+    struct lane *lane = target->lane;
+    bool is_full = lane->filling->count == flags->batch || lane->filling->text.len + import->text.len > BATCH_MAX_BYTES;
+    if (is_full && !hand_over(import, lane))
+        return false;
+    struct batch *batch = lane->filling;
+    batch->items[batch->count++] = (struct item){.line = import->line,
+                                                 .target = target,
+                                                 .text = {batch->text.len, batch->text.len + import->text.len},
+                                                 .is_hole = is_hole,
+                                                 .may_repeat = is_named || !flags->is_appending};
+    buf_append_bytes(&batch->text, buf_bytes(&import->text));
+    return true;
+}
+
+/* Also before --from-line: the import that has stopped has not made them. */
+static enum err defer(struct import *import, struct bytes text, struct target *target, struct why *why)
+{
+    struct deferreds *list = target == NULL ? &import->settings : &target->lane->limits;
+    struct deferred one = {.line = import->line, .target = target};
+    enum err err = jtree_parse(text, &one.json, why);
+    if (err == OK) {
+        list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
+        list->items[list->count++] = one;
+    }
+    return err;
+}
+
+/* Returns as take_message. */
+static bool take_line(struct import *import, struct bytes text)
+{
+    const struct jvalue *line = NULL;
+    struct target *target = NULL;
+    struct why why = {0};
+    arena_clear(&import->arena);
+    if (text.len > LINE_MAX_BYTES)
+        why_set(&why, ERR_TOO_LARGE, "longer than 8 MiB");
+    else if (jvalue_parse(text, 1, &import->arena, &line, &why) != OK)
+        why_wrap(&why, "not JSON");
+    else if (line->kind != JVALUE_OBJECT)
+        why_set(&why, ERR_BAD_JSON, "not a JSON object");
+    else if (jvalue_find(line, "block") != NULL)
+        defer(import, text, NULL, &why);
+    else if ((target = target_of(import, line, &why)) != NULL && jvalue_find(line, "retention") != NULL)
+        defer(import, text, target, &why);
+    else if (target != NULL)
+        return take_message(import, line, target);
+    if (why.err != OK && import->line >= import->ctl->flags.from_line)
+        fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
+    return true;
+}
+
+static bool hand_over_all(struct import *import)
+{
+    bool ret = true;
+    for (size_t i = 0; ret && i < import->lanes_count; i++)
+        ret = hand_over(import, &import->lanes[i]);
+    return ret;
+}
+
+static void read_all(struct import *import)
+{
     char *raw = NULL;
     size_t raw_size = 0;
-    int code = CTL_OK;
-    while (code == CTL_OK && !is_broken(import) && read_line(import, &line, &raw, &raw_size, &code))
-        if (line.len > 0)
-            take_line(import, &line);
-    for (size_t i = 0; i < import->lanes_count; i++)
-        hand_over(import, &import->lanes[i]);
+    ssize_t len;
+    while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
+        size_t start = import->line == 0 && strncmp(raw, "\xef\xbb\xbf", 3) == 0 ? 3 : 0; /* a byte order mark */
+        start += strspn(raw + start, " \t\r\n");
+        import->line++;
+        import->bytes += (uint64_t)len;
+        if (start < (size_t)len &&
+            !take_line(import, bytes_of(raw + start, (size_t)len - start - (raw[len - 1] == '\n')))) {
+            import->line--;
+            break;
+        }
+        if (import->line % OVERTAKING_LINES == 0 && !hand_over_all(import))
+            break;
+    }
+    if (len < 0 && !feof(import->in))
+        stop_all(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
+    hand_over_all(import);
     free(raw);
-    buf_done(&line);
-    return code;
 }
 
-static int start_lanes(struct import *import)
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static void start_lanes(struct import *import, size_t count)
 {
-    for (size_t i = 0; i < import->lanes_count; i++) {
-        struct lane *lane = &import->lanes[i];
+    while (import->lanes_count < count) {
+        struct lane *lane = &import->lanes[import->lanes_count++];
         lane->import = import;
         lane->client = client_access_connect(&import->ctl->access);
-        lane->filling = batch_new();
-        lane->spare = batch_new();
-        if (thread_start(&lane->thread, "import", run_lane, lane) != OK)
-            return ctl_fail(CTL_LOCAL, "cannot start a thread");
+        lane->filling = alloc_zero(sizeof(struct batch));
+        lane->spare = alloc_zero(sizeof(struct batch));
+        lane->sent_max = BATCH_MAX_MESSAGES;
+        client_reply_init(&lane->reply);
+        arena_init(&lane->arena);
+        if (thread_start(&lane->thread, "import", run_lane, lane) != OK) {
+            stop_all(import, ctl_fail(CTL_LOCAL, "cannot start a thread"));
+            break;
+        }
     }
-    return CTL_OK;
 }
 
-static void stop_lanes(struct import *import)
+static void free_deferreds(struct deferreds *list)
 {
+    for (size_t i = 0; i < list->count; i++)
+        json_decref(list->items[i].json);
+    free(list->items);
+}
+
+/* Returns the first line that has no result. */
+static uint64_t end_lanes(struct import *import)
+{
+    uint64_t ret = import->line + 1;
     mutex_lock(&import->mutex);
     import->is_closed = true;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
-    for (size_t i = 0; i < import->lanes_count; i++) {
-        struct lane *lane = &import->lanes[i];
+    for (struct lane *lane = import->lanes; lane < import->lanes + import->lanes_count; lane++) {
         thread_join(&lane->thread);
+        struct batch *batches[] = {lane->filling, lane->waiting, lane->spare};
+        for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
+            if (batches[i] == NULL)
+                continue;
+            for (size_t k = 0; k < batches[i]->count; k++)
+                ret = batches[i]->items[k].is_settled ? ret : MIN(ret, batches[i]->items[k].line);
+            buf_done(&batches[i]->text);
+            free(batches[i]);
+        }
+        free_deferreds(&lane->limits);
         client_free(lane->client);
-        batch_free(lane->filling);
-        batch_free(lane->waiting);
-        batch_free(lane->spare);
+        client_reply_done(&lane->reply);
+        arena_done(&lane->arena);
+        buf_done(&lane->body);
+        buf_done(&lane->problem);
     }
+    return MAX(ret, import->ctl->flags.from_line);
 }
 
-static int report(struct import *import, uint64_t started_ms)
+static int report(struct import *import, uint64_t started_ms, uint64_t next_line)
 {
     char stored[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
+    const uint64_t *counts = import->counts;
     uint64_t elapsed_ms = clock_mono_ms() - started_ms + 1;
     struct buf out = BUF_INIT;
-    if (import->ctl->is_json)
+    if (import->ctl->is_json) {
         jtree_append_take(
-            &out, JTREE_OBJECT({"stored", jtree_u64(import->stored)}, {"duplicates", jtree_u64(import->duplicates)},
-                               {"deleted", jtree_u64(import->deleted)}, {"failed", jtree_u64(import->failed)},
-                               {"elapsed_ms", jtree_u64(elapsed_ms)}));
-    else
-        buf_printf(&out,
-                   "stored %s messages in %.1f s (%s/s), %llu already existed, "
-                   "%llu failed\n",
-                   client_count_text(import->stored, stored), (double)elapsed_ms / 1000,
-                   client_count_text(import->stored * 1000 / elapsed_ms, rate), (unsigned long long)import->duplicates,
-                   (unsigned long long)import->failed);
+            &out,
+            JTREE_OBJECT({"stored", jtree_u64(counts[STORED])}, {"holes_and_settings", jtree_u64(counts[OTHER_STORED])},
+                         {"duplicates", jtree_u64(counts[KNOWN])}, {"deleted", jtree_u64(counts[DELETED])},
+                         {"failed", jtree_u64(counts[FAILED])}, {"elapsed_ms", jtree_u64(elapsed_ms)},
+                         {"next_line", import->is_broken ? jtree_u64(next_line) : NULL}));
+    } else {
+        buf_printf(&out, "stored %s messages", client_count_text(counts[STORED], stored));
+        if (counts[OTHER_STORED] > 0)
+            buf_printf(&out, " and %s holes and settings", client_count_text(counts[OTHER_STORED], stored));
+        buf_printf(&out, " in %.1f s (%s/s), %llu already existed, %llu failed\n", (double)elapsed_ms / 1000,
+                   client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), (unsigned long long)counts[KNOWN],
+                   (unsigned long long)counts[FAILED]);
+    }
     int code = import->ctl->is_json ? ctl_write_json(import->ctl, buf_bytes(&out), NULL) : ctl_write(buf_bytes(&out));
     buf_done(&out);
-    uint64_t settled = import->stored + import->duplicates + import->deleted + import->failed;
+    if (counts[DELETED] > 0)
+        code = ctl_fail(CTL_REFUSED, "%llu messages were not stored, because they were deleted here before",
+                        (unsigned long long)counts[DELETED]);
+    if (import->has_conflict)
+        ctl_fail(CTL_REFUSED, "some seqs are not free. --append adds messages under new seqs, but may store deleted "
+                              "ones again");
     if (import->is_broken)
-        ctl_fail(import->code, "stopped after line %llu; %llu lines up to there have no result",
-                 (unsigned long long)import->line, (unsigned long long)(import->taken - settled));
-    if (import->deleted > 0)
-        code = ctl_fail(CTL_REFUSED,
-                        "%llu messages were not stored, because they were deleted from this channel "
-                        "before; to store them as new messages, remove their client_msg_no",
-                        (unsigned long long)import->deleted);
+        ctl_fail(import->code, "stopped; to continue, add --from-line %llu%s", (unsigned long long)next_line,
+                 import->ctl->flags.is_appending ? ". Later lines without a client_msg_no may then be stored twice"
+                                                 : "");
     return import->code != CTL_OK ? import->code : code;
 }
 
@@ -482,48 +661,53 @@ static int open_input(struct ctl *ctl, struct import *import)
         if (import->in == NULL || file_size(name, &size, NULL) != OK)
             return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", name, strerror(errno));
     }
-    client_progress_start(&import->progress, "import", size != 0 ? "bytes" : "messages", size, ctl->flags.is_quiet);
+    client_progress_start(&import->progress, "import", size != 0 ? "bytes" : "lines", size, ctl->flags.is_quiet);
     return CTL_OK;
+}
+
+static int run(struct import *import)
+{
+    uint64_t started_ms = clock_mono_ms();
+    import->targets = map_new();
+    arena_init(&import->arena);
+    mutex_init(&import->mutex);
+    cond_init(&import->changed);
+    start_lanes(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
+    read_all(import);
+    uint64_t next_line = end_lanes(import);
+    make_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
+    client_progress_end(&import->progress, progress_of(import));
+    int code = report(import, started_ms, next_line);
+    cond_done(&import->changed);
+    mutex_done(&import->mutex);
+    arena_done(&import->arena);
+    map_free(import->targets, free);
+    free_deferreds(&import->settings);
+    buf_done(&import->text);
+    return code;
 }
 
 int ctl_run_import(struct ctl *ctl)
 {
-    struct import *import = alloc_zero(sizeof(*import));
     struct buf path = BUF_INIT;
     struct why why = {0};
     struct ctl_channel channel;
-    uint64_t started_ms = clock_mono_ms();
-    int code = CTL_OK;
+    bool is_fixed = ctl->flags.channel != NULL;
+    if (is_fixed && ctl_parse_channel(ctl->flags.channel, &channel, &why) != OK)
+        return ctl_fail(CTL_USAGE, "%s", why.text);
+    if (is_fixed)
+        ctl_channel_path(&channel, "/messages:batch", &path);
+    else
+        buf_append_string(&path, "/v1/messages:batch");
+    struct import *import = alloc_zero(sizeof(*import));
     import->ctl = ctl;
-    import->lanes_count = ctl->flags.connections;
-    buf_append_string(&path, "/v1/messages:batch");
-    if (ctl->flags.channel != NULL) {
-        if (ctl_parse_channel(ctl->flags.channel, &channel, &why) != OK)
-            code = ctl_fail(CTL_USAGE, "%s", why.text);
-        import->is_channel_fixed = true;
-        import->lanes_count = 1; /* keeps the order of the channel */
-        buf_clear(&path);
-        if (code == CTL_OK)
-            ctl_channel_path(&channel, "/messages:batch", &path);
-    }
     import->path = buf_string(&path);
-    mutex_init(&import->mutex);
-    cond_init(&import->changed);
+    import->fixed = is_fixed ? &channel : NULL;
+    int code = open_input(ctl, import);
     if (code == CTL_OK)
-        code = open_input(ctl, import);
-    if (code == CTL_OK) {
-        code = start_lanes(import);
-        if (code == CTL_OK)
-            code = read_all(import);
-        stop_lanes(import);
-        client_progress_end(&import->progress, progress_of(import));
-        int reported = report(import, started_ms);
-        code = code != CTL_OK ? code : reported;
-    }
+        code = run(import);
     if (import->in != NULL && import->in != stdin)
         fclose(import->in);
-    cond_done(&import->changed);
-    mutex_done(&import->mutex);
     buf_done(&path);
     free(import);
     return code;

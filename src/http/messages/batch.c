@@ -32,7 +32,8 @@ struct part {
     bool is_closed;                 /* the channel's next message must start a new part */
     uint32_t messages_count, filled;
     struct message_body *messages;
-    uint32_t first_position; /* position of its first message in its command */
+    struct command_original *originals; /* NULL: no message has one */
+    uint32_t first_position;            /* position of its first message in its command */
 };
 
 struct slot_group {
@@ -225,6 +226,10 @@ static void sort_items(struct request *req, struct batch *batch)
             continue;
         struct part *part = &batch->parts[item->part];
         item->position = part->first_position + part->filled;
+        if (message_input_has_original(item) && part->originals == NULL)
+            part->originals = arena_zero(&req->arena, part->messages_count * sizeof(*part->originals));
+        if (part->originals != NULL)
+            part->originals[part->filled] = item->original;
         part->messages[part->filled++] = item->message;
     }
 }
@@ -241,6 +246,7 @@ static void list_parts(const struct batch *batch, const struct slot_group *group
                                   .has_expected_last_seq = part->expected != NULL,
                                   .expected_last_seq = part->expected == NULL ? 0 : part->expected->expected_last_seq,
                                   .messages = part->messages,
+                                  .originals = part->originals,
                                   .messages_count = part->messages_count};
     }
 }
@@ -285,7 +291,7 @@ bool batch_write_result(struct request *req, const struct batch *batch, uint32_t
     struct why told;
     enum err err = outcome_of(batch, item, &result, &why);
     if (err != OK && result != NULL) {
-        message_input_explain(result, true, &told);
+        message_input_explain(item, result, true, &told);
         why = &told;
     }
     buf_put_u8(&req->out, '{');
@@ -335,7 +341,8 @@ static void refuse_whole(struct request *req, enum err err, const struct why *wh
 static void refuse_by_result(struct request *req, const struct msg_append_result *result, uint32_t index)
 {
     struct why why;
-    message_input_explain(result, true, &why);
+    const struct batch *batch = req->state;
+    message_input_explain(&batch->items[index], result, true, &why);
     reply_problem_begin(req, result->err, &why);
     jwrite_member_u64(&req->out, "index", index);
     if (result->err == ERR_SEQ_MISMATCH)
@@ -414,9 +421,11 @@ static bool check_atomic(struct request *req, const struct batch *batch)
             refuse_whole(req, item->err, item->why, i);
             return false;
         }
-        if (i > 0 && item->has_expected_last_seq) {
+        if ((i > 0 && item->has_expected_last_seq) || item->original.seq != 0) {
             struct why why;
-            why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, only the first message may have 'expected_last_seq'");
+            why_set(&why, ERR_BAD_PARAMETER, "in an atomic batch, %s",
+                    item->original.seq != 0 ? "no message may have 'message_seq', 'deleted' or 'skipped'"
+                                            : "only the first message may have 'expected_last_seq'");
             refuse_whole(req, ERR_BAD_PARAMETER, &why, i);
             return false;
         }

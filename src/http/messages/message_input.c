@@ -11,6 +11,9 @@
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
 #include "sys/random.h"
+#include "text/number.h"
+#include "text/times.h"
+#include "text/words.h"
 
 static enum err fault(struct request *req, struct message_input *item, enum err err, const char *format,
                       const char *name, unsigned long long number, unsigned long long limit)
@@ -145,6 +148,96 @@ static enum err read_channel(struct request *req, struct message_input *item, co
     return OK;
 }
 
+/* text: a number. Seconds are refused: a limit by age would delete such a message at once. */
+static enum err read_time(const char *name, struct bytes text, uint64_t *ret_ms, struct why *why)
+{
+    if (number_parse(text, UINT64_MAX, ret_ms) && *ret_ms != 0 && times_parse(text, 0, ret_ms))
+        return OK;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "'%s' must be a whole number of milliseconds since 1970, with 12 to 15 digits", name);
+}
+
+static enum err read_time_member(const struct jvalue *object, const char *name, uint64_t *ret_ms, struct why *why)
+{
+    const struct jvalue *value = jvalue_find(object, name);
+    return value == NULL ? OK : read_time(name, value->raw, ret_ms, why);
+}
+
+/* Reads what a stored message shows besides its timestamp. */
+static enum err read_history(struct request *req, struct message_input *item, const struct jvalue *object,
+                             struct why *why)
+{
+    struct message_body *message = &item->message;
+    uint64_t version = 1, expires_ms = 0, sent_ms = item->original.timestamp_ms;
+    enum err err = json_fields_number(object, "version", 1, MESSAGE_VERSION_MAX, &version, NULL, why);
+    if (err == OK)
+        err = read_time_member(object, "edited_at", &message->edited_ms, why);
+    if (err == OK)
+        err = read_time_member(object, "expires_at", &expires_ms, why);
+    if (err != OK)
+        return err;
+    message->edits = (uint32_t)(version - 1);
+    if ((version > 1) != (message->edited_ms != 0))
+        return why_set(why, ERR_BAD_PARAMETER, "'edited_at' and a 'version' above 1 must be given together");
+    if (version > 1 && (sent_ms == 0 || message->edited_ms < sent_ms))
+        return why_set(why, ERR_BAD_PARAMETER, "'edited_at' needs a 'timestamp' that is not after it");
+    if (version > 1 && message->edited_ms > node_time_ms(http_node(req->http)))
+        return why_set(why, ERR_TIMESTAMP_IN_FUTURE, "'edited_at' is in the future");
+    if (expires_ms == 0)
+        return OK;
+    uint64_t ttl_ms = expires_ms - sent_ms;
+    if (message->expire_s != 0 || sent_ms == 0 || expires_ms <= sent_ms || ttl_ms % 1000 != 0 ||
+        ttl_ms / 1000 > UINT32_MAX)
+        return why_set(
+            why, ERR_BAD_PARAMETER,
+            "'expires_at' must be 1 to 4294967295 whole seconds after 'timestamp', and cannot be used with 'ttl'");
+    message->expire_s = (uint32_t)(ttl_ms / 1000);
+    return OK;
+}
+
+/* A seq is compared with the stored message, so the result tells something about that one. */
+static enum err read_original(struct request *req, struct message_input *item, const struct jvalue *object)
+{
+    struct command_original *original = &item->original;
+    struct why why;
+    enum err err = read_time_member(object, "timestamp", &original->timestamp_ms, &why);
+    if (err == OK)
+        err = read_history(req, item, object, &why);
+    if (err == OK)
+        err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, &why);
+    if (err == OK && original->seq != 0 && item->has_expected_last_seq)
+        err = why_set(&why, ERR_BAD_PARAMETER, "'message_seq' and 'expected_last_seq' cannot be used together");
+    if (err == OK && original->seq != 0)
+        err = access_check_member(req, item->channel, "message_seq", ROLE_READ, &why);
+    return err == OK ? OK : keep_why(req, item, &why);
+}
+
+/* hole: the member 'deleted' or 'skipped' of the object. */
+static enum err read_hole(struct request *req, struct message_input *item, const struct jvalue *object,
+                          const struct jvalue *hole, struct why *why)
+{
+    struct command_original *original = &item->original;
+    const char *name = arena_string(&req->arena, hole->key);
+    original->is_skipped = strcmp(name, "skipped") == 0;
+    for (const struct jvalue *member = object->first; member != NULL; member = member->next)
+        if (member != hole && !words_has("channel_type channel_id timestamp", member->key))
+            return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
+                           (int)member->key.len, (const char *)member->key.data);
+    enum err err = jvalue_parse(hole->raw, 1, &req->arena, &hole, why);
+    if (err == OK && hole->kind == JVALUE_OBJECT)
+        err = json_fields_number(hole, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, why);
+    if (err == OK && hole->kind == JVALUE_OBJECT)
+        err = json_fields_number(hole, "end_seq", 1, ORIGINAL_SEQ_MAX, &original->end_seq, NULL, why);
+    if (err == OK && (original->seq == 0 || original->end_seq == 0 || hole->count != 2))
+        err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be an object with 'start_seq' and 'end_seq'", name);
+    if (err == OK && original->seq > original->end_seq)
+        err = why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
+                      (unsigned long long)original->seq, (unsigned long long)original->end_seq);
+    if (err == OK)
+        err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
+    return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
+}
+
 static void begin(struct request *req, struct message_input *item)
 {
     memset(item, 0, sizeof(*item));
@@ -166,6 +259,10 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (err != OK)
         return keep_why(req, item, &why);
     err = with_channel ? read_channel(req, item, value) : OK;
+    const struct jvalue *hole = jvalue_find(value, "deleted");
+    hole = hole != NULL ? hole : jvalue_find(value, "skipped");
+    if (err == OK && hole != NULL)
+        return read_hole(req, item, value, hole, &why) == OK ? OK : keep_why(req, item, &why);
     if (err == OK)
         err = read_payload(req, item, value);
     if (err == OK)
@@ -180,7 +277,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     }
     if (err == OK)
         err = read_expected(req, item, value);
-    return err;
+    return err == OK ? read_original(req, item, value) : err;
 }
 
 enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel, struct message_input *item)
@@ -210,15 +307,34 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
         err = why_set(why, ERR_BAD_PARAMETER, "'client_msg_no' must have 1 to 128 bytes");
     if (err == OK)
         err = query_number(&req->query, "expected_last_seq", 0, HTTP_MAX_INTEGER, &item->expected_last_seq, why);
+    struct bytes time;
+    if (err == OK && query_find(&req->query, "timestamp", &time))
+        err = read_time("timestamp", time, &item->original.timestamp_ms, why);
     item->has_expected_last_seq = query_has(&req->query, "expected_last_seq");
     item->err = err;
     return err;
 }
 
-void message_input_explain(const struct msg_append_result *result, bool in_batch, struct why *ret_why)
+void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
+                           struct why *ret_why)
 {
+    unsigned long long seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
     *ret_why = (struct why){.err = OK};
-    if (result->err == ERR_SEQ_MISMATCH)
+    if (result->err == ERR_TIMESTAMP_TOO_EARLY)
+        why_set(ret_why, result->err, "'timestamp' is %llu, but the last message of the channel has %llu", given_ms,
+                bound_ms);
+    else if (result->err == ERR_TIMESTAMP_IN_FUTURE)
+        why_set(ret_why, result->err, "'timestamp' is %llu, but it is now %llu milliseconds since 1970", given_ms,
+                bound_ms);
+    else if (result->err == ERR_SEQ_TAKEN)
+        why_set(ret_why, result->err, "the channel has another message at seq %llu", seq);
+    else if (result->err == ERR_SEQ_SKIPPED)
+        why_set(ret_why, result->err, "seq %llu cannot be used: a restore skipped it, or a forgotten channel had it",
+                seq);
+    else if (result->err == ERR_SEQ_MISMATCH && item->original.seq != 0)
+        why_set(ret_why, result->err, "seq %llu is not the next one: the last seq after this batch is %llu",
+                (unsigned long long)item->original.seq, (unsigned long long)result->last_seq);
+    else if (result->err == ERR_SEQ_MISMATCH)
         why_set(ret_why, result->err, "'expected_last_seq' does not match: %s is %llu",
                 in_batch ? "the last seq after this batch" : "the last seq", (unsigned long long)result->last_seq);
 }

@@ -12,10 +12,16 @@ struct message_input {
     struct why *why;
     struct channel channel;
     struct message_body message;
+    struct command_original original;
     bool has_expected_last_seq;
     uint64_t expected_last_seq;
     uint32_t slot, part, position; /* position in the commands of a batch */
 };
+
+static inline bool message_input_has_original(const struct message_input *item)
+{
+    return item->original.timestamp_ms != 0 || item->original.seq != 0;
+}
 
 /* Parses a message from a JSON value, with its channel if with_channel. The error is returned and
  * also stored in item. Strings are borrowed from the body or are in the request's arena. */
@@ -29,7 +35,8 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
 /* Sets *ret_why to the reason why an append was refused, if there is more to say than the title of
  * its error. result->last_seq is the last seq after the whole command, so it may include later
  * messages of the same batch. */
-void message_input_explain(const struct msg_append_result *result, bool in_batch, struct why *ret_why);
+void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
+                           struct why *ret_why);
 /* Writes the members of a result into the object that is open in buf. */
 void message_input_write_result(struct buf *buf, const struct message_input *item, bool with_channel,
                                 const struct msg_append_result *result);

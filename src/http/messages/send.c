@@ -18,6 +18,7 @@ static void send_item(struct request *req, struct message_input *item, const str
                                 .has_expected_delete_version = etag->kind == ETAG_EXACT,
                                 .expected_delete_version = etag->delete_version,
                                 .messages = &item->message,
+                                .originals = message_input_has_original(item) ? &item->original : NULL,
                                 .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
@@ -40,7 +41,7 @@ static void set_location(struct request *req, uint64_t seq)
 static void write_refusal(struct request *req, const struct msg_append_result *result)
 {
     struct why why;
-    message_input_explain(result, false, &why);
+    message_input_explain(req->state, result, false, &why);
     if (result->err == ERR_SEQ_MISMATCH && req->headers.if_match != NULL)
         etag_mismatch(result->last_seq, &why);
     reply_problem_begin(req, result->err, &why);
@@ -79,9 +80,9 @@ static enum err read_item(struct request *req, struct message_input *item, struc
         return err;
     }
     if (req->query.count > 0 && (query_has(&req->query, "from_uid") || query_has(&req->query, "client_msg_no") ||
-                                 query_has(&req->query, "expected_last_seq")))
+                                 query_has(&req->query, "expected_last_seq") || query_has(&req->query, "timestamp")))
         return why_set(why, ERR_BAD_PARAMETER,
-                       "'from_uid', 'client_msg_no' and 'expected_last_seq' are only allowed in "
+                       "'from_uid', 'client_msg_no', 'expected_last_seq' and 'timestamp' are only allowed in "
                        "the query if the body is not JSON");
     const struct jvalue *value = NULL;
     enum err err = jvalue_parse(req->body, 1, &req->arena, &value, why);

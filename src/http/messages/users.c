@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the messages of a user (`from_uid`) or of a selector, begins the job that deletes them, and ends the block of a
- * user. The job is one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and any node
+/* Counts the messages of a user (`from_uid`) or of a selector, begins the job that deletes them, and lists and ends
+ * blocks. The job is one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and any node
  * can report the job (http/cluster/user_jobs.c). */
+#include <stdlib.h>
 #include <string.h>
 
 #include "certificate/certificate.h"
@@ -223,6 +224,77 @@ void selector_delete_run(struct request *req)
 }
 
 /* ---- blocks ----------------------------------------------------------------------------------- */
+struct blocks_state {
+    struct slot_scan scan; /* must be the first member */
+    struct bytes *users;   /* in the arena; ascending */
+    uint32_t count, capacity;
+};
+
+static void ask_jobs(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+{
+    (void)scan;
+    (void)limit;
+    *ret = (struct msg_query){.kind = MSG_QUERY_USER_DELETIONS, .slot = slot};
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+/* Slots differ only while a block begins or ends, so most add nothing. */
+static enum err add_blocks(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    struct blocks_state *state = (struct blocks_state *)scan;
+    struct msg_answer answer;
+    struct arena arena;
+    uint32_t sorted = state->count;
+    arena_init(&arena);
+    enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
+    for (uint32_t i = 0; err == OK && i < answer.user_deletions.count; i++) {
+        const struct msg_user_deletion *job = &answer.user_deletions.items[i];
+        const struct bytes *name = &job->selection.from_uid;
+        if (!job->blocks || (sorted > 0 && bsearch(name, state->users, sorted, sizeof(*name), compare_names) != NULL))
+            continue;
+        if (state->count == state->capacity)
+            state->users = arena_grow(&req->arena, state->users, state->count, &state->capacity, sizeof(*name));
+        state->users[state->count++] = arena_copy(&req->arena, *name);
+    }
+    if (state->count > sorted)
+        qsort(state->users, state->count, sizeof(*state->users), compare_names);
+    arena_done(&arena);
+    scan->more = false;
+    return err;
+}
+
+static void write_blocks(struct request *req)
+{
+    const struct blocks_state *state = req->state;
+    buf_append_string(&req->out, "{\"blocks\":[");
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (i > 0 && bytes_is_equal(state->users[i], state->users[i - 1]))
+            continue; /* several jobs block this user */
+        buf_append_string(&req->out, i == 0 ? "{" : ",{");
+        jwrite_member_string(&req->out, "from_uid", state->users[i]);
+        buf_put_u8(&req->out, '}');
+    }
+    buf_append_string(&req->out, "]}");
+    reply_send(req, 200, MEDIA_JSON);
+}
+
+void blocks_run(struct request *req)
+{
+    struct blocks_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+    state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                     .consistency = NODE_LINEARIZABLE,
+                                     .left = 1,
+                                     .ask = ask_jobs,
+                                     .visit = add_blocks,
+                                     .finish = write_blocks};
+    req->is_long = true;
+    slot_scan_start(req);
+}
+
 static void unblocked(struct request *req)
 {
     buf_put_u8(&req->out, '{');

@@ -180,6 +180,15 @@ enum err access_check_channel(struct request *req, struct channel channel, struc
                    req->caller.name == NULL ? "" : req->caller.name);
 }
 
+enum err access_check_member(struct request *req, struct channel channel, const char *member, unsigned role,
+                             struct why *why)
+{
+    if (covers(req, role, channel.type, channel.id))
+        return OK;
+    return why_set(why, ERR_FORBIDDEN, "'%s' needs the role %s for this channel, which the token '%s' does not have",
+                   member, token_role_names(role, &req->arena), req->caller.name);
+}
+
 enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
 {
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;

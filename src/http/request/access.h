@@ -48,6 +48,9 @@ MUST_USE enum err access_check_role(struct request *req, unsigned role, struct w
 MUST_USE enum err access_check_channel(struct request *req, struct channel channel, struct why *why);
 /* Checks that the caller has a second role for the channel of the path. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_channel_role(struct request *req, unsigned role, struct why *why);
+/* The same for a member of the body that needs one more role. */
+MUST_USE enum err access_check_member(struct request *req, struct channel channel, const char *member, unsigned role,
+                                      struct why *why);
 /* Checks that one grant of the caller covers all channels that the selection can match. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
 /* Returns whether the caller has a role of the route for all channels. */

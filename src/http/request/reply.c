@@ -38,6 +38,8 @@ int reply_status_of(enum err err)
     case ERR_NOT_ACCEPTABLE:
         return 406;
     case ERR_CONFLICT:
+    case ERR_SEQ_TAKEN:
+    case ERR_SEQ_SKIPPED:
         return 409;
     case ERR_SEQ_DELETED:
     case ERR_UNKNOWN_HISTORY:
@@ -53,6 +55,8 @@ int reply_status_of(enum err err)
     case ERR_BAD_RANGE:
     case ERR_END_BEYOND_LAST:
     case ERR_CLIENT_MSG_NO_REUSED:
+    case ERR_TIMESTAMP_TOO_EARLY:
+    case ERR_TIMESTAMP_IN_FUTURE:
     case ERR_BATCH_FAILED:
         return 422;
     case ERR_UPGRADE_REQUIRED:

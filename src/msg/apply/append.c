@@ -8,13 +8,15 @@
  *             write the open batch of earlier entries.
  *   settle    stores the messages. It reads nothing and cannot fail.
  *
- * The result of a message is, in this order:
+ * A message that names a used seq has the result that original.c gives it. Otherwise its result is, in this order:
  *   1. If its client_msg_no is known: the first result again, or CLIENT_MSG_NO_REUSED if the stored message has another payload.
- *      This comes first so that a retry has the same result, whatever condition it carries.
+ *      This comes first so that a retry has the same result, whatever condition it carries. If it names a new seq,
+ *      this applies only if the first message is deleted or edited: a history can have a client_msg_no twice.
  *   2. USER_BLOCKED if its user may not send (users.c).
  *   3. SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
- *      of deletes.
- *   4. It is stored.
+ *      of deletes, or the message names a seq that is not the next one.
+ *   4. TIMESTAMP_TOO_EARLY or TIMESTAMP_IN_FUTURE if it has such an original time.
+ *   5. It is stored.
  *
  * In an atomic command, one error prevents all messages from being stored. The others then fail with
  * BATCH_FAILED, except duplicates of stored messages, which keep their result.
@@ -23,7 +25,7 @@
  * before, unknown to the backup. So does that of a forgotten channel (forget.c). Until then its last seq is 0, also for
  * conditions.
  *
- * The timestamp is the time of the command. If the last message of the channel is later, because a clock was
+ * The timestamp is the original one, or the time of the command. If the last message of the channel is later, because a clock was
  * ahead, it is one millisecond more than that one. So timestamps never decrease within a channel, and do not
  * depend on the clock of the replica. */
 #include <string.h>
@@ -32,13 +34,16 @@
 
 struct plan_part {
     struct head *head;
-    uint64_t seq_base; /* if the channel has used no seq, it begins above this one */
-    bool mismatch;     /* what the part expects of the channel does not hold */
+    uint64_t seq_base;                /* if the channel has used no seq, it begins above this one */
+    bool mismatch;                    /* what the part expects of the channel does not hold */
+    struct msg_append_result refusal; /* see original_is_settled */
 };
 
 struct plan {
     struct plan_part *parts;
-    struct dedup_hit *hits; /* one per message; NULL: no message has a client_msg_no */
+    struct dedup_hit *hits;           /* one per message; NULL: no message has a client_msg_no */
+    struct original_found *originals; /* one per message; NULL: no part has originals */
+    struct map *tails;                /* owned; head -> the interval of its last hole in this entry. With originals */
     uint32_t messages_count;
     uint32_t named_count;              /* messages with a client_msg_no */
     struct msg_append_result *results; /* in the entry's result, or in msg->arena */
@@ -49,13 +54,17 @@ static bool is_named(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
-static void plan_count(const struct command_append *append, struct plan *plan)
+static void plan_count(const struct command_append *append, struct arena *arena, struct plan *plan)
 {
+    bool has_originals = false;
     for (uint32_t p = 0; p < append->parts_count; p++) {
         plan->messages_count += append->parts[p].messages_count;
+        has_originals |= append->parts[p].originals != NULL;
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
             plan->named_count += is_named(&append->parts[p].messages[m]);
     }
+    if (has_originals)
+        plan->originals = arena_zero(arena, plan->messages_count * sizeof(*plan->originals));
 }
 
 enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret_head,
@@ -86,16 +95,22 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
             struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
             err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
+            if (err == OK && part->originals != NULL)
+                err = original_look_up(msg, planned->head, planned->seq_base, &part->messages[m], &part->originals[m],
+                                       &plan->originals[position], why);
         }
     }
     return err;
 }
 
-static uint64_t timestamp_for(const struct head *head, uint64_t time_ms)
+static uint64_t timestamp_for(const struct head *head, uint64_t last_ms, const struct command_original *original,
+                              uint64_t time_ms)
 {
+    if (original->timestamp_ms != 0)
+        return original->timestamp_ms;
     if (MUTANT(apply_clock))
         time_ms += (uintptr_t)head % 1000; /* differs between replicas, as their clocks do */
-    return time_ms >= head->last_timestamp_ms ? time_ms : head->last_timestamp_ms + 1;
+    return time_ms >= last_ms ? time_ms : last_ms + 1;
 }
 
 void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit)
@@ -110,20 +125,45 @@ void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const
     result->edited = hit->edited;
 }
 
-static void store_message(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
-                          const struct message_body *message, uint32_t position, struct msg_append_result *result)
+/* *tail becomes the interval of the seqs that a new channel skips. */
+static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
+                          struct row_deleted *tail)
 {
     struct head *head = part->head;
     bool skips = head->last_seq == 0 && part->seq_base != 0;
     if (skips)
-        delete_skip_base(msg, slot, head, part->seq_base);
+        delete_add_hole(msg, slot, head, part->seq_base, true, tail);
     if (!head->exists)
         head->row.created_ms = entry->command->time_ms;
     if (!head->exists || skips)
         head_put_row(msg, slot, head, entry->index);
+}
+
+static void store_hole(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
+                       const struct plan *plan, const struct command_original *hole, uint32_t position)
+{
+    struct head *head = part->head;
+    struct row_deleted *tail = &plan->originals[position].tail;
+    const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
+    if (newer != NULL)
+        *tail = *newer;
+    begin_channel(msg, slot, part, entry, tail);
+    delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
+    head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
+    head_put_row(msg, slot, head, entry->index);
+    plan->results[position].seq = hole->end_seq;
+}
+
+static void store_message(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
+                          const struct message_body *message, const struct command_original *original,
+                          uint32_t position, struct msg_append_result *result)
+{
+    struct head *head = part->head;
+    if (head->last_seq == 0)
+        begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
     struct row_message row = {
         .message_id = message_id_of(slot->id, entry->index, position),
-        .timestamp_ms = timestamp_for(head, entry->command->time_ms),
+        .timestamp_ms = timestamp_for(head, head->last_timestamp_ms, original, entry->command->time_ms),
         .body = *message,
     };
     uint64_t seq = head->last_seq + 1;
@@ -144,19 +184,51 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     result->log_index = entry->index;
 }
 
-static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan,
-                           const struct plan_part *part, const struct message_body *message, uint32_t position)
+/* A hole may begin within the deleted seqs at the end of its channel. */
+static bool is_next(const struct plan_part *part, const struct command_original *original,
+                    const struct original_found *found)
+{
+    uint64_t last_seq = part->head->last_seq == 0 ? part->seq_base : part->head->last_seq;
+    bool overlaps = found->tail.end == last_seq && found->tail.start <= original->seq && original->seq <= last_seq &&
+                    last_seq < original->end_seq;
+    return original->seq == 0 || original->seq == last_seq + 1 || overlaps ||
+           (MUTANT(import_ignores_seq) && original->end_seq == 0);
+}
+
+/* Sets the result if the message cannot have its original seq or time after a message of the time last_ms. */
+static enum err judge_original(const struct entry *entry, const struct plan *plan, const struct plan_part *part,
+                               const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
     struct msg_append_result *result = &plan->results[position];
+    if (plan->originals == NULL)
+        return OK;
+    const struct original_found *found = &plan->originals[position];
+    if (found->result.err != OK)
+        *result = found->result;
+    else if (!is_next(part, original, found))
+        result->err = ERR_SEQ_MISMATCH;
+    else
+        original_check_time(original, last_ms, entry->command->time_ms, result);
+    return result->err;
+}
+
+static void settle_message(struct msg *msg, struct slot *slot, const struct entry *entry, const struct plan *plan,
+                           struct plan_part *part, const struct message_body *message,
+                           const struct command_original *original, uint32_t position)
+{
+    struct msg_append_result *result = &plan->results[position];
+    if (plan->originals != NULL && original_is_settled(original, &plan->originals[position], &part->refusal, result))
+        return;
     struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
     if (hit != NULL && !(part->mismatch && MUTANT(condition_first))) {
         if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
-        if (hit->reused) {
+        if (hit->found && !hit->deleted && !hit->edited && original->seq != 0) {
+            hit = NULL; /* the dedup row stays that of the first message */
+        } else if (hit->reused) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;
             return;
-        }
-        if (hit->found) {
+        } else if (hit->found) {
             append_set_duplicate(result, slot->id, hit);
             return;
         }
@@ -169,7 +241,13 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
         result->err = ERR_SEQ_MISMATCH;
         return;
     }
-    store_message(msg, slot, part, entry, message, position, result);
+    if (judge_original(entry, plan, part, original, position, part->head->last_timestamp_ms) != OK)
+        return;
+    if (original->end_seq != 0) {
+        store_hole(msg, slot, part, entry, plan, original, position);
+        return;
+    }
+    store_message(msg, slot, part, entry, message, original, position, result);
     if (hit != NULL) {
         struct row_dedup row = {
             .seq = result->seq, .log_index = entry->index, .timestamp_ms = result->timestamp_ms, .position = position};
@@ -192,7 +270,7 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
         struct plan_part *planned = &plan->parts[p];
         planned->mismatch = append_is_mismatch(part, planned->head);
         for (uint32_t m = 0; m < part->messages_count; m++, position++)
-            settle_message(msg, slot, entry, plan, planned, &part->messages[m], position);
+            settle_message(msg, slot, entry, plan, planned, &part->messages[m], original_of(part, m), position);
     }
 }
 
@@ -208,14 +286,17 @@ static bool is_reused_inside(struct map *seen, struct hash128 id, const struct m
 }
 
 /* Sets the error of each message. Returns false if one of them has an error. */
-static bool judge_atomic(const struct slot *slot, const struct command_append *append, const struct plan *plan)
+static bool judge_atomic(const struct slot *slot, const struct entry *entry, const struct plan *plan)
 {
+    const struct command_append *append = &entry->command->append;
     bool fine = true;
     uint32_t position = 0;
     struct map *seen = plan->named_count > 1 ? map_new() : NULL;
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
-        bool mismatch = append_is_mismatch(part, plan->parts[p].head);
+        const struct head *head = plan->parts[p].head;
+        bool mismatch = append_is_mismatch(part, head);
+        uint64_t last_ms = head->last_timestamp_ms;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
             const struct dedup_hit *hit = is_named(message) ? &plan->hits[position] : NULL;
@@ -227,6 +308,10 @@ static bool judge_atomic(const struct slot *slot, const struct command_append *a
                            : mismatch                                 ? ERR_SEQ_MISMATCH
                                                                       : OK;
             plan->results[position].err = err;
+            if (err == OK && !known)
+                err = judge_original(entry, plan, &plan->parts[p], original_of(part, m), position, last_ms);
+            if (err == OK && !known)
+                last_ms = timestamp_for(head, last_ms, original_of(part, m), entry->command->time_ms);
             fine = fine && err == OK;
         }
     }
@@ -279,7 +364,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
 {
     const struct command_append *append = &entry->command->append;
     struct plan plan = {0};
-    plan_count(append, &plan);
+    plan_count(append, &msg->arena, &plan);
     if (plan.messages_count == 0 || plan.messages_count > ENTRY_MESSAGES_MAX) {
         return why_set(why, ERR_BAD_FORMAT, "%u messages in an append: must be 1 to %d", plan.messages_count,
                        ENTRY_MESSAGES_MAX);
@@ -294,10 +379,12 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
-    if (atomic && !judge_atomic(slot, append, &plan))
+    plan.tails = plan.originals != NULL ? map_new() : NULL;
+    if (atomic && !judge_atomic(slot, entry, &plan))
         fail_atomic(slot->id, &plan);
     else
         settle(msg, slot, entry, &plan);
+    map_free(plan.tails, NULL);
     mark_unstored(msg, slot->id, entry, &plan);
     if (entry->result != NULL) {
         set_last_seqs(append, &plan);
@@ -310,7 +397,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
 static enum err look_up_early(struct msg *reader, struct slot *slot, const struct command_append *append,
                               struct plan *plan, struct why *why)
 {
-    plan_count(append, plan);
+    plan_count(append, &reader->arena, plan);
     plan->parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan->parts));
     if (plan->named_count > 0)
         plan->hits = arena_zero(&reader->arena, plan->messages_count * sizeof(*plan->hits));
@@ -329,5 +416,7 @@ bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct com
     bool ret = look_up_early(reader, slot, append, &plan, NULL) == OK;
     for (uint32_t i = 0; ret && plan.hits != NULL && i < plan.messages_count; i++)
         ret = !plan.hits[i].found;
+    for (uint32_t i = 0; ret && plan.originals != NULL && i < plan.messages_count; i++)
+        ret = plan.originals[i].result.seq == 0;
     return ret;
 }

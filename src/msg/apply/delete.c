@@ -460,12 +460,23 @@ enum err delete_skip(struct msg *msg, struct slot *slot, uint64_t index, struct 
     return err;
 }
 
-void delete_skip_base(struct msg *msg, struct slot *slot, struct head *head, uint64_t base)
+void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
+                     struct row_deleted *tail)
 {
-    assert(head->last_seq == 0 && head->row.skipped.len == 0);
-    struct row_deleted fence = {.start = 1, .end = base};
-    struct removal removal = {.fences = &fence, .fences_count = 1, .deleted_count = fence.end};
+    struct range hole = {head->last_seq + 1, end};
+    struct removal removal = {.fences = tail, .fences_count = 1, .deleted_count = end - head->last_seq};
+    assert(hole.start <= hole.end);
+    if (head->last_seq > 0 && tail->end == head->last_seq)
+        drop_interval(&removal, head, tail);
+    else
+        *tail = (struct row_deleted){.start = hole.start, .before_start = head->totals, .at_end = head->totals};
+    tail->end = head->last_seq = end;
     put_fences(msg, slot, head, &removal);
-    head->last_seq = fence.end;
-    head->row.skipped = skipped_add(BYTES_NONE, (struct range){fence.start, fence.end});
+    free(removal.dropped_starts);
+    free(removal.dropped_hashes);
+    struct bytes old = head->row.skipped;
+    if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
+        head->row.skipped = skipped_add(old, hole);
+        free((void *)old.data);
+    }
 }

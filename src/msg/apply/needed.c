@@ -111,8 +111,11 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
     struct head cached = {.slot = slot->id, .channel = part->channel, .exists = true, .row.deleted_count = 1};
     struct head *head = &cached;
     struct dedup_hit hit;
-    uint64_t seq_base;
+    uint64_t seq_base = 0;
     enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
+    if (err == OK && part->originals != NULL)
+        err = original_look_up(reader, head, seq_base, &part->messages[missing.message],
+                               &part->originals[missing.message], &(struct original_found){0}, why);
     return err == OK ? append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why) : err;
 }
 
@@ -155,7 +158,7 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_appe
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++) {
             if (!user_is_known_blocked(msg, slot, append->parts[p].messages[m].from_uid))
                 return false;
-            has_named |= append->parts[p].messages[m].client_msg_no.len > 0;
+            has_named |= append->parts[p].messages[m].client_msg_no.len > 0 || append->parts[p].originals != NULL;
         }
     }
     if (!has_named)

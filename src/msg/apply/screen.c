@@ -13,17 +13,46 @@
 
 /* As settle_message. *ret stays zero if the message might be stored. A new message needs only the filters of the tables. */
 static enum err foresee(const struct msg *msg, struct msg *reader, struct slot *slot, struct channel channel,
-                        const struct message_body *message, struct msg_append_result *ret)
+                        const struct message_body *message, bool has_seq, struct msg_append_result *ret)
 {
     struct head any = {.slot = slot->id, .channel = channel, .exists = true, .row.deleted_count = 1};
     struct dedup_hit hit = {0};
     enum err err = message->client_msg_no.len == 0 ? OK : dedup_find(reader, slot, &any, message, &hit, NULL);
+    if (has_seq && !hit.deleted && !hit.edited)
+        hit = (struct dedup_hit){0};
     if (hit.reused)
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
     else if (hit.found)
         append_set_duplicate(ret, slot->id, &hit);
     else if (user_is_known_blocked(msg, slot->id, message->from_uid))
         ret->err = ERR_USER_BLOCKED;
+    return err;
+}
+
+static bool may_be_stored(const struct msg_append_result *result)
+{
+    return result->err == OK && !result->duplicate;
+}
+
+static enum err foresee_part(const struct msg *msg, struct msg *reader, struct slot *slot,
+                             const struct command_part *part, struct msg_append_result *ret)
+{
+    struct msg_append_result refusal = {0};
+    struct head *head = NULL;
+    uint64_t seq_base = 0;
+    enum err err =
+        part->originals == NULL ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, NULL);
+    for (uint32_t m = 0; err == OK && m < part->messages_count; m++) {
+        const struct command_original *original = original_of(part, m);
+        struct original_found found = {0};
+        if (head != NULL)
+            err = original_look_up(reader, head, seq_base, &part->messages[m], original, &found, NULL);
+        if (err != OK || original_is_settled(original, &found, &refusal, &ret[m]))
+            continue;
+        err = foresee(msg, reader, slot, part->channel, &part->messages[m], original->seq != 0, &ret[m]);
+        if (may_be_stored(&ret[m]))
+            ret[m] = found.result;
+    }
     return err;
 }
 
@@ -37,18 +66,11 @@ enum err screen_foresee(const struct msg *msg, struct msg *reader, struct slot *
     *ret_has_retry = false;
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, NULL);
     for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++) {
-        for (uint32_t m = 0; err == OK && m < part->messages_count; m++) {
-            struct msg_append_result *one = &ret->appends[ret->appends_count++];
-            err = foresee(msg, reader, slot, part->channel, &part->messages[m], one);
-            *ret_has_retry |= append_is_retry(one);
-        }
+        err = err == OK ? foresee_part(msg, reader, slot, part, &ret->appends[ret->appends_count]) : err;
+        for (uint32_t m = 0; m < part->messages_count; m++)
+            *ret_has_retry |= append_is_retry(&ret->appends[ret->appends_count++]);
     }
     return err;
-}
-
-static bool may_be_stored(const struct msg_append_result *result)
-{
-    return result->err == OK && !result->duplicate;
 }
 
 static bool fails_whole(const struct command *command, const struct msg_result *result)
@@ -114,9 +136,16 @@ static void encode_rest(const struct command *command, struct arena *arena, stru
         struct command_part *part = &parts[rest.append.parts_count];
         *part = all->parts[p];
         part->messages = next;
-        for (uint32_t m = 0; m < all->parts[p].messages_count; m++)
-            if (!append_is_retry(one++))
-                *next++ = all->parts[p].messages[m];
+        struct command_original *originals =
+            part->originals == NULL ? NULL : arena_alloc(arena, part->messages_count * sizeof(*originals));
+        for (uint32_t m = 0; m < all->parts[p].messages_count; m++) {
+            if (append_is_retry(one++))
+                continue;
+            if (originals != NULL)
+                originals[next - part->messages] = part->originals[m];
+            *next++ = all->parts[p].messages[m];
+        }
+        part->originals = originals;
         part->messages_count = (uint32_t)(next - part->messages);
         rest.append.parts_count += part->messages_count > 0;
     }

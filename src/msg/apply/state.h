@@ -205,6 +205,24 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id); /* be
 bool dedup_ids_lack(const struct msg *msg, const struct slot *slot, uint32_t generation, struct hash128 id);
 void dedup_ids_drop(struct msg *msg, struct slot *slot, uint32_t count); /* with the oldest generations */
 
+/* original.c */
+struct original_found {
+    struct msg_append_result result; /* of a message that will not be stored; otherwise zero */
+    struct row_deleted tail;         /* of a hole: the interval that ends at the last seq, if there is one */
+};
+const struct command_original *original_of(const struct command_part *part, uint32_t message); /* never NULL */
+/* seq_base: from append_look_up_channel. May write the open batch. */
+MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq_base,
+                                   const struct message_body *message, const struct command_original *original,
+                                   struct original_found *ret, struct why *why);
+/* Sets *ret and returns true if the message has a seq that is used already, or follows one of its part that was refused
+ * for its seq: it must not join the messages of another history. *refusal belongs to the part, and is zero at first. */
+bool original_is_settled(const struct command_original *original, const struct original_found *found,
+                         struct msg_append_result *refusal, struct msg_append_result *ret);
+/* *ret must be zero, and stays so if the time is allowed. */
+enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
+                             struct msg_append_result *ret);
+
 /* append.c, delete.c, settings.c: apply one kind of command each. */
 MUST_USE enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* The lookups of an append for a part, and for each of its messages. *ret_seq_base: a channel that has used no seq
@@ -233,8 +251,10 @@ MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct 
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 MUST_USE enum err delete_skip(struct msg *msg, struct slot *slot, uint64_t index, struct channel channel,
                               uint64_t through_seq, uint64_t time_ms, struct why *why);
-/* Skips the seqs up to base, in a channel that has used none. Reads nothing. The caller puts the row. */
-void delete_skip_base(struct msg *msg, struct slot *slot, struct head *head, uint64_t base);
+/* Adds the seqs after the last one, up to end, to the deleted intervals. *tail is the interval that ends at the last seq,
+ * if there is one, and becomes the new one. Reads nothing. The caller puts the row. */
+void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
+                     struct row_deleted *tail);
 /* Adds a record to the delete log. */
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
 /* edit.c */

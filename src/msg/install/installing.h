@@ -64,7 +64,7 @@ struct changes {
     uint32_t starts_count; /* at most CHANGES_WINDOW */
     bool is_cut;           /* there are more */
     uint64_t window_after;
-    bool begins_skipped; /* seq 1 is skipped: no delete record leads to its interval */
+    bool has_intervals;
 };
 
 struct msg_source {

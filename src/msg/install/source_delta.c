@@ -6,7 +6,7 @@
  *
  *   RECORDS  the delete records in (A, T]
  *   CHANGES  for each changed channel, in key order:
- *     INTERVALS  the deleted intervals that cover a range deleted in (A, T], or seqs that the first message skipped
+ *     INTERVALS  the deleted intervals that cover a range deleted in (A, T], or a hole that an append has made
  *     MESSAGES   the older message rows that were edited since; then those above A, each with its dedup row
  *     ROW        the channel row
  *     NAMES      dedup rows above A whose messages were deleted since. No message row leads to them, so they are
@@ -134,6 +134,19 @@ static void add_start(struct changes *changes, uint64_t start)
     changes->starts[changes->starts_count++] = start;
 }
 
+/* No delete record leads to the seqs that a first message has skipped, or to a hole of an import. They are after the last
+ * message of the base. */
+static enum err add_holes(struct msg_source *source, struct channel channel, struct why *why)
+{
+    struct changes *changes = &source->changes;
+    struct store_iter *iter = store_iter_deleted(source->store, source->snapshot, source->slot, channel,
+                                                 MAX(changes->below, changes->window_after) + 1, MSG_SEQ_MAX, false);
+    for (uint32_t count = 0; count <= CHANGES_WINDOW && store_iter_next(iter); count++)
+        add_start(changes, store_iter_deleted_row(iter)->start);
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : source_fault(source, err, "deleted intervals", why);
+}
+
 /* Loads the lowest starts above `after` of ranges deleted since the base. */
 static enum err load_window(struct msg_source *source, struct channel channel, uint64_t after, struct why *why)
 {
@@ -141,8 +154,9 @@ static enum err load_window(struct msg_source *source, struct channel channel, u
     changes->starts_count = 0;
     changes->is_cut = false;
     changes->window_after = after;
-    if (changes->begins_skipped && !MUTANT(delta_without_base))
-        add_start(changes, 1);
+    enum err err = changes->has_intervals && !MUTANT(delta_without_base) ? add_holes(source, channel, why) : OK;
+    if (err != OK)
+        return err;
     struct store_iter *iter =
         store_iter_delete_log(source->store, source->snapshot, source->slot, &channel, source->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
@@ -154,7 +168,7 @@ static enum err load_window(struct msg_source *source, struct channel channel, u
         }
     }
     tidy_window(changes);
-    enum err err = store_iter_done(iter);
+    err = store_iter_done(iter);
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
@@ -170,7 +184,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     changes->starts_count = 0;
     changes->is_cut = false;
     changes->window_after = 0;
-    changes->begins_skipped = skipped_in(row->skipped, (struct range){1, 1}) != 0;
+    changes->has_intervals = row->deleted_count > 0;
     enum err err = source_find_suffix(source, channel, source->base, &changes->first, &changes->below, why);
     if (err == OK && row->log_index > source->base)
         err = load_window(source, channel, 0, why);
@@ -234,7 +248,7 @@ static enum err feed_intervals(struct feed *feed, struct channel channel, struct
     }
 }
 
-/* Adds the dedup row of the message, unless its generation was dropped. */
+/* Adds the dedup row of the message, unless its generation was dropped, or an earlier message has the row. */
 static enum err feed_name(struct feed *feed, struct channel channel, const struct row_message *row, struct why *why)
 {
     struct msg_source *source = feed->source;
@@ -251,9 +265,10 @@ static enum err feed_name(struct feed *feed, struct channel channel, const struc
                              .dedup_id = row_dedup_id(channel, row->body.from_uid, row->body.client_msg_no)};
     enum err err = store_get_dedup(source->store, source->snapshot, source->slot, name.number, channel, name.dedup_id,
                                    &name.dedup);
-    if (err != OK)
+    if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "dedup rows", why);
-    (void)feed_add_row(feed, &name);
+    if (err == OK && message_id_of(source->slot, name.dedup.log_index, name.dedup.position) == row->message_id)
+        (void)feed_add_row(feed, &name);
     return OK;
 }
 

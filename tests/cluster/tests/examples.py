@@ -73,7 +73,8 @@ class Copies:
         retry(lambda: run_program([LETHECTL, "export", "--all", "--file", path], 120, may_fail=True,
                                   LETHE_SERVER=self.servers())[0] == 0, 120, "an export")
         with open(path, encoding="utf-8") as file:
-            stored = {(one["channel_id"], one["message_seq"], one["payload"]) for one in map(json.loads, file)}
+            stored = {(one["channel_id"], one["message_seq"], one["payload"]) for one in map(json.loads, file)
+                      if "payload" in one}
         with contextlib.closing(sqlite3.connect(self.index)) as db:
             db.execute("INSERT INTO words (words, rank) VALUES ('integrity-check', 1)")
             equal(set(db.execute("SELECT channel_id, seq, text FROM messages")) ^ stored, set(), "index and export")

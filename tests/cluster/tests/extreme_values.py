@@ -192,8 +192,8 @@ def copy(context, cluster, expected):
             done = subprocess.run([LETHECTL, *words], capture_output=True, text=True, timeout=60)
             expect(done.returncode == 0, f"lethectl {words[0]}: {done.stderr}")
         page, _ = read_messages(other, channel_path(channel))
-        expect([[one[name] for name in names[1:]] for one in page] ==
-               [[one[name] for name in names[1:]] for one in expected[channel]["messages"]],
+        expect([[one[name] for name in names] for one in page] ==
+               [[one[name] for name in names] for one in expected[channel]["messages"]],
                f"an import of {channel[1][:10]} differs: {str(page)[:500]}")
 
 

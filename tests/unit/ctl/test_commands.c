@@ -214,19 +214,19 @@ START_TEST(test_import)
                             .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path, "--number", "job")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "POST /v1/messages:batch HTTP/1.1"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-1\"}\n{"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-3\"}\n"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-1\",\"message_seq\":1}\n{"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-3\",\"message_seq\":2}\n"));
 
     /* Exported messages without a client_msg_no, and numbers that exceed a double. */
-    lines = "{\"channel_id\":\"a\",\"client_msg_no\":\"\",\"payload\":{\"client_msg_no\":\"\","
+    lines = "{\"channel_type\":2,\"channel_id\":\"a\",\"client_msg_no\":\"\",\"payload\":{\"client_msg_no\":\"\","
             "\"n\":1e400}}\n"
-            "{\"channel_id\":\"a\",\"message_seq\":7,\"message_id\":\"9\",\"timestamp\":5,"
+            "{\"channel_type\":2,\"channel_id\":\"a\",\"message_seq\":7,\"message_id\":\"9\",\"timestamp\":5,"
             "\"client_msg_no\":\"\",\"payload\":1.10}\n";
     ck_assert_int_eq(file_write_atomic(path, bytes_of_string(lines), 0600, NULL), OK);
     script.requests[0] = '\0';
-    ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"channel_id\":\"a\",\"payload\":{\"client_msg_no\":\"\","
-                                                  "\"n\":1e400}}\n{\"channel_id\":\"a\",\"payload\":1.10}\n"));
+    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--append", "--channel", "2/b")), CTL_OK);
+    ck_assert_ptr_nonnull(strstr(script.requests, "\n{\"payload\":{\"client_msg_no\":\"\",\"n\":1e400}}\n"
+                                                  "{\"timestamp\":5,\"payload\":1.10}\n"));
     script.requests[0] = '\0';
     ck_assert_int_eq(run_against(&script, WORDS("import", path, "--number", "job")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "\"client_msg_no\":\"job-2\""));
@@ -240,9 +240,9 @@ START_TEST(test_import)
                              .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
     script = (struct script){.reply = "{\"status\":201,\"message_seq\":1}\n", .status = 200};
-    ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_UNKNOWN);
+    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--append")), CTL_UNKNOWN);
     script = (struct script){.reply = NULL};
-    ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_UNKNOWN);
+    ck_assert_int_eq(run_against(&script, WORDS("import", path, "--append")), CTL_UNKNOWN);
     script = (struct script){.reply = "{\"code\":\"too_large\"}", .status = 413};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
     ck_assert_int_eq(run("127.0.0.1:1", WORDS("import", "/nonexistent/x")), CTL_LOCAL);
@@ -257,13 +257,16 @@ START_TEST(test_export)
     struct buf got = BUF_INIT;
     snprintf(path, sizeof(path), "%s/out", dir);
     struct script script = {.reply = "{\"messages\":[{\"message_seq\":4,\"payload\":\"x\"}],"
-                                     "\"more\":false}",
+                                     "\"deleted\":[{\"start_seq\":2,\"end_seq\":3}],\"last_seq\":4,\"more\":false}",
                             .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("export", "2/a/b", "--file", path, "--quiet")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "GET /v1/channels/2/a%2Fb/messages?from_seq=1&limit=1000 "));
     ck_assert_int_eq(file_read(path, 1000, &got, NULL), OK);
-    ck_assert_str_eq(buf_string(&got), "{\"channel_type\":2,\"channel_id\":\"a/b\","
-                                       "\"message_seq\":4,\"payload\":\"x\"}\n");
+    ck_assert_str_eq(buf_string(&got),
+                     "{\"channel_type\":2,\"channel_id\":\"a/b\",\"skipped\":{\"start_seq\":1,\"end_seq\":1}}\n"
+                     "{\"channel_type\":2,\"channel_id\":\"a/b\",\"deleted\":{\"start_seq\":2,\"end_seq\":3}}\n"
+                     "{\"channel_type\":2,\"channel_id\":\"a/b\","
+                     "\"message_seq\":4,\"payload\":\"x\"}\n");
     buf_done(&got);
     free(dir);
 }

@@ -166,7 +166,7 @@ static void check_body(const struct route *route, json_t *operation)
     ck_assert_msg(raw == ((route->takes & TAKES_RAW) != 0), "%s", route->path);
 }
 
-static void check_properties(json_t *doc, json_t *schema, const char *members, const char *path, size_t *described)
+static void check_properties(json_t *doc, json_t *schema, const char *members, const char *path, json_t *described)
 {
     const char *name;
     json_t *value, *part;
@@ -176,10 +176,14 @@ static void check_properties(json_t *doc, json_t *schema, const char *members, c
     {
         check_properties(doc, part, members, path, described);
     }
+    json_array_foreach(json_object_get(schema, "oneOf"), i, part)
+    {
+        check_properties(doc, part, members, path, described);
+    }
     json_object_foreach(json_object_get(schema, "properties"), name, value)
     {
         ck_assert_msg(words_has(members, bytes_of_string(name)), "%s does not take '%s'", path, name);
-        ++*described;
+        json_object_set(described, name, value);
     }
 }
 
@@ -192,10 +196,12 @@ static void check_members(json_t *doc, const struct route *route, json_t *operat
     const char *members[] = {route->members, route->message_members};
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
         const char *words = members[i] == NULL || route->takes == TAKES_NONE ? "" : members[i];
-        size_t described = 0;
+        json_t *described = json_object();
         if (types[i] != NULL && (route->write_problem == NULL || members[i] != NULL))
-            check_properties(doc, get(types[i], "schema"), words, route->path, &described);
-        ck_assert_msg(described == count_words(words), "members of the body of %s %s", route->method, route->path);
+            check_properties(doc, get(types[i], "schema"), words, route->path, described);
+        ck_assert_msg(json_object_size(described) == count_words(words), "members of the body of %s %s", route->method,
+                      route->path);
+        json_decref(described);
     }
 }
 

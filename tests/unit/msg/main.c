@@ -7,6 +7,7 @@ Suite *suite_dedup(void);
 Suite *suite_edit(void);
 Suite *suite_feed(void);
 Suite *suite_forget(void);
+Suite *suite_original(void);
 Suite *suite_page(void);
 Suite *suite_history(void);
 Suite *suite_delta(void);
@@ -24,4 +25,4 @@ Suite *suite_remote(void);
 #endif
 
 UNIT_MAIN(suite_append, suite_delete, suite_dedup, suite_edit, suite_feed, suite_forget, suite_page, suite_history,
-          suite_delta, suite_install, suite_threads, suite_remote MEASUREMENTS)
+          suite_delta, suite_install, suite_threads, suite_remote, suite_original MEASUREMENTS)

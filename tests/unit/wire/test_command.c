@@ -304,6 +304,10 @@ START_TEST(invalid_bodies_are_refused)
         {COMMAND_APPEND, "010101630000018080808008", false},
         {COMMAND_APPEND, "010101630000010803", false},
         {COMMAND_APPEND, "01010163000001080200", false},
+        {COMMAND_APPEND, "010101630002010802060507", true},  /* the hole 5-7 */
+        {COMMAND_APPEND, "010101630002010802060705", false}, /* 7-5 */
+        {COMMAND_APPEND, "0101016300020108020407", false},   /* an end without a start */
+        {COMMAND_APPEND, "010101630002010802", false},
         {COMMAND_RAISE_FLOOR, "0501", true},
         {COMMAND_RAISE_FLOOR, "0502", false},
     };
