@@ -8,10 +8,11 @@
 
 #include "rescue/rescue.h"
 
+/* An empty data directory is that of no member, whatever its provisional id is. */
 static bool is_source(const struct rescue_source *sources, uint32_t count, node_id id)
 {
     for (uint32_t i = 0; i < count; i++)
-        if (sources[i].identity.node_id == id)
+        if (sources[i].identity.node_id == id && !cluster_identity_is_none(&sources[i].cluster))
             return true;
     return false;
 }
@@ -62,7 +63,8 @@ static bool has_majority(const struct rescue_source *sources, uint32_t count, ui
 {
     uint32_t found = 0;
     for (uint32_t i = 0; i < count; i++)
-        found += is_in(voters, voters_count, sources[i].identity.node_id) && !sources[i].slots[slot].has_lost_log;
+        found += is_in(voters, voters_count, sources[i].identity.node_id) && !sources[i].slots[slot].has_lost_log &&
+                 !cluster_identity_is_none(&sources[i].cluster);
     return found > voters_count / 2u;
 }
 

@@ -195,7 +195,7 @@ static void find_removed(struct rescue_source *sources, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         struct rescue_source *source = &sources[i];
-        for (uint32_t k = 0; k < count && !source->is_backup; k++) {
+        for (uint32_t k = 0; k < count && !source->is_backup && !cluster_identity_is_none(&source->cluster); k++) {
             const struct members_row *row = members_find(&sources[k].table, source->identity.node_id);
             source->is_removed |= row != NULL && row->state == MEMBERS_REMOVED;
         }
@@ -231,8 +231,9 @@ static enum err check_together(const struct rescue_source *sources, uint32_t cou
                            "other %s",
                            sources[0].dir, sources[i].dir, cluster_identity_text(&sources[0].cluster).text,
                            cluster_identity_text(&sources[i].cluster).text);
-        for (uint32_t k = 0; k < i; k++)
-            if (sources[k].identity.node_id == b->node_id)
+        /* The id of an empty data directory is provisional. */
+        for (uint32_t k = 0; k < i && !cluster_identity_is_none(&sources[i].cluster); k++)
+            if (sources[k].identity.node_id == b->node_id && !cluster_identity_is_none(&sources[k].cluster))
                 return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%s' are both from node %llu", sources[k].dir,
                                sources[i].dir, (unsigned long long)b->node_id);
     }

@@ -66,7 +66,9 @@ static enum err check_leaders(const struct node *node, struct why *why)
             leader = node->groups[slot].reported_leader;
         if (!node_peer_is_up(node, leader)) {
             return why_set(why, ERR_CONFLICT,
-                           "slot %u has no majority without it: start the other nodes, or see 'lethed recover'", slot);
+                           "slot %u has no leader. If it has no majority without it, start the other nodes, or see "
+                           "'lethed recover'",
+                           slot);
         }
     }
     return OK;
