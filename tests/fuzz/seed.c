@@ -432,6 +432,7 @@ static void make_answer(struct rng *rng, struct arena *arena, uint32_t number, s
                                         .id = 4,
                                         .replaces = number,
                                         .learner = number % 2 == 0,
+                                        .name = "host4",
                                         .address = "host4:11110",
                                         .zone = "rack-1"};
     (void)arena;

@@ -16,7 +16,7 @@
 enum {
     TIMEOUT_MS = 3000,
     LOG_EVERY_MS = 30000,
-    /* Each replacement uses a row of the table for ever. */
+    /* Each replacement uses a row of the table permanently. */
     HOUR_MS = 3600000,
     PER_HOUR_MAX = 5,
     ROWS_MAX = MEMBERS_ROWS_MAX / 2

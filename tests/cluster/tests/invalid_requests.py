@@ -33,10 +33,10 @@ def senseless(cluster):
     first = cluster.nodes[0]
     taken = cluster.nodes[1].settings["cluster"]["listen"]
     one = {"name": "9", "address": "127.0.0.1:1"}
-    refuse(first, "POST", "/v1/admin/nodes", dict(one, id=2), (409,), ["node 2 is a member already"])
+    refuse(first, "POST", "/v1/admin/nodes", dict(one, name="2"), (409,), ["node 2 is a member already"])
     refuse(first, "POST", "/v1/admin/nodes", dict(one, address=taken), (409,), ["address"])
-    refuse(first, "POST", "/v1/admin/nodes", dict(one, id=0), (400, 422), [])
-    refuse(first, "POST", "/v1/admin/nodes", dict(one, id=70000), (400, 422), [])
+    refuse(first, "POST", "/v1/admin/nodes", dict(one, name=""), (400, 422), [])
+    refuse(first, "POST", "/v1/admin/nodes", dict(one, name="a.b"), (400, 422), [])
     refuse(first, "POST", "/v1/admin/nodes", dict(one, address="nowhere"), (400, 422), ["address"])
     refuse(first, "POST", "/v1/admin/nodes", dict(one, replaces=9), (400, 422), [])
     refuse(first, "POST", "/v1/admin/nodes", dict(one, replaces=8), (404, 409, 422), ["8"])
@@ -86,5 +86,5 @@ def run(context):
     wait_done(cluster.nodes)
     leaver.kill()
     refuse(cluster.nodes[0], "POST", "/v1/admin/nodes", {"name": "4", "address": "127.0.0.1:1"}, (409,),
-           ["cannot be reused"])
+           ["no node answers"])
     context.finish(cluster)

@@ -15,7 +15,7 @@ TITLE = "a node with an old or empty data directory is refused"
 CI_SECONDS = 0
 SECONDS = 20
 ALONE_S = 6  # several elections
-REFUSALS = ("old copy", "is a copy", "older state", "new data directory", "old data directory")
+REFUSALS = ("old copy", "is a copy", "older state", "new data directory", "old data directory", "has lost its data")
 
 
 def stays_out(cluster, node, client, seconds, text):
