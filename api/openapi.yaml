@@ -166,6 +166,7 @@ paths:
       - $ref: '#/components/parameters/client_msg_no'
       - $ref: '#/components/parameters/expected_last_seq'
       - $ref: '#/components/parameters/timestamp'
+      - $ref: '#/components/parameters/ttl'
       - $ref: '#/components/parameters/if_match'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
@@ -1312,6 +1313,112 @@ paths:
                 - from_uid: ann
         default:
           $ref: '#/components/responses/Error'
+  /v1/retention:
+    get:
+      operationId: listRules
+      tags:
+      - channels
+      summary: Lists the retention rules. A token for a prefix sees those that are inside it.
+      parameters:
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The rules, by name.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rules'
+        default:
+          $ref: '#/components/responses/Error'
+  /v1/retention/{rule}:
+    put:
+      operationId: setRule
+      tags:
+      - channels
+      summary: Sets a rule that gives retention limits to all present and future channels of a type and prefix.
+      description: >-
+        Of each kind of limit, the lowest one of a channel and of all rules that match it applies. Messages go within
+        seconds, with ordinary deletes (operator `retention`, reason: the name of the limit). The request replaces the
+        rule of this name, and needs the role `delete` for all channels of the old and the new rule (403). The reply is 409
+        if there are 256 other rules, or 16 inside the prefix of a token for some channels. After 200, the rule is in force
+        in all slots. After 504, repeat the request; if the list shows the change, the cluster also completes it by itself.
+      parameters:
+      - $ref: '#/components/parameters/rule'
+      - $ref: '#/components/parameters/pretty'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/RuleRequest'
+            example:
+              channel_type: 2
+              channel_prefix: support-
+              max_age: 90d
+              max_idle: 30d
+      responses:
+        '200':
+          description: The rule. A dry run adds what it would delete.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rule'
+        default:
+          $ref: '#/components/responses/Error'
+    get:
+      operationId: getRule
+      tags:
+      - channels
+      summary: Returns a retention rule.
+      parameters:
+      - $ref: '#/components/parameters/rule'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The rule.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rule'
+        default:
+          $ref: '#/components/responses/Error'
+    delete:
+      operationId: removeRule
+      tags:
+      - channels
+      summary: Removes a retention rule. After 200 or 404, it deletes nothing more in any slot.
+      parameters:
+      - $ref: '#/components/parameters/rule'
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The rule that was removed.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Rule'
+        default:
+          $ref: '#/components/responses/Error'
   /v1/consumers:
     get:
       operationId: listConsumers
@@ -1886,8 +1993,8 @@ paths:
       summary: Sets the retention limits of a channel. All limits are replaced.
       description: >-
         The leader of the slot deletes the oldest messages above a limit with ordinary deletes (operator
-        `retention`, reason: the name of the limit). This happens within seconds, once a limit is exceeded by
-        1/64. Ages are measured with the median of the nodes' clocks, so one wrong clock deletes nothing early.
+        `retention`, reason: the name of the limit). This happens within seconds; `max_messages` and `max_bytes` may
+        be exceeded by 1/64. Rules (`/v1/retention`) can set lower limits. Ages are measured with the median of the nodes' clocks, so one wrong clock deletes nothing early.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
@@ -3782,6 +3889,10 @@ components:
           description: >-
             The original time, in milliseconds since 1970. Pages, `before` and limits by age use it. It must not be before
             the channel's last message, also if that is deleted, and not in the future. Default: the time of arrival.
+        ttl:
+          description: >-
+            The message is deleted this long after its `timestamp`, with an ordinary delete (operator `retention`, reason
+            `ttl`). 1 to 4294967295 whole seconds, as a number or as a duration like `"90s"`, `"24h"` or `"7d"`.
       required:
       - payload
     OriginalMembers:
@@ -4032,6 +4143,12 @@ components:
           format: int64
           description: 'with `version`: the time of the last edit, in ms since 1970'
           example: 1767225600000
+        expires_at:
+          type: integer
+          format: int64
+          description: >-
+            When its `ttl` ends, in milliseconds since 1970; absent without one. A copy of the message should be removed
+            then, also while it is offline. Retention limits can delete the message earlier.
         payload: {}
         payload_encoding:
           $ref: '#/components/schemas/Encoding'
@@ -4996,6 +5113,9 @@ components:
           type: integer
           format: int64
           description: log index of the last delete with `erase`, which also purges all earlier ones; 0 if there is none
+        rules:
+          type: string
+          description: the retention rules, in a form for `lethed restore`; only for slot 0, and only if there ever was one
         limits_index:
           type: integer
           format: int64
@@ -7413,6 +7533,102 @@ components:
           - 'null'
           format: int64
           description: maximum size of the payloads of visible messages, in bytes
+    Rule:
+      type: object
+      description: null means all types, all ids, or no limit.
+      properties:
+        name:
+          type: string
+        channel_type:
+          type:
+          - integer
+          - 'null'
+        channel_prefix:
+          type:
+          - string
+          - 'null'
+        max_age:
+          type:
+          - string
+          - 'null'
+        max_messages:
+          type:
+          - integer
+          - 'null'
+          format: int64
+        max_bytes:
+          type:
+          - integer
+          - 'null'
+          format: int64
+        max_idle:
+          type:
+          - string
+          - 'null'
+        dry_run:
+          type: boolean
+        messages:
+          type: integer
+          format: int64
+          description: 'dry run: the messages that this rule alone would delete now'
+        channels:
+          type: integer
+          format: int64
+          description: 'dry run: the channels of these messages'
+        idle_channels:
+          type: integer
+          format: int64
+          description: 'dry run: the channels that `max_idle` would remove now, also empty ones'
+      required:
+      - name
+      - channel_type
+      - channel_prefix
+      - max_age
+      - max_messages
+      - max_bytes
+      - max_idle
+    Rules:
+      type: object
+      properties:
+        rules:
+          type: array
+          items:
+            $ref: '#/components/schemas/Rule'
+      required:
+      - rules
+    RuleRequest:
+      type: object
+      description: At least one limit, and either `all` or at least one of `channel_type` and `channel_prefix`.
+      properties:
+        channel_type:
+          type: integer
+          minimum: 0
+          maximum: 255
+        channel_prefix:
+          type: string
+          minLength: 1
+        all:
+          type: boolean
+          description: the rule is for all channels
+        max_age:
+          type: string
+          description: a duration like 90s, 12h or 30d, from the `timestamp` of a message
+        max_messages:
+          type: integer
+          format: int64
+          description: of each channel; at least 1. A channel may exceed it by 1/64
+        max_bytes:
+          type: integer
+          format: int64
+          description: of the payloads of each channel; at least 1. A channel may exceed it by 1/64
+        max_idle:
+          type: string
+          description: >-
+            A duration. This long after its last message, all messages of a channel are deleted. The channel is then
+            removed, with its name and its own limits.
+        dry_run:
+          type: boolean
+          description: only count what the rule would delete now
     RetentionRequest:
       type: object
       description: At least one limit. Limits that are absent or null are removed.
@@ -7564,6 +7780,21 @@ components:
       schema:
         type: string
       required: true
+    rule:
+      name: rule
+      in: path
+      required: true
+      description: The name of a rule. It has 1 to 64 letters, digits, `-`, `_` and `.`, and begins with a letter or a digit.
+      schema:
+        type: string
+      example: support
+    ttl:
+      name: ttl
+      in: query
+      description: For a raw body. As `ttl` of a JSON body.
+      schema:
+        type: string
+      example: 24h
     consumer_name:
       name: name
       in: path

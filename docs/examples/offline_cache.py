@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A client with an offline cache in SQLite. After a sync, the cache has no deleted message and no replaced text,
-however old it was.
+however old it was. It removes messages with a ttl by itself, also while it is offline.
 
     offline_cache.py cache.db sync [TYPE/ID ...]   add these channels, and bring all up to date
     offline_cache.py cache.db watch                the same, and wait for changes
@@ -14,6 +14,7 @@ import json
 import os
 import sqlite3
 import sys
+import time
 import urllib.request
 
 SERVER = os.environ.get("LETHE_SERVER", "http://localhost:5001").split(",")[0]
@@ -23,7 +24,7 @@ JSON = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 1
 SCHEMA = """
 PRAGMA secure_delete = ON;
 CREATE TABLE IF NOT EXISTS channels (type, id, position, read_seq DEFAULT 0, unread DEFAULT 0, PRIMARY KEY (type, id));
-CREATE TABLE IF NOT EXISTS messages (type, id, seq, from_uid, payload, PRIMARY KEY (type, id, seq));
+CREATE TABLE IF NOT EXISTS messages (type, id, seq, from_uid, payload, expires_at, PRIMARY KEY (type, id, seq));
 """
 
 
@@ -48,9 +49,9 @@ def apply(db, change):
                    [(json.dumps(one["payload"], ensure_ascii=False), *key, one["message_seq"]) for one in change["edited"]])
     db.executemany("DELETE FROM messages WHERE type = ? AND id = ? AND seq BETWEEN ? AND ?",
                    [(*key, *seqs) for seqs in change["deleted"]])
-    db.executemany("INSERT OR REPLACE INTO messages VALUES (?, ?, ?, ?, ?)",
-                   [(*key, one["message_seq"], one["from_uid"], json.dumps(one["payload"], ensure_ascii=False))
-                    for one in change["messages"]])
+    db.executemany("INSERT OR REPLACE INTO messages VALUES (?, ?, ?, ?, ?, ?)",
+                   [(*key, one["message_seq"], one["from_uid"], json.dumps(one["payload"], ensure_ascii=False),
+                     one.get("expires_at")) for one in change["messages"]])
     db.execute("UPDATE channels SET position = ?, unread = ? WHERE type = ? AND id = ?",
                (change["position"], change["unread"], *key))
 
@@ -84,7 +85,14 @@ def sync(db, query=""):
         raise ConnectionError("; ".join(faults))
 
 
+def expire(db):
+    """By the clock of this device. If that is ahead, the cache lacks messages that can still be read as pages."""
+    with db:
+        db.execute("DELETE FROM messages WHERE expires_at <= ?", (time.time() * 1000,))
+
+
 def inbox(db):
+    expire(db)
     for row in db.execute("SELECT type, id, unread, (SELECT payload FROM messages m WHERE m.type = c.type AND "
                           "m.id = c.id ORDER BY seq DESC LIMIT 1) FROM channels c ORDER BY type, id"):
         print("%d/%s (%d unread) %s" % (*row[:3], row[3] or ""), flush=True)
@@ -105,6 +113,7 @@ def main(path=None, command=None, *names):
     sys.stdout.reconfigure(errors="backslashreplace")  # a message can have characters that the terminal lacks
     db = sqlite3.connect(path)
     db.executescript(SCHEMA)
+    expire(db)
     if command == "read":
         read(db, channel_of(names[0]))
         return

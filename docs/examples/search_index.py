@@ -26,8 +26,9 @@ JSON = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 1
 SCHEMA = """
 BEGIN; CREATE TABLE place (id INTEGER PRIMARY KEY, cursor);
 CREATE TABLE messages (id INTEGER PRIMARY KEY, channel_type, channel_id, seq, slot, channel_number,
-                       message_id, text, UNIQUE (channel_type, channel_id, seq));
+                       message_id, text, expires_at, UNIQUE (channel_type, channel_id, seq));
 CREATE INDEX by_number ON messages (slot, channel_number);
+CREATE INDEX by_expiry ON messages (expires_at) WHERE expires_at NOT NULL;
 CREATE VIRTUAL TABLE words USING fts5 (text, content=messages, content_rowid=id);
 CREATE TRIGGER added AFTER INSERT ON messages BEGIN INSERT INTO words (rowid, text) VALUES (new.id, new.text); END;
 CREATE TRIGGER dropped AFTER DELETE ON messages
@@ -59,6 +60,15 @@ def scrub(db):
     db.execute("VACUUM")  # even with secure_delete, pages can keep old copies of rows that were moved
 
 
+def expire(db):
+    """Removes the messages whose ttl has ended, also while Lethe cannot be reached."""
+    if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages'").fetchone():
+        return
+    with db:
+        if db.execute("DELETE FROM messages WHERE expires_at <= ?", (time.time() * 1000,)).rowcount:
+            scrub(db)
+
+
 def start(db, resumes):
     """Returns the cursor at which to continue. Its own comes first: a late confirmation can move the one in Lethe."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages'").fetchone():
@@ -76,9 +86,9 @@ def apply(db, event, data):
         text = str(data["payload"].get("text", "") if isinstance(data["payload"], dict) else data["payload"])
         db.execute("DELETE FROM messages WHERE channel_type = ? AND channel_id = ? AND seq = ? AND text != ?",
                    (data["channel_type"], data["channel_id"], data["message_seq"], text))
-        db.execute("INSERT OR IGNORE INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)",
+        db.execute("INSERT OR IGNORE INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?)",
                    (data["channel_type"], data["channel_id"], data["message_seq"], data["slot"],
-                    data["channel_number"], int(data["message_id"]), text))
+                    data["channel_number"], int(data["message_id"]), text, data.get("expires_at")))
     elif event == "delete":
         db.executemany("DELETE FROM messages WHERE channel_type = ? AND channel_id = ? AND seq BETWEEN ? AND ?",
                        [(data["channel_type"], data["channel_id"], *seqs) for seqs in data["ranges"]])
@@ -111,6 +121,7 @@ def read(db, cursor):
 def follow(db, is_endless):
     cursor, resumes = None, True
     while True:
+        expire(db)
         try:
             cursor = cursor or start(db, resumes)
             place = read(db, cursor)
@@ -140,6 +151,7 @@ def main(path=None, command=None, *words):
     db.execute("PRAGMA temp_store = MEMORY")
     if command != "search":
         sys.exit(follow(db, command == "follow"))
+    expire(db)
     sys.stdout.reconfigure(errors="backslashreplace")  # a message can have characters that the terminal lacks
     for row in db.execute("SELECT channel_type, channel_id, seq, snippet(words, 0, '[', ']', '...', 12) FROM words "
                           "JOIN messages ON id = words.rowid WHERE words MATCH ? ORDER BY rank LIMIT 20",

@@ -3,7 +3,7 @@
 """bench-limits: measures overload, failover and other limits of three nodes on this machine.
 
     scripts/bench/limits.py [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [memory]
-                            [slow-reads] [sync] [readers] [feed] [stalled] [--quick] [--json FILE] [--store DIR]
+                            [slow-reads] [sync] [readers] [feed] [stalled] [expiry] [--quick] [--json FILE] [--store DIR]
 
 overload   the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
            Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
@@ -24,6 +24,8 @@ sync       CPU time of all nodes for a sync of 200 unchanged channels, and for 2
 readers    CPU time of a send at one node, without and beside 10,000 idle tails and syncs, and their memory
 feed       how far a feed is behind when a chat at its full rate ends, and the CPU time that it adds
 stalled    memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
+expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at most
+           60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
 
 --quick does a tenth of the work. `make bench-limits ARGS=...` first builds what is needed.
 """
@@ -571,9 +573,79 @@ def stalled(report, _scale):
         show(report, "stalled: 200 readers of 20 MB", **figures, freed_after_s=10 + waited)
 
 
+def write_channels(node, kind, count, **more):
+    """Stores one message in each of many channels. Returns their timestamps by channel."""
+    times = {}
+    for first in range(0, count, 1000):
+        names = [f"c{number}" for number in range(first, min(first + 1000, count))]
+        body = {"messages": [{"channel_type": kind, "channel_id": name, "from_uid": "u" + name, "client_msg_no": "1",
+                              "payload": "hi", **more} for name in names]}
+
+        def stored(body=body):
+            reply = ask(node, "/v1/messages:batch", body, timeout=60)
+            return reply["failed"] == 0 and reply["results"]
+        times.update((name, one["timestamp"]) for name, one in zip(names, lib.retry(stored, 600, "a batch is stored")))
+    return times
+
+
+def lateness(node, kind, times, age_s, reason):
+    """Waits until the messages are gone. Returns by how many seconds their deletes were late, by the delete log."""
+    time.sleep(max(0, max(times.values()) / 1000 + age_s - time.time()))
+    lib.wait_until(lambda: ask(node, "/v1/messages:count", {"channel_type": kind}, timeout=60)["messages"] == 0, 900,
+                   "the messages are gone", pause=5, ignore=lib.Failure)
+    deleted, cursor = [], ""
+    while cursor is not None:
+        page = ask(node, f"/v1/deletes?reason={reason}&limit=1000{cursor}", timeout=60)
+        deleted += [one for one in page["deletes"] if one["channel_type"] == kind and one["deleted_count"]]
+        cursor = page["next_cursor"] and "&cursor=" + page["next_cursor"]
+    lib.equal(len(deleted), len(times), "deletes")
+    first = min(times.values())  # for a record that has lost the name of its channel
+    return [(one["deleted_at"] - times.get(one["channel_id"], first)) / 1000 - age_s for one in deleted]
+
+
+def expiry(report, scale):
+    count, age_s = round(100000 * scale), 30
+    with Nodes() as cluster:
+        cluster.wait_spread()
+        node = cluster.node(1)
+
+        def rule(kind, **limits):
+            ask(node, f"/v1/retention/type-{kind}", {"channel_type": kind, **limits}, timeout=60, method="PUT")
+
+        def run(name, kind, channels, seconds, reason, **more):
+            before = sum(cluster.cpu_s())
+            times = write_channels(node, kind, channels, **more)
+            late = lateness(node, kind, times, seconds, reason)
+            show(report, f"expiry: {name}", due_within_s=(max(times.values()) - min(times.values())) / 1000,
+                 p50_late_s=statistics.median(late), most_late_s=max(late), cpu_s=sum(cluster.cpu_s()) - before)
+
+        def idle_cpu(name):
+            time.sleep(10)
+            before, seconds = sum(cluster.cpu_s()), max(20, 60 * scale)
+            time.sleep(seconds)
+            show(report, f"expiry: {name}", cpu_ms_per_s=(sum(cluster.cpu_s()) - before) * 1000 / seconds)
+        rule(10, max_age="130s")  # long enough for the whole grace of two seconds
+        run("idle cluster, max_age", 10, 20, 130, "max_age")
+        run("idle cluster, ttl", 11, 20, 3, "ttl", ttl=3)
+        write_channels(node, 12, count)
+        idle_cpu(f"{count:,} channels, no rule")
+        rule(12, max_age="30d", max_idle="30d", max_messages=1000)
+        idle_cpu(f"{count:,} channels, a rule, nothing due")
+        rule(13, max_age=f"{age_s}s")
+        run(f"{count:,} channels, max_age", 13, count, age_s, "max_age")
+        run(f"{count:,} channels, ttl", 14, count, age_s, "ttl", ttl=age_s)
+        rule(15, max_idle=f"{age_s}s")
+        run(f"{count:,} channels, max_idle", 15, count, age_s, "max_idle")
+        began = time.monotonic()
+        rule(12, max_idle="1s")
+        lib.wait_until(lambda: not ask(node, "/v1/channels?type=12&limit=1", timeout=60)["channels"], 3600,
+                       "the channels are forgotten", pause=1, ignore=lib.Failure)
+        show(report, f"expiry: a new rule forgets {count:,} channels", seconds=time.monotonic() - began)
+
+
 PARTS = {"overload": overload, "greedy": greedy, "failover": failover, "idle": idle, "start": start, "deletes": deletes, "erasure": erasure, "purge": purge, "users": users,
          "backlog": backlog, "memory": memory, "slow-reads": slow_reads, "sync": sync, "readers": readers, "feed": feed,
-         "stalled": stalled}
+         "stalled": stalled, "expiry": expiry}
 
 
 def main():

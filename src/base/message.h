@@ -24,7 +24,7 @@ struct message_body {
     uint8_t payload_encoding;         /* enum payload_encoding of the request, used in replies */
     uint8_t header[3];                /* WuKongIM: no_persist, red_dot, sync_once */
     uint8_t setting;
-    uint32_t expire_s;
+    uint32_t expire_s;  /* the ttl, from the timestamp on; 0: none */
     uint32_t edits;     /* its version is one more */
     uint64_t edited_ms; /* time of the last edit; 0: none */
 };
@@ -32,6 +32,12 @@ struct message_body {
 static inline uint64_t message_version(const struct message_body *body)
 {
     return (uint64_t)body->edits + 1;
+}
+
+/* When the ttl of a message ends. It must have one. */
+static inline uint64_t message_expires_ms(const struct message_body *body, uint64_t timestamp_ms)
+{
+    return timestamp_ms + body->expire_s * UINT64_C(1000);
 }
 
 static inline struct fields message_fields(const struct message_body *body)

@@ -15,7 +15,7 @@
 #define READ_PARAMETERS                                                                            \
     "from_seq to_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until position consistency max_staleness min_index wait redirect"
-#define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp"
+#define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq version edited_at expires_at deleted skipped"
 #define SELECTOR "from_uid channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_NDJSON, MEDIA_CSV}
@@ -25,6 +25,7 @@
 #define TELLS_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
 #define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* a token for a prefix: its own jobs */
 #define SEES_CONSUMER (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
+#define SEES_RULE (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
 #define PUBLIC (ACCESS_OPEN | ACCESS_ANY_HOST)
 
 /* Paths with a fixed last part must come before those with a name in the same place. */
@@ -42,7 +43,7 @@ const struct route routes[] = {
     {"GET", "/ui/{file}", "ui", ui_file_run, PUBLIC, .offers = {MEDIA_SCRIPT, MEDIA_CSS, MEDIA_SVG}},
 
     {"POST", CHANNEL "/messages", "send", send_run, ROLE_WRITE, .offers = JSON,
-     .parameters = "from_uid client_msg_no expected_last_seq timestamp redirect", .takes = TAKES_JSON | TAKES_RAW,
+     .parameters = "from_uid client_msg_no expected_last_seq timestamp ttl redirect", .takes = TAKES_JSON | TAKES_RAW,
      .members = MESSAGE_MEMBERS, .takes_if_match = true, .needs_queue_space = true},
     {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = {MEDIA_JSON, MEDIA_NDJSON},
      .parameters = READ_PARAMETERS},
@@ -109,6 +110,12 @@ const struct route routes[] = {
     {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/users/{from_uid}", "user", user_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
+
+    {"PUT", "/v1/retention/{rule}", "set_rule", rule_put_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
+     .takes = TAKES_JSON, .members = "channel_type channel_prefix all max_age max_messages max_bytes max_idle dry_run"},
+    {"GET", "/v1/retention/{rule}", "rule", rule_get_run, SEES_RULE, .offers = JSON},
+    {"DELETE", "/v1/retention/{rule}", "remove_rule", rule_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON},
+    {"GET", "/v1/retention", "rules", rules_run, SEES_RULE, .offers = JSON},
 
     {"PUT", "/v1/consumers/{name}", "set_consumer", consumer_put_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = "channel_type channel_prefix cursor"},

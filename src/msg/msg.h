@@ -207,6 +207,9 @@ MUST_USE enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct
 /* Returns the consumers of a slot. Without finds_lags, pending_since_ms is 0, and no delete record is read. */
 MUST_USE enum err msg_list_consumers(struct msg *msg, uint32_t slot, bool finds_lags, struct arena *arena,
                                      struct msg_consumers *ret, struct why *why);
+/* Returns the retention rules of a slot. query may be NULL. */
+MUST_USE enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query,
+                                struct arena *arena, struct msg_rules *ret, struct why *why);
 struct msg_forgets_query {
     uint32_t slot;
     struct selection selection; /* with users: only channels in which one of them has written */

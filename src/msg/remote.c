@@ -171,6 +171,13 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
         codec_u64(codec, &query->number, UINT64_MAX);
         return true;
+    case MSG_QUERY_RULES:
+        codec_u32(codec, &query->slot, SLOTS_MAX - 1);
+        codec_bool(codec, &query->rules.counts);
+        if (query->rules.counts)
+            retention_rule_fields(codec, &query->rules.rule);
+        codec_channel(codec, &query->rules.after, true);
+        return true;
     case MSG_QUERY_FEED:
         feed_query_fields(codec, &query->feed);
         return true;
@@ -364,6 +371,7 @@ static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
     CODEC_ARRAY(codec, deletes->retries, deletes->retries_count, MSG_LIST_MAX, retry_fields);
     retries_at_fields(codec, &deletes->retries_at);
     CODEC_ARRAY(codec, deletes->jobs, deletes->jobs_count, UINT32_MAX, user_deletion_fields);
+    retention_rules_fields(codec, &deletes->rules);
 }
 
 static void change_fields(struct codec *codec, struct msg_change *change)
@@ -462,6 +470,11 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
     case MSG_QUERY_CONSUMERS:
         consumers_fields(codec, &answer->consumers);
         return;
+    case MSG_QUERY_RULES:
+        retention_rules_fields(codec, &answer->rules.rules);
+        CODEC_NUMBERS(codec, &answer->rules.messages, &answer->rules.channels, &answer->rules.idle_channels);
+        codec_channel(codec, &answer->rules.next, true);
+        return;
     case MSG_QUERY_KINDS:
         break;
     }
@@ -513,6 +526,8 @@ static void result_fields(struct codec *codec, struct msg_result *result)
         codec_bool(codec, &result->edited.duplicate);
         CODEC_NUMBERS(codec, &result->edited.version, &result->edited.edited_ms, &result->edited.delete_index);
     }
+    if (result->kind == COMMAND_RULES)
+        codec_bool(codec, &result->has_set_rules);
 }
 
 void msg_encode_result(struct buf *buf, const struct msg_result *result)

@@ -1,45 +1,61 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the messages that exceed the retention limits of their channels. Thread: any. */
+/* Finds what has expired in a channel, and when the next thing will. Thread: any. */
 #ifndef MSG_RETENTION_H
 #define MSG_RETENTION_H
 
 #include "base/arena.h"
 #include "base/channel.h"
 #include "base/err.h"
+#include "base/retention.h"
 #include "wire/command.h"
 
 struct msg;
 
-enum {
-    MSG_EXPIRED_ROWS = 4096,   /* one call reads at most this many channel rows, */
-    MSG_EXPIRED_CHANNELS = 128 /* and the messages of this many channels with limits */
+#define MSG_NEVER UINT64_MAX
+
+/* A channel, and when to look at it. Times are those of struct ages. */
+struct msg_due {
+    struct channel channel;
+    uint64_t due_ms;      /* nothing in it needs a command before this time; may be MSG_NEVER */
+    uint64_t ttl_from_ms; /* no row of its index of ttls is earlier */
 };
+
+typedef void msg_on_due(void *arg, uint32_t slot, const struct msg_due *due);
+/* Visits the applied changes that can make something due earlier than a look before them has said. Most sends are no
+ * such change. Their rows are written. A channel without an id: the rules of the slot have changed. Changes are kept
+ * from the first call on. Thread: one at a time. */
+void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 
 struct msg_expired_query {
     uint32_t slot;
+    struct ages ages;
+    const struct msg_due *channels; /* to look at; due_ms is not used */
+    uint32_t count;
+    bool forgets;         /* plan FORGET for those that are idle and empty. This reads all rows of users in the slot */
+    bool scans;           /* also look at some of the channels after `after` */
     struct channel after; /* id empty: from the beginning */
-    /* Returns the time before which a message is older than age_ms; 0: none is. */
-    uint64_t (*ago_ms)(const void *arg, uint64_t age_ms);
-    const void *arg;
 };
 
 struct msg_expired_channel {
-    struct channel channel;
-    struct range range;
-    const char *reason; /* static string: max_age, max_messages or max_bytes */
-    struct command_limits planned_for;
+    struct msg_due due;
+    struct command *commands; /* to propose; due has the time for a look at their result */
+    uint32_t commands_count;
+    bool awaits_forget; /* it is idle and empty */
+    bool is_damaged;    /* rows cannot be read, so something may be left out */
 };
 
 struct msg_expired {
-    struct msg_expired_channel channels[MSG_EXPIRED_CHANNELS];
+    struct msg_expired_channel *channels; /* those of the query, then those of the scan that are ever due */
     uint32_t count;
-    struct channel next; /* `after` of the next call; id empty: the slot has no more channels */
-    bool has_damage;     /* channels were left out, because rows are damaged */
+    struct command_drop_ttls drops; /* to propose, unless it is empty */
+    struct channel next;            /* `after` of the next scan; id empty: the slot has no more channels */
+    bool has_damage;                /* the scan has left out channels, because their rows are damaged */
+    struct retention_rules rules;
 };
 
-/* Reads the next channels of a slot. The ids in *ret are in arena. A damaged row leaves out its channel. A
- * damaged block of channel rows leaves out the rest of the slot.
- * Errors: ERR_DISK_FAILED */
+/* Reads one snapshot. Apart from `forgets`, its work is bounded. All of *ret is in arena. A damaged block of channel
+ * rows leaves out the rest of the slot.
+ * Errors: ERR_CORRUPT  the rules or the applied index cannot be read; ERR_DISK_FAILED */
 MUST_USE enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                                    struct msg_expired *ret, struct why *why);
 

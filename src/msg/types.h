@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/message.h"
 #include "base/ranges.h"
+#include "base/retention.h"
 #include "base/why.h"
 #include "msg/changes.h"
 #include "msg/feed.h"
@@ -67,6 +68,7 @@ struct msg_result {
     /* CONSUMER: OK, or why nothing has changed: as consumer_check_same; BAD_PARAMETER: the index is in the future;
      * TOO_LARGE: the slot has CONSUMERS_MAX others; NOT_FOUND: no consumer has the since_index of the command */
     enum err consumer_err;
+    bool has_set_rules; /* RULES: false if the revision did not fit */
     struct arena arena; /* owned */
 };
 
@@ -211,6 +213,7 @@ struct msg_deletes {
     struct channel next;                  /* with more: the last channel that was looked at; no id: none yet */
     const struct msg_user_deletion *jobs; /* without more: all jobs of the slot */
     uint32_t jobs_count;
+    struct retention_rules rules; /* likewise */
 };
 
 /* The messages that a delete request selects. */
@@ -243,6 +246,20 @@ struct msg_consumers {
     uint64_t applied_index;
 };
 
+struct msg_rules_query {
+    bool counts;                /* a dry run: also count what this rule alone would delete now, in some channels */
+    struct retention_rule rule; /* with counts, as the next ones */
+    struct channel after;       /* `next` of the previous answer; no id: from the beginning */
+    struct ages ages;           /* the node that answers sets it */
+};
+
+struct msg_rules {
+    struct retention_rules rules; /* of the slot */
+    uint64_t messages, channels;  /* that the rule would delete, and their channels */
+    uint64_t idle_channels;       /* that it would forget */
+    struct channel next;          /* no id: the slot has no more channels */
+};
+
 /* ---- queries as values, for msg_ask and msg/remote.h ------------------------------------------- */
 enum msg_query_kind {
     MSG_QUERY_PAGE = 1,       /* page */
@@ -260,6 +277,7 @@ enum msg_query_kind {
     MSG_QUERY_CHANGES,        /* changes */
     MSG_QUERY_FEED,           /* feed */
     MSG_QUERY_CONSUMERS,      /* slot, number: 1 to find their lags */
+    MSG_QUERY_RULES,          /* slot, rules */
     MSG_QUERY_KINDS           /* one more than the last */
 };
 
@@ -286,6 +304,7 @@ struct msg_query {
         struct msg_user_query user;
         struct msg_changes_query changes;
         struct feed_query feed;
+        struct msg_rules_query rules;
     };
 };
 
@@ -306,6 +325,7 @@ struct msg_answer {
     struct feed_step feed;
     struct msg_user_deletions user_deletions;
     struct msg_consumers consumers;
+    struct msg_rules rules;
 };
 
 /* Gets the channel_hash of a channel that the entry at index has changed. It runs with a lock, and must be short. */

@@ -242,6 +242,16 @@ static enum err boot_quarantine(struct node *node, slot_id slot, struct boot_run
     return OK;
 }
 
+static enum err boot_restored(struct node *node, struct group *group, struct boot_run *run, struct why *why)
+{
+    struct bytes bytes;
+    enum err err = store_get_slot_value(node->store, NULL, group->slot, STORE_SLOT_RESTORED, &run->value, &bytes);
+    group->is_restored = err == OK && !MUTANT(restore_shows_expired);
+    return err == OK || err == ERR_NOT_FOUND
+               ? OK
+               : boot_fault(group->slot, err, "cannot read the mark of a restore", 0, why);
+}
+
 /* The mark lasts until a full install. The only voter cannot get one, and relies on the promise file. */
 static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *run, struct store_batch *batch,
                              struct why *why)
@@ -372,6 +382,8 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         err = boot_configs(node, group, &run, batch, why);
     if (err == OK)
         err = boot_suspect(node, group->slot, &run, batch, why);
+    if (err == OK)
+        err = boot_restored(node, group, &run, why);
     if (err == OK)
         err = boot_trail(node, group->slot, &run, why);
     if (err == OK) {

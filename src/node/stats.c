@@ -151,8 +151,8 @@ static void stats_members(const struct group *group, const struct raft_status *s
 static bool is_replaying(const struct group *group)
 {
     bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
-    return group->applied < group->last_at_start && !replica_is_halted(group) &&
-           (group->applied < group->applying || has_new_leader);
+    return group->is_restored || (group->applied < group->last_at_start && !replica_is_halted(group) &&
+                                  (group->applied < group->applying || has_new_leader));
 }
 
 static void stats_view(struct group *group, struct node_slot *view)

@@ -99,7 +99,7 @@ void node_turn(struct node *node)
         return;
     calls_expire(node);
     catchup_run(node);
-    retention_turn(node);
+    expiry_turn(node);
     user_deletions_turn(node);
     ready_report_commits(node);
     ready_run(node);

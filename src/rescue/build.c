@@ -27,6 +27,7 @@
 #include "rescue/inherit.h"
 #include "rescue/journal.h"
 #include "rescue/rescue.h"
+#include "rescue/rules.h"
 #include "sys/file.h"
 #include "wire/command.h"
 #include "wire/config.h"
@@ -38,9 +39,10 @@ struct build {
     const struct rescue_options *options;
     struct rescue_report *report;
     const struct journal *journal;
-    struct store *store;   /* the new one */
-    struct msg *msg;       /* owned */
-    uint64_t old_seq_base; /* new channels of the old cluster began above this seq */
+    struct store *store;          /* the new one */
+    struct msg *msg;              /* owned */
+    uint64_t old_seq_base;        /* new channels of the old cluster began above this seq */
+    struct retention_rules rules; /* for all slots */
     /* The current slot: */
     struct forgotten *forgotten; /* owned */
     uint32_t slot;
@@ -376,6 +378,16 @@ static enum err apply_command(struct build *build, const struct command *command
     return err;
 }
 
+static enum err put_rules(struct build *build, const struct retention_rules *rules, struct why *why)
+{
+    const struct command command = {
+        .kind = COMMAND_RULES, .time_ms = build->options->now_ms, .rules = {*rules, .is_copy = true}};
+    if (rules->revision == 0)
+        return OK;
+    build->index++;
+    return apply_command(build, &command, why);
+}
+
 /* The parts of a request have one certificate, unless the previous part is missing or has got another index. */
 static enum err check_previous(struct build *build, struct command_delete *delete_, struct why *why)
 {
@@ -551,6 +563,8 @@ static enum err apply_intact(struct build *build, uint64_t index, const struct c
     bool had_no_effect = is_before_mark && build->report->slots[build->slot].unknown_max == 0;
     if (command->kind == COMMAND_EDIT)
         return had_no_effect ? OK : delete_edited(build, command, why);
+    if (command->kind == COMMAND_RULES)
+        return put_rules(build, &command->rules.rules, why);
     bool is_job = command->kind == COMMAND_USER_DELETION && command->user_deletion.step != USER_DELETION_END;
     if (!is_job && command->kind != COMMAND_DELETE && command->kind != COMMAND_SET_RETENTION)
         return OK;
@@ -844,10 +858,12 @@ static enum err put_table(struct build *build, struct why *why)
 }
 
 /* Stores the latest time of the sources. The first start compares its clock with it, because with a wrong clock
- * retention could delete the restored messages. */
+ * retention could delete the restored messages. A long time since then does not count towards ages, so the time is raised
+ * to the last delete of the journal, if this machine's clock agrees that it has passed. */
 static enum err put_time(const struct build *build, struct store_batch *batch, struct why *why)
 {
-    uint64_t last_ms = 0;
+    enum { RAISE_TIME_MIN_MS = 3600000 };
+    uint64_t last_ms = 0, passed_ms = MIN(build->report->journal_last_ms, build->options->now_ms);
     for (uint32_t i = 0; i < build->options->sources_count; i++) {
         struct store_value value;
         struct bytes bytes;
@@ -857,7 +873,15 @@ static enum err put_time(const struct build *build, struct store_batch *batch, s
         uint64_t time_ms = reader_le64(&reader);
         if (err == OK && time_ms > last_ms) {
             last_ms = time_ms;
-            store_put_slot_value(batch, 0, STORE_SLOT_TIME, bytes);
+            struct buf raised = BUF_INIT;
+            buf_put_le64(&raised, passed_ms);
+            buf_put_le64(&raised, reader_le64(&reader));
+            (void)reader_le64(&reader);
+            buf_put_le64(&raised, 0); /* of no start of a machine */
+            buf_append(&raised, reader.at, reader_left(&reader));
+            bool is_raised = passed_ms > time_ms + RAISE_TIME_MIN_MS && !reader.failed;
+            store_put_slot_value(batch, 0, STORE_SLOT_TIME, is_raised ? buf_bytes(&raised) : bytes);
+            buf_done(&raised);
         }
         store_value_done(&value);
         if (err != OK && err != ERR_NOT_FOUND)
@@ -883,6 +907,7 @@ static enum err put_log(struct build *build, struct why *why)
     store_reset_log(batch, build->slot, base, build->term);
     store_put_hard_state(batch, build->slot, &(struct raftlog_state){build->term, 0, base});
     store_put_config(batch, build->slot, base, build->term, buf_bytes(&encoded));
+    store_put_slot_value(batch, build->slot, STORE_SLOT_RESTORED, bytes_of_string("1"));
     if (build->slot == 0)
         err = put_time(build, batch, why);
     if (err == OK)
@@ -925,6 +950,8 @@ static enum err build_slot(struct build *build, struct why *why)
         err = apply_limits(build, log_end, why);
     for (uint32_t i = 0; err == OK && i < build->options->sources_count; i++)
         err = visit_intact(build, &build->options->sources[i], apply_intact, NULL, why);
+    if (err == OK)
+        err = put_rules(build, &build->rules, why);
     if (err == OK && !MUTANT(restore_keeps_confirmed))
         err = msg_restore_consumers(build->msg, build->slot, ++build->index, build->term, why);
     if (err == OK)
@@ -1018,7 +1045,11 @@ static enum err build_all(struct build *build, struct why *why)
 {
     const struct msg_options msg = {.store = build->store, .slot_count = build->report->slots_count};
     build->msg = msg_new(&msg);
-    enum err err = put_identity(build, why);
+    struct arena arena;
+    arena_init(&arena);
+    enum err err = rules_find_newest(build->options, build->journal, &arena, &build->rules, why);
+    if (err == OK)
+        err = put_identity(build, why);
     for (uint32_t i = 0; err == OK && i < build->report->slots_count; i++) {
         build->slot = i;
         err = build_slot(build, why);
@@ -1032,6 +1063,7 @@ static enum err build_all(struct build *build, struct why *why)
             build->report->channels += build->report->slots[i].channels;
         }
     }
+    arena_done(&arena);
     msg_free(build->msg);
     return err;
 }

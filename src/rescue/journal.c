@@ -342,6 +342,20 @@ static enum err take_state(struct journal *journal, const struct jvalue *object,
     return OK;
 }
 
+static enum err read_rules(struct journal *journal, const struct jvalue *object, struct why *why)
+{
+    struct bytes encoded;
+    struct retention_rules rules;
+    if (jvalue_find(object, "rules") == NULL)
+        return OK;
+    if (!read_base64(journal, object, "rules", JOURNAL_LINE_MAX_BYTES, &encoded) ||
+        !retention_rules_decode(encoded, &journal->arena, &rules) || rules.revision > INT64_MAX / 2)
+        return bad(why, "'rules' of a mark is invalid");
+    if (rules.revision > journal->rules.revision)
+        journal->rules = rules;
+    return OK;
+}
+
 static enum err read_mark(const struct jvalue *object, uint32_t slot_count, struct journal_record *ret, struct why *why)
 {
     uint64_t slot = 0;
@@ -375,6 +389,8 @@ static enum err read_record(struct journal *journal, const struct jvalue *object
         enum err err = read_cluster(journal, object, why);
         if (err == OK)
             err = read_mark(object, slot_count, ret, why);
+        if (err == OK)
+            err = read_rules(journal, object, why);
         return err == OK ? take_state(journal, object, ret, why) : err;
     }
     if (!read_u64(object, "slot", UINT32_MAX, &slot) || !read_u64(object, "channel_type", UINT8_MAX, &type) ||

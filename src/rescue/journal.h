@@ -7,6 +7,7 @@
  * deletes are missing. A file without the mark of a slot is incomplete.
  * Before a mark come the lines with the state of its slot at that time: all channels with limits, the dedup rows of
  * deleted messages, and all jobs.
+ * The mark of slot 0 has the retention rules.
  * A file begins with a line for each node, with its catalog of backups.
  *
  * Thread: one at a time. */
@@ -63,6 +64,7 @@ struct journal {
     uint32_t count, capacity;
     struct journal_catalog *catalogs; /* in arena */
     uint32_t catalogs_count, catalogs_capacity;
+    struct retention_rules rules; /* the newest ones of all marks; in arena */
     struct journal_state pending; /* lines that wait for their mark */
     const char *
         *cut_files; /* owned, by slot: a file without the mark of the slot; NULL: none. NULL: no file was read */

@@ -379,5 +379,6 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
     store_put_slot_value(batch, slot, STORE_SLOT_FORGOTTEN, BYTES_NONE);
     store_put_slot_value(batch, slot, STORE_SLOT_ANCESTORS, BYTES_NONE);
     store_put_slot_value(batch, slot, STORE_SLOT_CONSUMERS, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_RULES, BYTES_NONE);
     buf_append(&batch->removed_slots, &slot, sizeof(slot));
 }

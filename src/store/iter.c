@@ -248,8 +248,8 @@ struct store_iter *store_iter_edits(struct store *store, const struct store_snap
 struct store_iter *store_iter_slot_edits(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
     struct store_iter *iter = iter_new(store, KIND_EDITS);
-    bound_slot(iter, slot);
     key_edits(&iter->lower, slot);
+    key_ttls(&iter->upper, slot, NULL);
     return start(iter, snapshot, STORE_DELETE_LOG);
 }
 

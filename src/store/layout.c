@@ -7,7 +7,7 @@
 
 /* First byte of keys in `slots`, third byte of keys in `delete_log` and `users`. */
 enum { SLOTS_CONFIG = 1, SLOTS_VALUE = 2, SLOTS_APPLIED = KEY_APPLIED_FIRST };
-enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3 };
+enum { DELETE_LOG_RECORD = 1, DELETE_LOG_INDEX = 2, DELETE_LOG_EDIT = 3, DELETE_LOG_TTL = 4 };
 enum { USERS_DELETION = 1, USERS_CHANNEL = 2 };
 
 static void add_u8(struct store_key *key, uint8_t value)
@@ -196,6 +196,27 @@ void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint
 bool key_edit_parse(struct bytes key, uint64_t *ret_seq)
 {
     return key_delete_index_parse(key, ret_seq); /* it has the same form */
+}
+
+void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel)
+{
+    key_slot(ret, slot);
+    add_u8(ret, DELETE_LOG_TTL);
+    if (channel != NULL)
+        add_channel(ret, *channel);
+}
+
+void key_ttl(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t expires_ms, uint64_t seq)
+{
+    key_ttls(ret, slot, &channel);
+    add_be64(ret, expires_ms);
+    add_be64(ret, seq);
+}
+
+bool key_ttl_parse(struct bytes key, uint64_t *ret_expires_ms, uint64_t *ret_seq)
+{
+    return key.len >= 2 + 1 + 2 + 8 + 8 && parse_last_be64(key, key.len, ret_seq) &&
+           parse_last_be64(bytes_of(key.data, key.len - 8), key.len - 8, ret_expires_ms);
 }
 
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation)

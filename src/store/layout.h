@@ -54,6 +54,10 @@ bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index);
 void key_edits(struct store_key *ret, uint32_t slot); /* prefix of the index of edited messages */
 void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq);
 bool key_edit_parse(struct bytes key, uint64_t *ret_seq);
+void key_ttl(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t expires_ms, uint64_t seq);
+/* Prefix of the keys of all ttls of the channel. channel NULL: of all channels. */
+void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel);
+bool key_ttl_parse(struct bytes key, uint64_t *ret_expires_ms, uint64_t *ret_seq);
 
 /* dedup */
 void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id);

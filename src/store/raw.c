@@ -19,7 +19,8 @@ static bool is_small(uint64_t which)
 {
     return which == STORE_SLOT_FLOOR || which == STORE_SLOT_GENERATIONS || which == STORE_SLOT_STATE ||
            which == STORE_SLOT_MEMBERS || which == STORE_SLOT_ERASE || which == STORE_SLOT_SEQ_BASE ||
-           which == STORE_SLOT_FORGOTTEN || which == STORE_SLOT_ANCESTORS || which == STORE_SLOT_CONSUMERS;
+           which == STORE_SLOT_FORGOTTEN || which == STORE_SLOT_ANCESTORS || which == STORE_SLOT_CONSUMERS ||
+           which == STORE_SLOT_RULES;
 }
 
 static enum err decode_small(struct bytes key, struct bytes value, struct store_row *ret)

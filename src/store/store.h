@@ -25,7 +25,7 @@ enum store_family {
     STORE_MESSAGES,
     STORE_CHANNELS,
     STORE_DELETED,
-    STORE_DELETE_LOG, /* records of deletes by log index, an index by channel, and the index of edited messages */
+    STORE_DELETE_LOG, /* records of deletes by log index; indexes of them by channel, of edits, and of ttls (ttl.h) */
     STORE_DEDUP,
     STORE_USERS, /* the channels in which each user has written, and jobs that delete a user's messages */
     STORE_FAMILIES
@@ -164,7 +164,9 @@ enum store_slot_key {
     STORE_SLOT_PREDECESSOR,   /* slot 0: the cluster that a restore or a recovery has replaced, as STORE_SLOT_CLUSTER */
     STORE_SLOT_BACKUPS,       /* slot 0: the backups of this node; see node/jobs/catalog.h */
     STORE_SLOT_ANCESTORS,     /* the histories before the restores of the slot */
-    STORE_SLOT_CONSUMERS      /* the named readers of the feed; see msg/apply/consumers.c */
+    STORE_SLOT_CONSUMERS,     /* the named readers of the feed; see msg/apply/consumers.c */
+    STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
+    STORE_SLOT_RESTORED       /* this restored replica has not yet deleted what is due, and serves no reads */
 };
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
 /* A mark says that files of this node have bytes that must be purged, and that no delete record leads to. They are gone

@@ -66,7 +66,7 @@ static uint16_t flags_of_kind(uint8_t kind)
 {
     return kind == COMMAND_APPEND   ? COMMAND_ATOMIC
            : kind == COMMAND_DELETE ? COMMAND_CLAMP | COMMAND_PLANNED | COMMAND_ERASE
-           : kind == COMMAND_FORGET ? COMMAND_ERASE
+           : kind == COMMAND_FORGET ? COMMAND_PLANNED | COMMAND_ERASE
            : kind == COMMAND_EDIT   ? COMMAND_ERASE
                                     : 0;
 }
@@ -199,6 +199,16 @@ static enum err check_forget(const struct command_forget *forget, struct why *wh
     return err == OK ? check_origin(&forget->origin, why) : err;
 }
 
+static enum err check_drop_ttls(const struct command_drop_ttls *drop, struct why *why)
+{
+    if (drop->count == 0 || drop->count > DROP_TTLS_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "a command drops %u ttls: must be 1 to %d", drop->count, DROP_TTLS_MAX);
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < drop->count; i++)
+        err = channel_check(drop->rows[i].channel, why);
+    return err;
+}
+
 static enum err check_form(const struct command *command, struct why *why)
 {
     if ((command->flags & ~flags_of_kind(command->kind)) != 0)
@@ -224,6 +234,11 @@ static enum err check_form(const struct command *command, struct why *why)
         return consumer_check(&command->consumer.stated, why);
     case COMMAND_EDIT:
         return check_edit(&command->edit, why);
+    case COMMAND_RULES:
+        return command->rules.rules.revision == 0 ? why_set(why, ERR_BAD_PARAMETER, "rules without a revision")
+                                                  : retention_check_rules(&command->rules.rules, why);
+    case COMMAND_DROP_TTLS:
+        return check_drop_ttls(&command->drop_ttls, why);
     default:
         return why_set(why, ERR_BAD_PARAMETER, "unknown command kind %u", command->kind);
     }
@@ -277,7 +292,7 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
     struct command_limits *limits = &delete_->planned_for;
     if (is_planned)
         CODEC_NUMBERS(codec, &limits->messages, &limits->bytes, &limits->max_age_ms, &limits->max_messages,
-                      &limits->max_bytes);
+                      &limits->max_bytes, &limits->max_idle_ms, &limits->last_seq);
 }
 
 static void user_deletion_fields(struct codec *codec, struct command_user_deletion *deletion)
@@ -296,13 +311,21 @@ static void forgotten_user(struct codec *codec, struct bytes *from_uid)
     codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
 }
 
-static void forget_fields(struct codec *codec, struct command_forget *forget)
+static void forget_fields(struct codec *codec, struct command_forget *forget, bool is_planned)
 {
     codec_channel(codec, &forget->channel, false);
     CODEC_NUMBERS(codec, &forget->planned_at);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, forgotten_user);
     codec_bool(codec, &forget->has_more_users);
     fields_codec(codec, delete_origin_fields(&forget->origin));
+    if (is_planned)
+        CODEC_NUMBERS(codec, &forget->max_idle_ms);
+}
+
+static void ttl_fields(struct codec *codec, struct command_ttl *row)
+{
+    codec_channel(codec, &row->channel, false);
+    CODEC_NUMBERS(codec, &row->expires_ms, &row->seq);
 }
 
 static void edit_fields(struct codec *codec, struct command_edit *edit)
@@ -347,7 +370,7 @@ static void body_fields(struct codec *codec, struct command *command)
         user_deletion_fields(codec, &command->user_deletion);
         break;
     case COMMAND_FORGET:
-        forget_fields(codec, &command->forget);
+        forget_fields(codec, &command->forget, (command->flags & COMMAND_PLANNED) != 0);
         break;
     case COMMAND_CONSUMER:
         consumer_fields(codec, &command->consumer.stated);
@@ -356,6 +379,13 @@ static void body_fields(struct codec *codec, struct command *command)
         break;
     case COMMAND_EDIT:
         edit_fields(codec, &command->edit);
+        break;
+    case COMMAND_RULES:
+        retention_rules_fields(codec, &command->rules.rules);
+        codec_bool(codec, &command->rules.is_copy);
+        break;
+    case COMMAND_DROP_TTLS:
+        CODEC_ARRAY(codec, command->drop_ttls.rows, command->drop_ttls.count, DROP_TTLS_MAX, ttl_fields);
         break;
     default:
         assert(!"a command kind without a body");

@@ -20,6 +20,7 @@
 #include "base/hash.h"
 #include "base/message.h"
 #include "base/ranges.h"
+#include "base/retention.h"
 #include "base/selection.h"
 #include "base/why.h"
 
@@ -37,13 +38,15 @@ enum command_kind {
     COMMAND_FORGET = 9,        /* removes a channel that has no messages, and its name */
     COMMAND_CONSUMER = 10,     /* creates a consumer, moves its cursor, or removes it */
     COMMAND_EDIT = 11,         /* replaces the payload of a message */
-    COMMAND_KIND_LAST = COMMAND_EDIT
+    COMMAND_RULES = 12,        /* replaces the retention rules */
+    COMMAND_DROP_TTLS = 13,    /* removes rows of deleted messages from the index of ttls */
+    COMMAND_KIND_LAST = COMMAND_DROP_TTLS
 };
 
 enum command_flag {
     COMMAND_ATOMIC = 1,  /* APPEND: all messages or none; one part only */
     COMMAND_CLAMP = 2,   /* DELETE: cut ranges at last_seq instead of refusing them */
-    COMMAND_PLANNED = 4, /* DELETE: deletes nothing if the channel no longer is as planned_for says */
+    COMMAND_PLANNED = 4, /* DELETE, FORGET: does nothing if the channel or its limits are no longer as planned */
     COMMAND_ERASE = 8    /* DELETE, FORGET, EDIT: every node purges its files of the messages now */
 };
 
@@ -76,8 +79,9 @@ struct command_append {
 
 /* What a delete by the limits of a channel was planned for. */
 struct command_limits {
-    uint64_t messages, bytes; /* the channel must still have at least as many */
-    uint64_t max_age_ms, max_messages, max_bytes;
+    uint64_t messages, bytes;                                  /* the channel must still have at least as many */
+    uint64_t max_age_ms, max_messages, max_bytes, max_idle_ms; /* in force, by rules or by its own limits */
+    uint64_t last_seq;                                         /* not 0: the channel must have had no later message */
 };
 
 struct command_delete {
@@ -138,6 +142,7 @@ struct command_forget {
     const struct bytes *users; /* those who have a row for the channel; no one twice */
     uint32_t users_count;      /* at most FORGET_USERS_MAX */
     bool has_more_users;       /* the list is not complete, so the channel stays */
+    uint64_t max_idle_ms;      /* with COMMAND_PLANNED: this limit must still be in force */
     struct delete_origin origin;
 };
 
@@ -157,6 +162,22 @@ struct command_edit {
     struct delete_origin origin;                        /* only its texts count */
 };
 
+struct command_rules {
+    struct retention_rules rules; /* revision is not 0 */
+    /* A change takes effect only in slot 0, and only as the next revision. A copy replaces any earlier revision. */
+    bool is_copy;
+};
+
+enum { DROP_TTLS_MAX = 4096 };
+
+struct command_drop_ttls {
+    const struct command_ttl {
+        struct channel channel;
+        uint64_t expires_ms, seq;
+    } *rows;
+    uint32_t count; /* 1 to DROP_TTLS_MAX */
+};
+
 struct command {
     uint8_t kind;
     uint16_t flags;
@@ -172,6 +193,8 @@ struct command {
         struct command_forget forget;
         struct command_consumer consumer;
         struct command_edit edit;
+        struct command_rules rules;
+        struct command_drop_ttls drop_ttls;
         struct command_user_deletion user_deletion;
     };
 };

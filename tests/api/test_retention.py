@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Retention limits of channels."""
-from ..cluster.lib import JSON, Failure, equal, wait_until
-from .lib import Client, path_of, seqs
+"""Retention: limits of channels, rules, and the ttl of a message."""
+import concurrent.futures
+
+from ..cluster.lib import JSON, Daemon, Failure, check, equal, wait_until
+from .lib import Client, lethectl, path_of, seqs
+from .test_access import Guarded, make_token
 
 
 def until(action, wanted, seconds=120):
@@ -45,3 +48,84 @@ def test_old_messages_are_deleted(daemon):
     equal(client.get(path_of(by_bytes) + "/deletes", expect=200).json["deletes"][0]["reason"], "max_bytes")
     equal(len(seqs(client.page(free))), 30)
     client.delete(path_of(by_count) + "/retention", expect=200)
+
+
+def test_a_message_has_a_ttl(daemon):
+    client, channel = Client(daemon), (6, "ttl")
+    path = path_of(channel) + "/messages"
+    for ttl in (0, -1, 1.5, "0s", "1500ms", "soon", "", 2 ** 32, True, None, [1]):
+        check("'ttl'" in client.post(path, {"payload": "x", "ttl": ttl}, expect=400).json["detail"], ttl)
+    client.post(path + "?ttl=0", "x", {"Content-Type": "text/plain"}, expect=400)
+    for more in ({"ttl": "7d"}, {"ttl": 1}, {}, {"ttl": 2 ** 32 - 1}):
+        client.send(channel, **more)
+    client.post(path + "?ttl=1s", "x", {"Content-Type": "text/plain"}, expect=201)
+    client.post("/message/send", {"channel_type": 6, "channel_id": "ttl", "from_uid": "u", "payload": "eA==", "expire": 1}, expect=200)
+    until(lambda: seqs(client.page(channel)), [1, 3, 4])
+    equal([one.get("expires_at", one["timestamp"]) - one["timestamp"] for one in client.page(channel)["messages"]],
+          [7 * 86400000, 0, (2 ** 32 - 1) * 1000])
+    equal({(d["operator"], d["reason"]) for d in client.get(path_of(channel) + "/deletes", expect=200).json["deletes"]},
+          {("retention", "ttl")})
+
+
+def test_rules(_daemon):
+    with Daemon("--cluster-slot-count", "4") as daemon:
+        client = Client(daemon)
+
+        def put(name, expect=200, **body):
+            return Client(daemon).ask("PUT", "/v1/retention/" + name, body, expect=expect).json
+
+        def counts():
+            return {one["channel_id"]: one["message_count"] for one in client.get("/v1/channels", expect=200).json["channels"]}
+        for name in ("a-1", "a-2", "b-1", "idle"):
+            client.fill((2, name), 5)
+        client.fill((3, "a-3"), 5)
+        client.delete(path_of((2, "a-1")) + "/messages?start_seq=2&end_seq=2", expect=200)
+        for body, word in [({"all": True}, "at least one"), ({"max_age": "1d"}, '"all"'), ({"all": True, "max_idle": "0s"}, "max_idle"),
+                           ({"all": True, "channel_type": 2, "max_age": "1d"}, '"all"'), ({"channel_prefix": "", "max_age": "1d"}, "prefix"),
+                           ({"channel_type": 2, "channel_prefix": None, "max_age": "1d"}, "prefix"), ({"all": True, "max_bytes": 0}, "max_bytes")]:
+            check(word in put("bad", 400, **body)["detail"], body)
+        put("-bad", 400, all=True, max_age="1d")
+        found = put("a", channel_type=2, channel_prefix="a-", max_messages=2, dry_run=True)
+        equal((found["messages"], found["channels"], found["idle_channels"]), (5, 2, 0))
+        equal(client.get("/v1/retention", expect=200).json, {"rules": []})
+
+        rule = put("a", channel_type=2, channel_prefix="a-", max_messages=2)
+        equal(rule, {"name": "a", "channel_type": 2, "channel_prefix": "a-", "max_age": None, "max_messages": 2, "max_bytes": None, "max_idle": None})
+        equal(client.get("/v1/retention/a", expect=200).json, rule)
+        with concurrent.futures.ThreadPoolExecutor(4) as threads:  # none of them is lost
+            list(threads.map(lambda n: put(f"all-{n}", all=True, max_messages=4 + n, max_age="30d"), range(4)))
+        equal(len(client.get("/v1/retention", expect=200).json["rules"]), 5)
+        put("idle", channel_prefix="idle", max_idle="1ms")
+        client.ask("PUT", path_of((2, "a-2")) + "/retention", {"max_messages": 1}, expect=200)
+        client.fill((2, "a-new"), 5)
+        until(counts, {"a-1": 2, "a-2": 1, "a-3": 4, "a-new": 2, "b-1": 4})
+        check(b"\"idle\"" not in client.get("/v1/deletes", expect=200).body, "the name of the idle channel")
+        equal(client.delete("/v1/retention/a", expect=200).json, rule)
+        client.delete("/v1/retention/a", expect=404)
+        client.get("/v1/retention/a", expect=404)
+
+        code, out, _ = lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 --dry-run")
+        equal((code, out), (0, "would delete 3 messages in 1 channels now\n"))
+        check(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 </dev/null")[0] != 0, "it asks")
+        client.get("/v1/retention/b", expect=404)
+        equal(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-age 9d </dev/null")[0], 0)
+        check("9d" in lethectl(daemon, "lethectl retention list")[1], "the list")
+        equal(lethectl(daemon, "lethectl retention remove b --yes")[:2], (0, "removed\n"))
+
+
+def test_tokens_and_rules(_daemon):
+    it = Guarded("--cluster-slot-count", "2")
+    other = make_token("other", "delete", it.file)
+    with it:
+        rooms = {"channel_type": 2, "channel_prefix": "room-1", "max_age": "30d"}
+        it.ask(None, "PUT", "/v1/retention/wide", {"all": True, "max_age": "90d"}, expect=200, token=other)
+        it.ask("app", "PUT", "/v1/retention/mine", rooms, expect=403)
+        for wider in ({"channel_prefix": "r"}, {"channel_type": 3}, {"channel_prefix": "r", "dry_run": True}):
+            it.ask("part", "PUT", "/v1/retention/mine", rooms | wider, expect=403)
+        it.ask("part", "PUT", "/v1/retention/wide", rooms, expect=403)
+        it.ask("part", "GET", "/v1/retention/wide", expect=404)
+        it.ask("part", "DELETE", "/v1/retention/wide", expect=404)
+        for number in range(17):
+            it.ask("part", "PUT", f"/v1/retention/mine-{number}", rooms, expect=200 if number < 16 else 409)
+        it.ask("part", "DELETE", "/v1/retention/mine-0", expect=200)
+        equal([len(it.ask(who, "GET", "/v1/retention", expect=200).json["rules"]) for who in ("part", "app")], [15, 16])

@@ -224,6 +224,7 @@ CLIENT_VERB(do_edit, clients_edit)
 CLIENT_VERB(do_retain, clients_retain)
 CLIENT_VERB(do_forget, clients_forget)
 CLIENT_VERB(do_consume, clients_consume)
+CLIENT_VERB(do_rule, clients_rule)
 CLIENT_VERB(do_read, clients_read)
 CLIENT_VERB(do_sync, clients_sync)
 
@@ -543,6 +544,7 @@ static const struct {
     {"delete", do_delete},
     {"edit", do_edit},
     {"retain", do_retain},
+    {"rule", do_rule},
     {"read", do_read},
     {"sync", do_sync},
     {"deliver", do_deliver},

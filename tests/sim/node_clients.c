@@ -339,6 +339,7 @@ static enum step op_send(struct op *op, struct machine *machine, const struct wo
             messages[i].client_msg_no = bytes_of(numbers[i], (size_t)len);
             messages[i].from_uid = bytes_of_string("u");
         }
+        messages[i].expire_s = (uint32_t)words_number(words, "ttl", 0);
         if (op->from[0] != '\0')
             messages[i].from_uid = bytes_of_string(op->from);
         memcpy(messages[i].salt, &op->number, sizeof(op->number));

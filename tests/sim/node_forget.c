@@ -5,6 +5,7 @@
  */
 #include "node_clients.h"
 #include "node_witness.h"
+#include "store/ttl.h"
 
 uint64_t witness_last_seq(const struct witness_channel *channel, uint64_t index)
 {
@@ -42,6 +43,13 @@ bool witness_apply_forget(struct witness *witness, slot_id slot, uint64_t index,
     for (uint64_t i = 0; i < channel->last_seq; i++)
         if (channel->messages[i].delete_index == 0)
             return false;
+    if (command->max_idle_ms != 0) {
+        if (witness_limits(&witness->slots[slot], channel).max_idle_ms != command->max_idle_ms)
+            return false;
+        if (witness_last_seq(channel, index) > 0)
+            witness_check_expiry(witness, slot, channel, channel->last_seq, command->origin.reason);
+        tally_add(&witness->world->sim->events, "IDLE_FORGOTTEN", 1);
+    }
     for (uint64_t i = 0; i < channel->last_seq; i++)
         if (channel->messages[i].forget_index == 0)
             channel->messages[i].forget_index = index;
@@ -60,6 +68,12 @@ static bool has_row(struct store_iter *iter, struct channel name)
     return store_iter_done(iter) == OK && ret;
 }
 
+static bool set_true(void *has_ttl, const struct row_ttl *row)
+{
+    (void)row;
+    return !(*(bool *)has_ttl = true);
+}
+
 void witness_check_forgotten(struct witness *witness, struct store *store, slot_id slot, uint64_t index)
 {
     const struct witness_slot *at = &witness->slots[slot];
@@ -69,7 +83,9 @@ void witness_check_forgotten(struct witness *witness, struct store *store, slot_
         struct channel name = channel->name;
         if (channel->row_index != 0 || channel->forget_index == 0 || channel->forget_index > index)
             continue;
-        if (has_row(store_iter_channels(store, NULL, slot, -1, BYTES_NONE, first), name) ||
+        bool has_ttl = false;
+        if ((store_visit_ttls(store, NULL, slot, &name, 0, set_true, &has_ttl) == OK && has_ttl) ||
+            has_row(store_iter_channels(store, NULL, slot, -1, BYTES_NONE, first), name) ||
             has_row(store_iter_slot_deleted(store, NULL, slot), name) ||
             has_row(store_iter_delete_log(store, NULL, slot, NULL, 0, UINT64_MAX), name) ||
             has_row(store_iter_dedup(store, NULL, slot), name) ||

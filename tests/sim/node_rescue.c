@@ -153,8 +153,17 @@ static void put_deletes(struct buf *lines, slot_id slot, const struct msg_delete
     }
     for (uint32_t i = 0; i < found->jobs_count; i++)
         put_job(lines, &found->jobs[i]);
-    buf_printf(lines, "{\"slot\":%u,\"after_index\":%llu,\"through_index\":%llu,\"through_term\":%llu}\n", slot,
+    buf_printf(lines, "{\"slot\":%u,\"after_index\":%llu,\"through_index\":%llu,\"through_term\":%llu", slot,
                LLU(found->last_index), LLU(found->applied_index), LLU(found->applied_term));
+    if (slot == 0 && found->rules.revision != 0) {
+        struct buf rules = BUF_INIT;
+        retention_rules_encode(&found->rules, &rules);
+        buf_append_string(lines, ",\"rules\":\"");
+        base64_append(lines, buf_bytes(&rules));
+        buf_put_u8(lines, '"');
+        buf_done(&rules);
+    }
+    buf_append_string(lines, "}\n");
 }
 
 /* The replica of the slot that has applied most entries, of those that serve reads. */
@@ -403,6 +412,7 @@ static void check_result(struct rescue_run *run, const struct rescue_report *rep
 {
     struct witness *witness = run->world->sim->witness;
     run->msg = msg_new(&(struct msg_options){.store = run->result, .slot_count = run->world->slots});
+    witness_check_restored_rules(witness, run->msg, run->journal.rules.revision);
     for (slot_id slot = 0; slot < run->world->slots; slot++) {
         if (report->slots[slot].source < 0)
             continue;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A rolling restart that looks only at the readiness of the nodes, as a StatefulSet does (I80 to I82). */
+/* A rolling restart that looks only at the readiness of the nodes, as a StatefulSet does (I74 to I82). */
 #include <stdio.h>
 #include <string.h>
 
@@ -74,7 +74,7 @@ static bool get_voters(struct world *world, slot_id slot, struct raft_config *re
     return can_spare;
 }
 
-/* I80. marks: what each slot had applied when the last node returned. Returns whether all slots can spare a voter. */
+/* I74. marks: what each slot had applied when the last node returned. Returns whether all slots can spare a voter. */
 static bool check_majorities(struct world *world, node_id without, const raft_index *marks)
 {
     bool can_spare = true;
@@ -92,7 +92,7 @@ static bool check_majorities(struct world *world, node_id without, const raft_in
                         status.applied >= marks[slot];
         }
         if (complete <= config.voters_count / 2u)
-            world_fail(world, "I80: all nodes are ready, but slot %u has no majority without node %llu", slot,
+            world_fail(world, "I74: all nodes are ready, but slot %u has no majority without node %llu", slot,
                        LLU(without));
     }
     return can_spare;

@@ -109,8 +109,8 @@ static void check_stamp(const struct witness *witness, slot_id slot, uint64_t in
 
 /* I44: what is forgotten after a time is at least that old. The age of a message counts from its timestamp, which
  * a boot clock of the wrong speed can make too early. stamp_ms: UINT64_MAX if there is none. */
-static void check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
-                      uint64_t least_ms, const char *what, bool is_original)
+void witness_check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
+                       uint64_t least_ms, const char *what, bool is_original)
 {
     uint64_t from_ms = proposed_ms(witness, slot, from_index);
     if (witness->world->sim->has_skewed_stamps || is_original)
@@ -171,6 +171,7 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
         .append_index = index,
         .id = message_id_of(slot, index, position),
         .timestamp_ms = channel->last_timestamp_ms,
+        .ttl_ms = from->expire_s * UINT64_C(1000),
         .payload = arena_copy(&witness->arena, from->payload),
         .from_uid = arena_copy(&witness->arena, from->from_uid),
         .client_msg_no = arena_copy(&witness->arena, from->client_msg_no),
@@ -279,9 +280,11 @@ static uint64_t first_visible(const struct witness_channel *channel, uint64_t in
 }
 
 /* A delete that was planned for other limits, or for more messages than other deletes have left. */
-static bool is_outdated(const struct witness_channel *channel, const struct command *command)
+static bool is_outdated(const struct witness_slot *slot, const struct witness_channel *channel,
+                        const struct command *command)
 {
-    const struct command_limits *now = &channel->limits, *then = &command->delete_.planned_for;
+    const struct command_limits limits = witness_limits(slot, channel), *now = &limits,
+                                *then = &command->delete_.planned_for;
     uint64_t messages = 0, bytes = 0;
     if ((command->flags & COMMAND_PLANNED) == 0)
         return false;
@@ -291,13 +294,15 @@ static bool is_outdated(const struct witness_channel *channel, const struct comm
             channel->messages[i].delete_index == 0 ? witness_text(&channel->messages[i], UINT64_MAX).payload.len : 0;
     }
     return (messages < then->messages || bytes < then->bytes || now->max_age_ms != then->max_age_ms ||
-            now->max_messages != then->max_messages || now->max_bytes != then->max_bytes);
+            now->max_messages != then->max_messages || now->max_bytes != then->max_bytes ||
+            now->max_idle_ms != then->max_idle_ms || (then->last_seq != 0 && channel->last_seq > then->last_seq));
 }
 
 static void apply_limits(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
 {
     const struct command_set_retention *set = &command->set_retention;
     struct witness_channel *channel = channel_made(witness, slot, set->channel);
+    channel->created_ms = channel->row_index == 0 ? command->time_ms : channel->created_ms;
     if (channel->row_index != 0 || set->max_age_ms != 0 || set->max_messages != 0 || set->max_bytes != 0)
         channel->row_index = index;
     channel->limits.max_age_ms = set->max_age_ms;
@@ -331,7 +336,7 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
             return;
         }
     }
-    if (channel == NULL || is_outdated(channel, command))
+    if (channel == NULL || is_outdated(&witness->slots[slot], channel, command))
         return;
     for (uint32_t i = 0; i < delete_->ranges_count; i++) {
         for (uint64_t seq = delete_->ranges[i].start; seq <= delete_->ranges[i].end && seq <= last_seq; seq++) {
@@ -341,13 +346,12 @@ static void apply_delete(struct witness *witness, slot_id slot, uint64_t index, 
             result->already_deleted += message->delete_index != 0 && message->forget_index == 0;
             result->deleted_count += message->delete_index == 0;
             if (message->delete_index == 0) {
+                if (delete_is_by_retention(&delete_->origin))
+                    witness_check_expiry(witness, slot, channel, seq, delete_->origin.reason);
                 message->delete_index = index;
                 message->has_expired = delete_is_by_retention(&delete_->origin);
             }
             message->covered_index = message->covered_index == 0 ? index : message->covered_index;
-            if (bytes_is_equal(delete_->origin.reason, bytes_of_string("max_age")) && !message->is_hole)
-                check_age(witness, slot, message->append_index, message->timestamp_ms, channel->limits.max_age_ms,
-                          "a message", message->has_original_time);
             result->logged = true;
         }
     }
@@ -370,7 +374,7 @@ static void apply_generation(struct witness *witness, slot_id id, uint64_t index
             if (slot->dedup[i].generation != slot->generations[0])
                 slot->dedup[kept++] = slot->dedup[i];
             else
-                check_age(witness, id, slot->dedup[i].log_index, UINT64_MAX, window_ms, "a client_msg_no", false);
+                witness_check_age(witness, id, slot->dedup[i].log_index, UINT64_MAX, window_ms, "a client_msg_no", false);
         slot->dedup_count = kept;
         slot->generations_count--;
         memmove(slot->generations, slot->generations + 1, slot->generations_count * sizeof(slot->generations[0]));
@@ -403,6 +407,8 @@ static void apply_command(struct witness *witness, slot_id slot, uint64_t index,
         witness_apply_job(witness, slot, index, &command->user_deletion);
     else if (command->kind == COMMAND_CONSUMER)
         witness_apply_consumer(witness, slot, index, &command->consumer);
+    else if (command->kind == COMMAND_RULES)
+        witness_apply_rules(witness, slot, &command->rules);
 }
 
 static void model_apply(struct witness *witness, slot_id slot, uint64_t index, struct bytes payload)
@@ -464,7 +470,7 @@ void witness_digest(struct witness *witness, node_id node, slot_id slot, uint64_
 static bool page_message_fits(const struct witness_message *want, const struct msg_message *got)
 {
     return got->message_id == want->id && got->timestamp_ms == want->timestamp_ms &&
-           bytes_is_equal(got->body.from_uid, want->from_uid) &&
+           got->body.expire_s * UINT64_C(1000) == want->ttl_ms && bytes_is_equal(got->body.from_uid, want->from_uid) &&
            bytes_is_equal(got->body.client_msg_no, want->client_msg_no);
 }
 

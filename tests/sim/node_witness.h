@@ -22,6 +22,7 @@ struct witness_message {
     bool has_original_time, is_hole;     /* a hole is deleted by the entry that appends it */
     uint64_t covered_index;              /* of a hole: the first delete whose ranges have it; 0: none */
     uint64_t id, timestamp_ms;
+    uint64_t ttl_ms;                               /* 0: none */
     struct bytes payload, from_uid, client_msg_no; /* payload: the first one */
     struct witness_text *edits;                    /* in the arena */
     uint32_t edits_count, edits_capacity;
@@ -31,9 +32,10 @@ struct witness_channel {
     struct channel name;
     struct witness_message *messages; /* owned; seq 1 is [0] */
     uint64_t last_seq, capacity, last_timestamp_ms;
-    struct command_limits limits; /* in force */
-    uint64_t row_index;           /* of its creation, last delete or last limits; 0: it does not exist */
-    uint64_t forget_index;        /* when it was forgotten last; 0: never */
+    struct command_limits limits; /* its own */
+    uint64_t created_ms;
+    uint64_t row_index;    /* of its creation, last delete or last limits; 0: it does not exist */
+    uint64_t forget_index; /* when it was forgotten last; 0: never */
 };
 
 struct witness_dedup {
@@ -94,6 +96,7 @@ struct witness_slot {
     size_t jobs_count, jobs_capacity;
     struct witness_consumed *consumed; /* in the arena */
     uint32_t consumed_count, consumed_capacity;
+    struct retention_rules rules; /* in the arena */
 };
 
 struct witness {
@@ -146,6 +149,17 @@ bool witness_seq_is_used(const struct witness_channel *channel, uint64_t index, 
                          const struct command_original *original, enum err *refusal, struct msg_append_result *ret);
 bool witness_refuses_original(const struct witness_channel *channel, const struct command_original *original,
                               uint64_t time_ms, struct msg_append_result *ret);
+/* node_expiry.c */
+struct command_limits witness_limits(const struct witness_slot *slot,
+                                     const struct witness_channel *channel); /* in force */
+void witness_apply_rules(struct witness *witness, slot_id slot, const struct command_rules *command);
+/* I44: retention deletes the message with this entry. */
+void witness_check_expiry(struct witness *witness, slot_id slot, const struct witness_channel *channel, uint64_t seq,
+                          struct bytes reason);
+void witness_check_restored_rules(struct witness *witness, struct msg *msg, uint64_t least_revision); /* I84 */
+/* I44: what is forgotten after a time is at least that old. stamp_ms: UINT64_MAX if there is none. */
+void witness_check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
+                       uint64_t least_ms, const char *what, bool is_original);
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);

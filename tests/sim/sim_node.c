@@ -15,7 +15,7 @@ struct drawn {
     unsigned nodes, founders, slots, seq_guess, numbers; /* nodes: including those that may join */
     bool has_network, has_cuts, has_crashes, has_writes, has_slow, has_clocks, has_single_steps;
     bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions, has_rescue;
-    bool has_full_disks, has_stuck_slot, has_slow_reads;
+    bool has_full_disks, has_stuck_slot, has_slow_reads, has_expiry;
     unsigned spares; /* of the nodes: they take the place of those that lose their volumes */
     unsigned loss, dup, reorder, delay;
 };
@@ -101,6 +101,7 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, "%s%u", i > 1 ? "," : "", i);
     unsigned seed = (unsigned)rng_below(rng, 1000000);
     d->has_slow_reads = seed % 3 == 0;
+    d->has_expiry = d->has_clocks || seed % 5 < 2;
     buf_printf(line, " on=node slots=%u seed=%u", d->slots, seed);
     if (seed % 2 == 0) /* an hour, or more than 32 bits of milliseconds */
         buf_append_string(line, seed % 4 == 0 ? " uptime=3600000" : " uptime=5000000000");
@@ -278,6 +279,8 @@ static void draw_send(struct rng *rng, struct buf *line, void *state)
         buf_printf(line, " size=%u", (unsigned)rng_between(rng, 1, 700));
     else if (count == 1 && one_in(rng, 4))
         buf_append_string(line, " size=800 forge=1");
+    if (d->has_expiry && one_in(rng, 3))
+        buf_printf(line, " ttl=%u", one_in(rng, 4) ? 86400 : (unsigned)rng_between(rng, 1, 40));
     draw_timeout(rng, line);
     buf_put_u8(line, '\n');
     d->seq_guess += count;
@@ -754,6 +757,24 @@ static void draw_retain(struct rng *rng, struct buf *line, void *state)
     buf_put_u8(line, '\n');
 }
 
+/* Rules overlap, and are shortened, lengthened and removed. Some times lie beyond the schedule of a leader. */
+static void draw_rule(struct rng *rng, struct buf *line, void *state)
+{
+    static const char *const limits[] = {"age", "idle"};
+    unsigned node = any_node(rng, state);
+    buf_printf(line, "rule %u r%u", node, (unsigned)rng_below(rng, 3));
+    if (!one_in(rng, 3))
+        buf_printf(line, " prefix=%c", any_channel(rng));
+    if (one_in(rng, 6))
+        buf_printf(line, " type=%u", (unsigned)rng_between(rng, 1, 2));
+    for (size_t i = 0; i < ARRAY_LEN(limits); i++)
+        if (one_in(rng, 2))
+            buf_printf(line, " %s=%u", limits[i], one_in(rng, 4) ? 86400000 : (unsigned)rng_between(rng, 1, 60) * 1000);
+    if (one_in(rng, 3))
+        buf_printf(line, " messages=%u", (unsigned)rng_between(rng, 1, 20));
+    buf_put_u8(line, '\n');
+}
+
 static void draw_clock(struct rng *rng, struct buf *line, void *state)
 {
     static const char *const rates[] = {"0.5", "0.8", "1", "1.3", "2"};
@@ -966,7 +987,8 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {d->has_full_disks ? 6 : 0, draw_full_disk},
         {d->has_rescue ? 5 : 0, draw_rescue},
         {d->has_clocks ? 3 : 0, draw_clock},
-        {d->has_clocks ? 2 : 0, draw_retain},
+        {d->has_expiry ? 2 : 0, draw_retain},
+        {d->has_expiry ? 3 : 0, draw_rule},
         {d->has_cuts ? 2 : 0, draw_pause},
         {one_in(rng, 2) ? 1 : 0, draw_serve},
     };
@@ -984,7 +1006,7 @@ static const struct generator generator = {
     .converge_ticks = 900,
     .last = draw_last,
     .menu = "run tick disk deliver settle send retry delete erase-user unblock forget read retain campaign "
-            "transfer drain member consume CONSUMED "
+            "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED IDLE_FORGOTTEN "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
             "backup journal restore recover fail-write fail-sync fail-promise fail-read damage "

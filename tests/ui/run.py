@@ -235,6 +235,14 @@ def test_growth(nodes, browser):
     check("does not answer the leaders of 1 slot" in silent, silent)
 
 
+def test_rules(nodes, browser):
+    """The channels view lists the retention rules."""
+    call(nodes, "PUT", "/v1/retention/support", {"channel_prefix": "support-", "max_idle": "90d"})
+    browser.go(nodes.node(1), "/ui/#channels")
+    soon(browser, "the rule", HAS, "#rules", "90d")
+    call(nodes, "DELETE", "/v1/retention/support")
+
+
 def test_matrix(nodes, browser):
     """Deletes by replica: all are applied; for a node that is down they become pending without a reload."""
     browser.go(nodes.node(1), "/ui/#deletes")

@@ -37,6 +37,8 @@ struct ctl_flags {
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
     const char *cursor, *slots;
+    const char *ttl, *max_age, *max_idle;
+    uint64_t max_messages, max_bytes;
     bool is_from_start, is_confirmed;
     uint64_t expected_version; /* 0: not given */
     struct flag_list logs, data_dirs;
@@ -75,6 +77,9 @@ int ctl_run_consumer_list(struct ctl *ctl);
 int ctl_run_consumer_show(struct ctl *ctl);
 int ctl_run_consumer_set(struct ctl *ctl);
 int ctl_run_consumer_remove(struct ctl *ctl);
+int ctl_run_retention_list(struct ctl *ctl);
+int ctl_run_retention_set(struct ctl *ctl);
+int ctl_run_retention_remove(struct ctl *ctl);
 int ctl_run_node_add(struct ctl *ctl);
 int ctl_run_node_replace(struct ctl *ctl);
 int ctl_run_node_promote(struct ctl *ctl);

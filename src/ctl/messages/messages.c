@@ -104,6 +104,8 @@ int ctl_run_send(struct ctl *ctl)
             jwrite_member_text(&body, "from_uid", ctl->flags.from_uid);
         if (ctl->flags.client_msg_no != NULL)
             jwrite_member_text(&body, "client_msg_no", ctl->flags.client_msg_no);
+        if (ctl->flags.ttl != NULL)
+            jwrite_member_text(&body, "ttl", ctl->flags.ttl);
         if (ctl->flags.has_expected_last_seq)
             jwrite_member_u64(&body, "expected_last_seq", ctl->flags.expected_last_seq);
         buf_append_string(&body, "}");

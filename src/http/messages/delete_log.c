@@ -422,6 +422,14 @@ static void write_mark(struct buf *out, const struct list_state *state, const st
     jwrite_member_u64(out, "through_term", found->applied_term);
     jwrite_member_u64(out, "erase_index", found->erase);
     jwrite_member_u64(out, "limits_index", state->limits_index);
+    if (state->scan.at == 0 && found->rules.revision != 0) {
+        struct buf rules = BUF_INIT;
+        retention_rules_encode(&found->rules, &rules);
+        buf_append_string(out, ",\"rules\":\"");
+        base64_append(out, buf_bytes(&rules));
+        buf_put_u8(out, '"');
+        buf_done(&rules);
+    }
     buf_append_string(out, "}\n");
 }
 

@@ -15,6 +15,8 @@ request_handler messages_run, message_run;
 request_handler sync_run, tail_run, feed_run, export_run;
 /* retention.c */
 request_handler retention_get_run, retention_put_run, retention_delete_run;
+/* rules.c */
+request_handler rules_run, rule_get_run, rule_put_run, rule_delete_run;
 /* deletes.c */
 request_handler delete_range_run, delete_one_run, delete_run, delete_channel_run;
 /* edit.c */

@@ -128,6 +128,20 @@ static enum err read_expected(struct request *req, struct message_input *item, c
     return OK;
 }
 
+/* text: a number of seconds, or a duration. */
+static enum err read_ttl(struct request *req, struct message_input *item, struct bytes text)
+{
+    uint64_t seconds = 0, ms;
+    if (times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms))
+        seconds = ms % 1000 == 0 ? ms / 1000 : 0;
+    else if (!number_parse(text, UINT32_MAX, &seconds))
+        seconds = 0;
+    if (seconds == 0)
+        return wrong_type(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
+    item->message.expire_s = (uint32_t)seconds;
+    return OK;
+}
+
 static enum err read_channel(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *type = jvalue_find(object, "channel_type");
@@ -277,6 +291,9 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     }
     if (err == OK)
         err = read_expected(req, item, value);
+    const struct jvalue *ttl = jvalue_find(value, "ttl");
+    if (err == OK && ttl != NULL)
+        err = read_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
     return err == OK ? read_original(req, item, value) : err;
 }
 
@@ -310,6 +327,9 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     struct bytes time;
     if (err == OK && query_find(&req->query, "timestamp", &time))
         err = read_time("timestamp", time, &item->original.timestamp_ms, why);
+    struct bytes ttl;
+    if (err == OK && query_find(&req->query, "ttl", &ttl))
+        err = read_ttl(req, item, ttl);
     item->has_expected_last_seq = query_has(&req->query, "expected_last_seq");
     item->err = err;
     return err;

@@ -23,7 +23,7 @@ bool payload_encoding_parse(struct bytes name, uint8_t *ret)
 
 #define PUT(buf, literal) buf_append(buf, literal, sizeof(literal) - 1)
 
-enum { FIXED_MAX_BYTES = 128 }; /* maximum size of names and numbers between two strings of a message */
+enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two strings of a message */
 
 void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
@@ -48,6 +48,10 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
         at = digits_put(at, message_version(&message->body));
         at = LITERAL_PUT(at, ",\"edited_at\":");
         at = digits_put(at, message->body.edited_ms);
+    }
+    if (message->body.expire_s != 0) {
+        at = LITERAL_PUT(at, ",\"expires_at\":");
+        at = digits_put(at, message_expires_ms(&message->body, message->timestamp_ms));
     }
     at = LITERAL_PUT(at, ",\"payload\":");
     buf->len = (size_t)(at - buf->data);

@@ -3,39 +3,43 @@
  * replicated through the log. */
 #include "http/request/json_fields.h"
 #include "http/messages/handlers.h"
+#include "http/messages/retention_limits.h"
 #include "text/jwrite.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
 #include "text/times.h"
 #include "wire/command.h"
 
-#define AGE_MAX_MS ((uint64_t)100 * 365 * 24 * 3600 * 1000)
-
 struct limits {
     struct read_options options; /* for GET */
-    uint64_t max_age_ms, max_messages, max_bytes;
+    struct retention own;
 };
 
 /* Writes a duration in the largest unit that divides it: "30d", "36h", "90s", "1500ms". */
-static void write_age(struct buf *out, uint64_t ms)
+static void write_age(struct buf *out, const char *name, uint64_t ms)
 {
     static const struct {
         uint64_t ms;
         const char *name;
     } units[] = {{86400000, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
     size_t i = 0;
+    if (ms == 0) {
+        jwrite_member_null(out, name);
+        return;
+    }
     while (ms % units[i].ms != 0)
         i++;
-    jwrite_key(out, "max_age");
+    jwrite_key(out, name);
     buf_printf(out, "\"%llu%s\"", (unsigned long long)(ms / units[i].ms), units[i].name);
 }
 
-static void write_limit(struct buf *out, const char *name, uint64_t value)
+void retention_limits_write(struct buf *out, const struct retention *limits, bool is_rule)
 {
-    if (value == 0)
-        jwrite_member_null(out, name);
-    else
-        jwrite_member_u64(out, name, value);
+    write_age(out, "max_age", limits->max_age_ms);
+    jwrite_member_known(out, "max_messages", limits->max_messages != 0, limits->max_messages);
+    jwrite_member_known(out, "max_bytes", limits->max_bytes != 0, limits->max_bytes);
+    if (is_rule)
+        write_age(out, "max_idle", limits->max_idle_ms);
 }
 
 static void write_limits(struct request *req, const struct limits *limits)
@@ -44,12 +48,7 @@ static void write_limits(struct request *req, const struct limits *limits)
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
-    if (limits->max_age_ms == 0)
-        jwrite_member_null(out, "max_age");
-    else
-        write_age(out, limits->max_age_ms);
-    write_limit(out, "max_messages", limits->max_messages);
-    write_limit(out, "max_bytes", limits->max_bytes);
+    retention_limits_write(out, &limits->own, false);
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -61,9 +60,9 @@ static void limits_read(struct request *req)
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return;
-    limits->max_age_ms = channel.retention_max_age_ms;
-    limits->max_messages = channel.retention_max_messages;
-    limits->max_bytes = channel.retention_max_bytes;
+    limits->own.max_age_ms = channel.retention_max_age_ms;
+    limits->own.max_messages = channel.retention_max_messages;
+    limits->own.max_bytes = channel.retention_max_bytes;
     write_limits(req, limits);
 }
 
@@ -94,21 +93,32 @@ static void set_limits(struct request *req, const struct limits *limits)
 {
     struct command command = {.kind = COMMAND_SET_RETENTION,
                               .set_retention = {.channel = req->channel,
-                                                .max_age_ms = limits->max_age_ms,
-                                                .max_messages = limits->max_messages,
-                                                .max_bytes = limits->max_bytes}};
+                                                .max_age_ms = limits->own.max_age_ms,
+                                                .max_messages = limits->own.max_messages,
+                                                .max_bytes = limits->own.max_bytes}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, limits_set);
 }
 
-static enum err read_age(const struct jvalue *body, uint64_t *ret_ms, struct why *why)
+static enum err read_age(const struct jvalue *body, const char *name, uint64_t *ret_ms, struct why *why)
 {
-    const struct jvalue *value = jvalue_find(body, "max_age");
+    const struct jvalue *value = jvalue_find(body, name);
     if (value == NULL || value->kind == JVALUE_NULL)
         return OK;
-    if (value->kind != JVALUE_STRING || !times_parse_duration(value->string, AGE_MAX_MS, ret_ms) || *ret_ms == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "'max_age' must be a duration like \"30d\" or \"12h\"");
+    if (value->kind != JVALUE_STRING || !times_parse_duration(value->string, RETENTION_AGE_MAX_MS, ret_ms) ||
+        *ret_ms == 0)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a duration like \"30d\" or \"12h\"", name);
     return OK;
+}
+
+enum err retention_limits_read(const struct jvalue *body, struct retention *ret, struct why *why)
+{
+    enum err err = read_age(body, "max_age", &ret->max_age_ms, why);
+    if (err == OK)
+        err = json_fields_number(body, "max_messages", 1, HTTP_MAX_INTEGER, &ret->max_messages, NULL, why);
+    if (err == OK)
+        err = json_fields_number(body, "max_bytes", 1, HTTP_MAX_INTEGER, &ret->max_bytes, NULL, why);
+    return err == OK ? read_age(body, "max_idle", &ret->max_idle_ms, why) : err;
 }
 
 void retention_put_run(struct request *req)
@@ -118,12 +128,8 @@ void retention_put_run(struct request *req)
     struct limits *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = read_age(body, &limits->max_age_ms, &why);
-    if (err == OK)
-        err = json_fields_number(body, "max_messages", 1, HTTP_MAX_INTEGER, &limits->max_messages, NULL, &why);
-    if (err == OK)
-        err = json_fields_number(body, "max_bytes", 1, HTTP_MAX_INTEGER, &limits->max_bytes, NULL, &why);
-    if (err == OK && limits->max_age_ms == 0 && limits->max_messages == 0 && limits->max_bytes == 0)
+        err = retention_limits_read(body, &limits->own, &why);
+    if (err == OK && retention_is_none(&limits->own))
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "at least one of 'max_age', 'max_messages' and 'max_bytes' is needed; use "
                       "DELETE to remove all limits");

@@ -505,7 +505,22 @@ const pathOf = (channel) => "/v1/channels/" + channel.channel_type + "/" + encod
 const hashOf = (channel) => "#channels/" + channel.channel_type + "/" + encodeURIComponent(channel.channel_id);
 const channelLink = (channel) => el("a", { href: hashOf(channel) }, channel.channel_type + "/" + channel.channel_id);
 
+async function drawRules() {
+  try {
+    const { rules } = await ask("/v1/retention");
+    fill("rules", table([
+      { name: "Rule", of: (r) => r.name },
+      { name: "Channels", of: (r) => (r.channel_type ?? "*") + "/" + (r.channel_prefix ?? "") + "*" },
+      ...[["Age", "max_age"], ["Messages", "max_messages"], ["Bytes", "max_bytes"], ["Idle time", "max_idle"]].map(
+        ([name, limit]) => ({ name, of: (r) => String(r[limit] ?? "no limit") })),
+    ], rules, "No rules. Messages without a ttl stay, unless their channel has limits of its own."));
+  } catch (problem) {
+    fill("rules", empty(problem.message));
+  }
+}
+
 async function findChannels() {
+  drawRules();
   const query = new URLSearchParams({ limit: "100" });
   if ($("prefix").value) query.set("prefix", $("prefix").value);
   if ($("type").value) query.set("type", $("type").value);
@@ -567,6 +582,7 @@ function pageItems(page, isLast) {
     el("div", { class: "head" }, el("b", {}, "#" + message.message_seq), el("span", {}, message.from_uid || "no sender"),
       el("time", { datetime: new Date(message.timestamp).toISOString() }, time(message.timestamp) + " UTC"),
       el("span", {}, "id " + message.message_id),
+      el("span", {}, message.expires_at ? "expires " + time(message.expires_at) + " UTC" : ""),
       el("span", {}, message.version ? "version " + message.version + ", edited " + time(message.edited_at) + " UTC" : "")),
     el("pre", {}, decodePayload(message).slice(0, 4000))) }));
   for (const [ranges, what] of [[page.deleted, "deleted"], [page.damaged || [], "damaged"]])

@@ -30,6 +30,7 @@
  * depend on the clock of the replica. */
 #include <string.h>
 
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
 struct plan_part {
@@ -151,6 +152,7 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
     head_put_row(msg, slot, head, entry->index);
+    expiry_add_channel(msg, slot, head); /* its time may be before that of its creation */
     plan->results[position].seq = hole->end_seq;
 }
 
@@ -177,6 +179,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     head->last_timestamp_ms = row.timestamp_ms;
     head->totals = row.totals;
     head_touch(msg, head);
+    expiry_add_message(msg, slot, head, seq, &row);
     user_wrote(msg, slot, head, message->from_uid, seq, entry->index);
     result->seq = seq;
     result->message_id = row.message_id;

@@ -20,7 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "msg/apply/state.h"
+#include "msg/apply/expiry.h"
 
 /* All replicas must use the same values. */
 enum {
@@ -359,18 +359,19 @@ static enum err remove_ranges(struct msg *msg, struct slot *slot, struct head *h
 }
 
 /* A limit may have been lifted since a delete was planned, and other deletes may have left fewer messages. If the channel
- * has not shrunk, the delete leaves at least what it was planned to leave. */
-static bool is_outdated(const struct head *head, const struct entry *entry)
+ * has not shrunk, the delete leaves at least what it was planned to leave. A channel with a new message is not idle. */
+static bool is_outdated(const struct slot *slot, const struct head *head, const struct entry *entry)
 {
     if ((entry->command->flags & COMMAND_PLANNED) == 0 || MUTANT(planned_anyway))
         return false;
     const struct command_limits *planned = &entry->command->delete_.planned_for;
-    struct msg_channel now = {0};
-    retention_decode(head->row.retention, &now);
+    struct retention now = limits_in_force(slot, head);
+    if (planned->last_seq != 0 && head->last_seq > planned->last_seq && !MUTANT(idle_beats_send))
+        return true;
     return head->last_seq - head->row.deleted_count < planned->messages ||
-           head->totals.bytes - head->row.deleted_bytes < planned->bytes ||
-           now.retention_max_age_ms != planned->max_age_ms || now.retention_max_messages != planned->max_messages ||
-           now.retention_max_bytes != planned->max_bytes;
+           head->totals.bytes - head->row.deleted_bytes < planned->bytes || now.max_age_ms != planned->max_age_ms ||
+           now.max_messages != planned->max_messages || now.max_bytes != planned->max_bytes ||
+           now.max_idle_ms != planned->max_idle_ms;
 }
 
 enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -386,7 +387,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     err = normalise(entry, head, &msg->arena, &normal, &beyond, why);
     if (err != OK)
         return err;
-    if (beyond || normal.count == 0 || is_outdated(head, entry)) {
+    if (beyond || normal.count == 0 || is_outdated(slot, head, entry)) {
         set_result(entry, head, &normal, &removal, false, beyond ? ERR_END_BEYOND_LAST : OK);
         return OK;
     }

@@ -14,6 +14,7 @@
  *   5. The payload is replaced. */
 #include <string.h>
 
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
 /* The message of an edit. */
@@ -104,6 +105,8 @@ static void replace(struct msg *msg, struct slot *slot, const struct entry *entr
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
+    if (retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits_in_force(slot, head).max_bytes))
+        expiry_look_again(msg, slot->id, head->channel);
     target->result = (struct msg_edit_result){
         .version = message_version(&row.body), .edited_ms = row.body.edited_ms, .delete_index = entry->index};
 }

@@ -5,6 +5,7 @@
  *   dedup rows       stay until they expire, as rows of CHANNEL_FORGOTTEN: a retry must not store its message again.
  *   rows of users    are removed. Their keys begin with the user, so the command lists them (query/forgets.c). The list
  *                    is complete as long as the channel has no new message and no new delete.
+ *   rows of ttls     are removed.
  *   the channel row  and its one deleted interval are removed. The last seq goes to the table of forgotten seqs, and a
  *                    last delete record says that the channel has ended. It also makes the purge due.
  *
@@ -13,8 +14,10 @@
  *
  * The table of forgotten seqs has the highest last seq for each short hash of a name. Its entries are stored as deleted
  * intervals of CHANNEL_FORGOTTEN, [hash, hash + seq], so digests, installs and backups have them like other rows. */
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 #include "store/raw.h"
+#include "store/ttl.h"
 
 enum { FORGET_STEPS_MAX = 2000, RANGES_PER_STEP = 50 }; /* all replicas must use the same values */
 
@@ -138,6 +141,25 @@ static enum err remove_user(struct forget *forget, struct bytes from_uid)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+static bool note_row(void *has_row, const struct row_ttl *row)
+{
+    (void)row;
+    *(bool *)has_row = true;
+    return false;
+}
+
+/* Most channels have none, and need no range tombstone. Damaged rows are removed like others. */
+static enum err remove_ttls(struct forget *forget)
+{
+    struct msg *msg = forget->msg;
+    bool has_row = false;
+    enum err err =
+        store_visit_ttls(msg->store, msg->snapshot, forget->slot->id, &forget->channel, 0, note_row, &has_row);
+    if ((has_row || err == ERR_CORRUPT) && !MUTANT(forget_keeps_ttls))
+        store_remove_ttls(msg->batch, forget->slot->id, forget->channel);
+    return err == ERR_CORRUPT ? OK : err;
+}
+
 static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;
@@ -153,7 +175,8 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     slot_sub(slot, head->row_hash);
     store_remove_channel(msg->batch, slot->id, head->channel);
     slot->state.channels--;
-    return raise_seq(msg, slot, forget->trace.hash, head->last_seq, NULL);
+    enum err err = remove_ttls(forget);
+    return err == OK ? raise_seq(msg, slot, forget->trace.hash, head->last_seq, NULL) : err;
 }
 
 /* *ret_is_gone: the channel row is removed. */
@@ -197,6 +220,9 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK || !head->exists || head->row.log_index > command->planned_at ||
         (head->row.deleted_count != head->last_seq && !MUTANT(forget_with_messages)))
         return err;
+    if ((entry->command->flags & COMMAND_PLANNED) != 0 &&
+        limits_in_force(slot, head).max_idle_ms != command->max_idle_ms && !MUTANT(forget_planned_anyway))
+        return OK;
     err = msg_apply_flush(msg, why); /* what it reads may be in the open batch */
     if (err != OK)
         return err;
@@ -229,6 +255,8 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
 enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why)
 {
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);
+    if (err == OK)
+        err = rules_read(reader->store, reader->snapshot, slot->id, &reader->arena, &slot->rules, why);
     reader->batch = store_batch_new(reader->store); /* it is never written */
     if (err == OK)
         err = forget_apply(reader, slot, &(struct entry){.index = UINT64_MAX, .command = command}, why);

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "msg/apply/consumers.h"
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
 enum { MEMORY_BYTES = 64 << 20, USER_MARKS_MAX_BYTES = 64 << 20, BATCH_MAX_BYTES = 4 * 1024 * 1024 };
@@ -54,6 +55,7 @@ void msg_free(struct msg *msg)
     free(msg->slots);
     free(msg->touched_slots);
     recent_free(msg->recent);
+    expiry_done(msg);
     store_batch_free(msg->batch);
     map_free(msg->heads, head_free);
     absent_forget(msg);
@@ -90,7 +92,9 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     msg->touched_count = 0;
     msg->batch_no++;
     dedup_forget_fresh(msg);
-    return store_write_applied(msg->store, msg->batch, why);
+    enum err err = store_write_applied(msg->store, msg->batch, why);
+    expiry_publish(msg);
+    return err;
 }
 
 /* Sets the applied index, after the changes of the entry are in the open batch. */
@@ -133,6 +137,12 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
         return consumer_apply(msg, slot, entry, why);
     case COMMAND_EDIT:
         return edit_apply(msg, slot, entry, why);
+    case COMMAND_RULES:
+        rules_apply(msg, slot, entry);
+        return OK;
+    case COMMAND_DROP_TTLS:
+        drop_ttls_apply(msg, slot, entry);
+        return OK;
     }
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }

@@ -3,6 +3,7 @@
  * state machine of its own that never writes. All rows are from one snapshot, because entries are applied meanwhile: rows
  * of different states could seem to be damaged. */
 #include "msg/apply/consumers.h"
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
 /* The end of a job removes the rows of its users. */
@@ -63,6 +64,8 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_CHECK:
     case COMMAND_MEMBERS:
+    case COMMAND_RULES:
+    case COMMAND_DROP_TTLS:
         break; /* these need no row of a channel */
     }
     return OK;
@@ -126,7 +129,8 @@ static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
     enum err err = store_get_applied(reader->store, reader->snapshot, slot, &(struct row_applied){0});
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", slot);
-    return user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why);
+    err = rules_read(reader->store, reader->snapshot, slot, &reader->arena, &(struct retention_rules){0}, why);
+    return err == OK ? user_deletions_read(reader->store, reader->snapshot, slot, &reader->arena, &jobs, why) : err;
 }
 
 enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, const struct msg_missing *missing,

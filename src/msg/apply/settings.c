@@ -3,6 +3,7 @@
  * stores the table of the cluster's members as a value of slot 0, if it is based on the current revision. */
 #include <string.h>
 
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
 enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -74,6 +75,8 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     buf_done(&buf);
     head->row.retention = none ? BYTES_NONE : bytes_of(head->retention, MSG_RETENTION_BYTES);
     head_put_row(msg, slot, head, entry->index);
+    if (!none)
+        expiry_look_again(msg, slot->id, head->channel);
     return OK;
 }
 

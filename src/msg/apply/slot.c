@@ -11,6 +11,7 @@
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
  *   ANCESTORS    the histories before the restores of the slot (ancestors.c). Absent: none.
  *   CONSUMERS    the named readers of the feed (consumers.c). Absent: there never was one.
+ *   RULES        the retention rules (expiry.c). Absent: there never was one.
  *   STATE        counts, and the digest of each dedup generation, so that a generation can be dropped
  *                without reading its rows. Absent: zeros.
  *
@@ -19,6 +20,7 @@
  * msg_recompute compares STATE with the rows. */
 #include <stdlib.h>
 
+#include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
 #include "base/codec.h"
@@ -39,6 +41,7 @@ void slot_free(struct msg *msg, struct slot *slot)
         dedup_ids_drop(msg, slot, MSG_GENERATIONS_MAX);
         map_free(slot->subjects, free);
         map_free(slot->jobs, free);
+        arena_done(&slot->rules_arena);
         free(slot);
     }
 }
@@ -108,7 +111,7 @@ struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struc
 {
     bool is_logical = key == STORE_SLOT_FLOOR || key == STORE_SLOT_GENERATIONS || key == STORE_SLOT_MEMBERS ||
                       key == STORE_SLOT_ERASE || key == STORE_SLOT_SEQ_BASE || key == STORE_SLOT_FORGOTTEN ||
-                      key == STORE_SLOT_ANCESTORS || key == STORE_SLOT_CONSUMERS;
+                      key == STORE_SLOT_ANCESTORS || key == STORE_SLOT_CONSUMERS || key == STORE_SLOT_RULES;
     return is_logical && value.len != 0 ? slot_value_hash(slot, key, value) : (struct hash128){0};
 }
 
@@ -233,7 +236,10 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     slot->id = id;
     slot->applied = applied;
     slot->state = state;
-    err = users_load(msg, slot, why);
+    arena_init(&slot->rules_arena);
+    err = rules_read(msg->store, NULL, id, &slot->rules_arena, &slot->rules, why);
+    if (err == OK)
+        err = users_load(msg, slot, why);
     if (err != OK) {
         slot_free(msg, slot);
         return err;

@@ -55,6 +55,8 @@ struct slot {
     struct map *subjects;                       /* owned; users.c: users with a job or a block; NULL: none */
     struct map *jobs;                           /* owned; users.c: the log index of each job, by its id; NULL: none */
     struct dedup_ids *ids[MSG_GENERATIONS_MAX]; /* owned; of state.generations; NULL: the store must be read */
+    struct retention_rules rules;               /* in rules_arena */
+    struct arena rules_arena;                   /* owned */
 };
 
 /* ---- heads ------------------------------------------------------------------------------------ */
@@ -100,6 +102,11 @@ struct msg {
     struct arena arena;                                       /* owned; cleared before each entry */
     struct store_value value;                                 /* owned; the row that was read last */
     bool has_passed_damage;                                   /* msg_has_passed_damage */
+
+    /* expiry.c */
+    struct buf open_notes;           /* owned; of the open batch */
+    struct due_notes *_Atomic notes; /* owned; of written batches. Thread: any */
+    atomic_bool keeps_notes;
 
     /* ahead.c */
     struct hash128 *absent; /* owned; NULL: it is empty */

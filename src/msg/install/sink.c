@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "msg/install/installing.h"
+#include "store/ttl.h"
 
 enum err sink_fault(const struct msg_sink *sink, enum err err, const char *what, struct why *why)
 {
@@ -101,6 +102,8 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_PREDECESSOR:
     case STORE_SLOT_BACKUPS:
     case STORE_SLOT_CONSUMERS:
+    case STORE_SLOT_RULES:
+    case STORE_SLOT_RESTORED:
         break;
     }
     return OK;
@@ -132,6 +135,8 @@ static enum err take(struct msg_sink *sink, const struct store_row *row, const s
         sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
         if (row->message.edit.log_index != 0)
             store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
+        if (!MUTANT(full_without_ttls))
+            store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
         break;
     case STORE_CHANNELS:
         sink->run.state.channels++;

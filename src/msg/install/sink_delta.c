@@ -17,6 +17,7 @@
 
 #include "msg/install/installing.h"
 #include "msg/apply/users.h"
+#include "store/ttl.h"
 
 enum { INTERVALS_PER_STEP = 10000, RECORDS_PER_STEP = 1000 };
 
@@ -361,6 +362,8 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
     sink_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
     if (row->message.edit.log_index != 0)
         store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
+    if (!MUTANT(delta_without_ttls))
+        store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }

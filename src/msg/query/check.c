@@ -14,6 +14,7 @@
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
  * the check continues, so that the caller gets both the digest and the first inconsistency. */
 #include "msg/apply/users.h"
+#include "store/ttl.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -251,6 +252,29 @@ static enum err check_user(struct check *check, struct channel channel, uint64_t
     return OK;
 }
 
+/* Without its row in the index, the message would never expire. */
+static enum err check_ttl(struct check *check, struct channel channel, uint64_t seq, const struct row_message *row,
+                          struct why *why)
+{
+    enum err err = store_find_ttl(check->store, check->snapshot, check->slot, channel, seq, row);
+    if (err == ERR_NOT_FOUND)
+        report_inconsistency(check, channel, "message %" PRIu64 " is not in the index of ttls", seq);
+    return err == OK || err == ERR_NOT_FOUND ? OK : fault(check, err, "index of ttls", why);
+}
+
+static bool pass_ttl(void *check, const struct row_ttl *row)
+{
+    (void)row;
+    return count_bytes(check, 0, NULL) == OK;
+}
+
+/* Finds damage in the rows of deleted messages, too. */
+static enum err check_ttls(struct check *check, struct why *why)
+{
+    enum err err = store_visit_ttls(check->store, check->snapshot, check->slot, NULL, 0, pass_ttl, check);
+    return err == OK ? OK : fault(check, err, "index of ttls", why);
+}
+
 static enum err check_messages(struct check *check, struct why *why)
 {
     struct walk walk = {0};
@@ -275,6 +299,8 @@ static enum err check_messages(struct check *check, struct why *why)
         check->ret->messages++;
         walk_message(check, &walk, store_iter_seq(iter), row, hash);
         err = check_user(check, walk.channel, store_iter_seq(iter), row->body.from_uid, why);
+        if (err == OK && row->body.expire_s != 0)
+            err = check_ttl(check, walk.channel, store_iter_seq(iter), row, why);
         if (err == OK)
             err = count_bytes(check, row->body.payload.len, why);
     }
@@ -446,7 +472,7 @@ static enum err check_values(struct check *check, struct slot_state *ret_state, 
     enum err err = slot_read_state(check->store, check->snapshot, check->slot, ret_state, why);
     static const enum store_slot_key keys[] = {STORE_SLOT_FLOOR,     STORE_SLOT_GENERATIONS, STORE_SLOT_MEMBERS,
                                                STORE_SLOT_ERASE,     STORE_SLOT_SEQ_BASE,    STORE_SLOT_FORGOTTEN,
-                                               STORE_SLOT_ANCESTORS, STORE_SLOT_CONSUMERS};
+                                               STORE_SLOT_ANCESTORS, STORE_SLOT_CONSUMERS,   STORE_SLOT_RULES};
     for (size_t i = 0; err == OK && i < ARRAY_LEN(keys); i++) {
         struct bytes bytes;
         err = store_get_slot_value(check->store, check->snapshot, check->slot, keys[i], &check->value, &bytes);
@@ -500,6 +526,8 @@ static enum err run_check(struct check *check, struct why *why)
         err = check_dedup(check, &state, why);
     if (err == OK)
         err = check_users(check, why);
+    if (err == OK)
+        err = check_ttls(check, why);
     if (err == OK)
         check_counts(check, &state);
     return err;

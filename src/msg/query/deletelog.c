@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Queries about the delete log. Records at or below the floor were removed. Above the floor the log is
  * complete. */
+#include "msg/apply/expiry.h"
 #include "msg/query/view.h"
 
 enum { SEEN_MAX = 2000 }; /* records that one query reads */
@@ -140,6 +141,8 @@ static enum err collect_state(struct msg *msg, struct retries_walk *walk, const 
         return why_set(why, err, "cannot read the channels of slot %u and their dedup rows", query->slot);
     if (!ret->more)
         err = user_deletions_list(msg, walk->snapshot, query->slot, BYTES_NONE, walk->arena, &jobs, why);
+    if (err == OK && !ret->more)
+        err = rules_read(msg->store, walk->snapshot, query->slot, walk->arena, &ret->rules, why);
     ret->jobs = jobs.items;
     ret->jobs_count = jobs.count;
     return err;

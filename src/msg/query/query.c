@@ -75,6 +75,8 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
         err = msg_list_consumers(msg, query->slot, query->number != 0, arena, &ret->consumers, why);
         ret->applied_index = ret->consumers.applied_index;
         return err;
+    case MSG_QUERY_RULES:
+        return msg_get_rules(msg, query->slot, &query->rules, arena, &ret->rules, why);
     case MSG_QUERY_FEED:
         err = msg_get_feed(msg, &query->feed, arena, &ret->feed, why);
         ret->applied_index = ret->feed.applied_index;

@@ -1,76 +1,95 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the messages that the retention limits of a channel would delete. This reads a few rows: counts and bytes
- * come from running totals, an age from a binary search. A limit takes effect when it is exceeded by 1/64, so
- * that a channel at its limit does not need a delete for every new message. */
+/* Looks at channels: finds what their limits and the ttls of their messages delete now, and when to look again. A look
+ * reads a few rows: counts and bytes come from running totals, an age from a binary search, ttls from their index. The
+ * dry run of a rule makes the same plan, and counts its messages. */
 #include "msg/retention.h"
 
+#include <stdlib.h>
+
+#include "msg/apply/expiry.h"
 #include "msg/query/view.h"
+#include "store/ttl.h"
 
-enum { SLACK = 64 };
-
-struct plan {
-    struct msg *msg;
-    struct view *view;
-    const struct msg_channel *channel;
-    uint64_t through_seq; /* delete messages up to this seq; 0: none */
-    const char *reason;
+enum {
+    SCAN_ROWS = 2048,       /* one call scans at most this many channels, */
+    SCAN_CHANNELS = 256,    /* and this many that have limits or ttls */
+    TTLS_OF_CHANNEL = 1000, /* rows that one look deletes or drops */
+    AGAIN_MS = 1000         /* from a command until the next look at its channel */
 };
 
-static void want(struct plan *plan, uint64_t through, const char *reason)
+/* ---- limits ------------------------------------------------------------------------------------ */
+struct plan {
+    struct view *view; /* with its bounds */
+    const struct ages *ages;
+    struct retention limits;
+    uint64_t restored_ms;
+
+    uint64_t through_seq; /* delete messages up to this seq; 0: none */
+    const char *reason;
+    struct command_limits planned_for;
+    bool is_idle;
+    uint64_t due_ms; /* of what is not due yet */
+};
+
+static uint64_t count_of(const struct view *view)
 {
-    if (through > plan->through_seq) {
-        plan->through_seq = through;
-        plan->reason = reason;
-    }
+    return view->last_seq - view->row.deleted_count;
 }
 
-/* Sets *ret to the last seq that the request would delete; 0: none. */
-static enum err end_of(struct plan *plan, const struct msg_delete_request *request, uint64_t *ret, struct why *why)
+static uint64_t bytes_in(const struct view *view)
 {
-    struct arena arena;
-    struct msg_delete_result result = {.err = OK};
-    arena_init(&arena);
-    enum err err = msg_preview_delete(plan->msg, request, &arena, &result, NULL, why);
-    *ret = err == OK && result.logged && result.ranges_count > 0 ? result.end_seq : 0;
-    arena_done(&arena);
-    return err;
+    return view->totals.bytes - view->row.deleted_bytes;
+}
+
+/* Whether what has this timestamp is older than age_ms, and has had its grace. If not, lowers *due_ms to that time. */
+static bool is_ripe(const struct ages *ages, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
+{
+    uint64_t ripe_ms = ages_due_ms(ages, timestamp_ms, age_ms) + retention_grace_ms(age_ms) + 1;
+    if (ripe_ms > ages->now_ms)
+        *due_ms = MIN(*due_ms, ripe_ms);
+    return ripe_ms <= ages->now_ms;
+}
+
+/* Other deletes can make a channel small enough, but they change no age. */
+static void want(struct plan *plan, uint64_t through, const char *reason, bool is_by_size)
+{
+    if (through <= plan->through_seq)
+        return;
+    plan->through_seq = through;
+    plan->reason = reason;
+    plan->planned_for.messages = is_by_size ? count_of(plan->view) : 0;
+    plan->planned_for.bytes = is_by_size ? bytes_in(plan->view) : 0;
 }
 
 static enum err by_count(struct plan *plan, struct why *why)
 {
-    const struct msg_channel *channel = plan->channel;
-    uint64_t max = channel->retention_max_messages, end = 0;
-    if (max == 0 || channel->message_count <= max + max / SLACK)
+    uint64_t kept;
+    if (!retention_is_exceeded(count_of(plan->view), plan->limits.max_messages))
         return OK;
-    struct msg_delete_request request = {.channel = channel->channel, .form = MSG_DELETE_KEEP, .keep = max};
-    enum err err = end_of(plan, &request, &end, why);
-    want(plan, end, "max_messages");
+    enum err err = view_find_newest(plan->view, plan->limits.max_messages, &kept, why);
+    if (err == OK)
+        want(plan, kept - 1, "max_messages", true);
     return err;
 }
 
-static enum err by_age(struct plan *plan, uint64_t now_ms, struct why *why)
+static enum err by_age(struct plan *plan, struct why *why)
 {
-    uint64_t max_ms = plan->channel->retention_max_age_ms, end = 0;
-    uint64_t late_ms = max_ms + max_ms / SLACK;
-    if (max_ms == 0 || now_ms <= late_ms)
+    struct view *view = plan->view;
+    uint64_t age_ms = plan->limits.max_age_ms, end = 0;
+    if (age_ms == 0)
         return OK;
     /* Most of the time the oldest message is young. If it is damaged, the search may do without it. */
-    struct view *view = plan->view;
     struct row_message first;
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
-                                     &view->scrap, &first);
-    if (err == OK && first.timestamp_ms >= now_ms - late_ms)
+    enum err read = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
+                                      &view->scrap, &first);
+    if (read == OK && !is_ripe(plan->ages, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
-    if (err != OK && err != ERR_CORRUPT)
-        return view_fault(view, err, "a message", view->first_seq, why);
-    struct msg_delete_request request = {
-        .channel = plan->channel->channel, .form = MSG_DELETE_BEFORE, .before_ms = now_ms - late_ms};
-    err = end_of(plan, &request, &end, why);
-    if (err != OK || end == 0)
-        return err;
-    request.before_ms = now_ms - max_ms;
-    err = end_of(plan, &request, &end, why);
-    want(plan, end, "max_age");
+    enum err err = OK;
+    if (read == OK || read == ERR_CORRUPT)
+        err = view_last_before(view, view->first_seq, view->last_seq, ages_ago_ms(plan->ages, age_ms), &end, why);
+    if (err == OK && end == 0) /* the first message cannot be read, or the search has not found it */
+        err = view_fault(view, read == OK ? ERR_CORRUPT : read, "a message", view->first_seq, why);
+    want(plan, end, "max_age", false);
     return err;
 }
 
@@ -173,75 +192,339 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
 
 static enum err by_bytes(struct plan *plan, struct why *why)
 {
-    const struct msg_channel *channel = plan->channel;
-    uint64_t max = channel->retention_max_bytes, end = 0;
-    if (max == 0 || channel->bytes <= max + max / SLACK)
+    uint64_t bytes = bytes_in(plan->view), end = 0;
+    if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
         return OK;
-    enum err err = find_bytes(plan->view, channel->bytes - max, &end, why);
-    want(plan, end, "max_bytes");
+    enum err err = find_bytes(plan->view, bytes - plan->limits.max_bytes, &end, why);
+    want(plan, end, "max_bytes", true);
     return err;
 }
 
-/* Adds the channel of the view to *ret if it exceeds a limit. */
-static enum err plan_channel(struct msg *msg, struct view *view, const struct msg_expired_query *query,
-                             struct arena *arena, struct msg_expired *ret, struct why *why)
+/* A restore can have lost the last messages of a channel. It skips seqs after those that it has. */
+static uint64_t idle_since_ms(const struct plan *plan)
 {
+    const struct view *view = plan->view;
+    uint64_t since_ms = view->last_timestamp_ms != 0 ? view->last_timestamp_ms : view->row.created_ms;
+    bool is_restored = skipped_in(view->row.skipped, (struct range){view->last_seq, view->last_seq}) > 0;
+    return is_restored && !MUTANT(restored_is_idle) ? MAX(since_ms, plan->restored_ms) : since_ms;
+}
+
+static enum err make_plan(struct plan *plan, struct why *why)
+{
+    const struct retention *limits = &plan->limits;
+    const struct view *view = plan->view;
+    plan->due_ms = MSG_NEVER;
+    plan->planned_for = (struct command_limits){.max_age_ms = limits->max_age_ms,
+                                                .max_messages = limits->max_messages,
+                                                .max_bytes = limits->max_bytes,
+                                                .max_idle_ms = limits->max_idle_ms};
+    plan->is_idle =
+        limits->max_idle_ms != 0 && is_ripe(plan->ages, idle_since_ms(plan), limits->max_idle_ms, &plan->due_ms);
     if (view->first_seq == 0)
         return OK;
-    struct msg_channel channel;
-    view_channel(view, arena, &channel);
-    struct plan plan = {.msg = msg, .view = view, .channel = &channel};
-    uint64_t max_age_ms = channel.retention_max_age_ms;
-    uint64_t ago_ms = query->ago_ms(query->arg, max_age_ms);
-    enum err err = by_count(&plan, why);
-    if (err == OK)
-        err = by_bytes(&plan, why);
-    uint64_t by_size = plan.through_seq;
-    if (err == OK && ago_ms != 0)
-        err = by_age(&plan, ago_ms + max_age_ms, why);
-    bool is_by_age = plan.through_seq > by_size; /* no other delete changes the age of a message */
-    if (err == OK && plan.through_seq >= channel.first_seq) {
-        ret->channels[ret->count++] = (struct msg_expired_channel){
-            .channel = channel.channel,
-            .range = {channel.first_seq, plan.through_seq},
-            .reason = plan.reason,
-            .planned_for = {is_by_age ? 0 : channel.message_count, is_by_age ? 0 : channel.bytes, max_age_ms,
-                            channel.retention_max_messages, channel.retention_max_bytes}};
+    if (plan->is_idle) {
+        want(plan, view->last_seq, "max_idle", false);
+        plan->planned_for.last_seq = view->last_seq;
+        return OK;
     }
+    enum err err = by_age(plan, why);
+    if (err == OK)
+        err = by_count(plan, why);
+    return err == OK ? by_bytes(plan, why) : err;
+}
+
+/* ---- looks ------------------------------------------------------------------------------------- */
+struct looks {
+    const struct msg_expired_query *query;
+    struct view view;
+    struct arena *arena;
+    struct msg_expired *ret;
+    struct command_ttl *drops; /* in arena */
+    uint32_t capacity, drops_capacity;
+    uint32_t ttls; /* rows that all looks have deleted or dropped */
+};
+
+static struct command *add_command(struct looks *looks, struct msg_expired_channel *item, struct command command)
+{
+    enum { COMMANDS_MAX = 2 }; /* for the limits, and for the ttls */
+    if (item->commands == NULL)
+        item->commands = arena_alloc(looks->arena, COMMANDS_MAX * sizeof(command));
+    assert(item->commands_count < COMMANDS_MAX);
+    item->due.due_ms = MIN(item->due.due_ms, looks->query->ages.now_ms + AGAIN_MS);
+    item->commands[item->commands_count] = command;
+    return &item->commands[item->commands_count++];
+}
+
+static struct delete_origin origin_for(const char *reason)
+{
+    return (struct delete_origin){.operator_name = bytes_of_string(DELETE_OPERATOR_RETENTION),
+                                  .reason = bytes_of_string(reason)};
+}
+
+static struct command *add_delete(struct looks *looks, struct msg_expired_channel *item, const struct range *ranges,
+                                  size_t count, const char *reason)
+{
+    const void *kept = arena_copy(looks->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
+    return add_command(looks, item,
+                       (struct command){.kind = COMMAND_DELETE,
+                                        .delete_ = {item->due.channel, kept, (uint32_t)count, origin_for(reason)}});
+}
+
+static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *item, struct retention limits,
+                               struct why *why)
+{
+    struct view *view = &looks->view;
+    struct plan plan = {
+        .view = view, .ages = &looks->query->ages, .limits = limits, .restored_ms = looks->ret->rules.restored_ms};
+    enum err err = view_load_bounds(view, why);
+    if (err == OK)
+        err = make_plan(&plan, why);
+    if (err != OK)
+        return err;
+    item->due.due_ms = plan.due_ms;
+    if (view->first_seq != 0 && plan.through_seq >= view->first_seq) {
+        struct command *command =
+            add_delete(looks, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
+        command->flags = COMMAND_PLANNED;
+        command->delete_.planned_for = plan.planned_for;
+    } else if (plan.is_idle && looks->query->forgets) {
+        struct command_forget forget = {.channel = item->due.channel,
+                                        .planned_at = view->applied.index,
+                                        .max_idle_ms = limits.max_idle_ms,
+                                        .origin = origin_for("max_idle")};
+        forget.origin.first_index = view->row.skipped.len > 0 ? 0 : message_id_log_index(view->row.number);
+        add_command(looks, item, (struct command){.kind = COMMAND_FORGET, .flags = COMMAND_PLANNED, .forget = forget});
+    } else {
+        item->awaits_forget = plan.is_idle;
+    }
+    return OK;
+}
+
+struct ttl_walk {
+    struct looks *looks;
+    struct msg_due *due;
+    struct range deleted; /* the interval that was found last */
+    struct ranges seqs;   /* of messages that are due */
+    bool is_ripe;         /* one of them has had its grace */
+    uint32_t taken;
+    enum err err;
+    struct why *why;
+};
+
+static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
+{
+    struct looks *looks = walk->looks;
+    struct command_drop_ttls *drops = &looks->ret->drops;
+    if (drops->count == looks->drops_capacity)
+        looks->drops =
+            arena_grow(looks->arena, looks->drops, drops->count, &looks->drops_capacity, sizeof(*looks->drops));
+    looks->drops[drops->count++] = (struct command_ttl){walk->due->channel, row->expires_ms, row->seq};
+    drops->rows = looks->drops;
+}
+
+static bool take_ttl(void *arg, const struct row_ttl *row)
+{
+    struct ttl_walk *walk = arg;
+    struct looks *looks = walk->looks;
+    struct msg_due *due = walk->due;
+    const struct ages *ages = &looks->query->ages;
+    uint64_t ttl_ms = row->ttl_s * UINT64_C(1000), timestamp_ms = row->expires_ms - ttl_ms;
+    due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
+    if (row->expires_ms >= ages->now_ms) { /* and so are all later ones */
+        due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
+        return false;
+    }
+    if (timestamp_ms >= ages_ago_ms(ages, ttl_ms) && !MUTANT(steps_end_ttls)) { /* it is from before a step */
+        due->due_ms = MIN(due->due_ms, ages_due_ms(ages, timestamp_ms, ttl_ms) + retention_grace_ms(ttl_ms) + 1);
+        return true;
+    }
+    if (walk->taken == TTLS_OF_CHANNEL || looks->ttls == DROP_TTLS_MAX) {
+        walk->is_ripe = true;
+        due->due_ms = ages->now_ms;
+        return false;
+    }
+    walk->taken++;
+    looks->ttls++;
+    bool is_deleted = !looks->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
+    if (!is_deleted)
+        walk->err = view_find_interval(&looks->view, row->seq, &is_deleted, &walk->deleted, walk->why);
+    if (is_deleted) {
+        drop_ttl(walk, row);
+    } else if (walk->err == OK) {
+        ranges_add(&walk->seqs, row->seq, row->seq);
+        walk->is_ripe |= is_ripe(ages, timestamp_ms, ttl_ms, &due->due_ms) || MUTANT(steps_end_ttls);
+    }
+    return walk->err == OK;
+}
+
+/* Nothing can lengthen a ttl, so its delete has no condition. The rows are dropped by the next look, when it is certain
+ * that their messages are gone. */
+static enum err look_at_ttls(struct looks *looks, struct msg_expired_channel *item, struct why *why)
+{
+    const struct view *view = &looks->view;
+    struct ttl_walk walk = {.looks = looks, .due = &item->due, .why = why};
+    uint64_t from_ms = item->due.ttl_from_ms;
+    item->due.ttl_from_ms = MSG_NEVER;
+    ranges_init(&walk.seqs);
+    enum err err = store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, from_ms, take_ttl, &walk);
+    err = err == OK ? walk.err : view_fault(view, err, "the index of ttls", 0, why);
+    if (err != OK)
+        item->due.ttl_from_ms = from_ms;
+    if (walk.is_ripe && walk.seqs.count > 0)
+        add_delete(looks, item, walk.seqs.items, walk.seqs.count, "ttl");
+    ranges_done(&walk.seqs);
     return err;
+}
+
+static enum err note_damage(struct msg_expired_channel *item, enum err err)
+{
+    item->is_damaged |= err == ERR_CORRUPT;
+    return err == ERR_CORRUPT && !MUTANT(expiry_stops_at_damage) ? OK : err;
+}
+
+/* The view has the row of the channel. Damage in one part does not stop the other one. */
+static enum err look(struct looks *looks, struct msg_expired_channel *item, struct why *why)
+{
+    const struct view *view = &looks->view;
+    struct retention limits = retention_of(&looks->ret->rules, view->channel, own_limits(&view->row));
+    enum err err = OK;
+    if (view->exists && !retention_is_none(&limits))
+        err = note_damage(item, look_at_limits(looks, item, limits, why));
+    bool is_forgotten = item->commands_count > 0 && item->commands[0].kind == COMMAND_FORGET; /* with its ttls */
+    if (is_forgotten || item->awaits_forget)
+        return err;
+    return err == OK ? note_damage(item, look_at_ttls(looks, item, why)) : err;
+}
+
+static struct msg_expired_channel *add_item(struct looks *looks, struct channel channel, uint64_t ttl_from_ms)
+{
+    struct msg_expired *ret = looks->ret;
+    if (ret->count == looks->capacity)
+        ret->channels = arena_grow(looks->arena, ret->channels, ret->count, &looks->capacity, sizeof(*ret->channels));
+    channel.id = arena_copy(looks->arena, channel.id);
+    ret->channels[ret->count] = (struct msg_expired_channel){.due = {channel, MSG_NEVER, ttl_from_ms}};
+    return &ret->channels[ret->count++];
+}
+
+static enum err scan(struct looks *looks, struct why *why)
+{
+    struct view *view = &looks->view;
+    struct msg_expired *ret = looks->ret;
+    struct store_iter *iter =
+        store_iter_channels(view->store, view->snapshot, view->slot, -1, BYTES_NONE, looks->query->after);
+    store_iter_skip_damaged(iter);
+    enum err err = OK;
+    for (uint32_t rows = 1; err == OK && store_iter_next(iter); rows++) {
+        struct msg_expired_channel *item = add_item(looks, store_iter_channel(iter), 0);
+        view->channel = item->due.channel;
+        view->exists = true;
+        view->row = *store_iter_channel_row(iter);
+        err = look(looks, item, why);
+        ret->count -= item->due.due_ms == MSG_NEVER && !item->awaits_forget && !item->is_damaged;
+        if (rows == SCAN_ROWS || ret->count - looks->query->count == SCAN_CHANNELS) {
+            ret->next = view->channel;
+            break;
+        }
+    }
+    enum err done = store_iter_done(iter);
+    ret->has_damage = done == ERR_CORRUPT;
+    return err != OK || done == OK || ret->has_damage
+               ? err
+               : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+}
+
+/* If the users cannot be read, the channels stay for now. */
+static enum err add_users(struct looks *looks, struct why *why)
+{
+    const struct msg_expired *ret = looks->ret;
+    struct command_forget **forgets = arena_alloc(looks->arena, (ret->count + 1) * sizeof(*forgets));
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < ret->count; i++)
+        if (ret->channels[i].commands_count > 0 && ret->channels[i].commands[0].kind == COMMAND_FORGET)
+            forgets[count++] = &ret->channels[i].commands[0].forget;
+    enum err err = count == 0 ? OK : forgets_add_users(&looks->view, forgets, count, looks->arena, why);
+    for (uint32_t i = 0; err == ERR_CORRUPT && i < ret->count; i++) {
+        ret->channels[i].commands_count = 0;
+        ret->channels[i].is_damaged = true;
+    }
+    return err == ERR_CORRUPT ? OK : err;
 }
 
 enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                           struct msg_expired *ret, struct why *why)
 {
-    struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
-    store_value_init(&view.value);
-    store_value_init(&view.scrap);
+    struct looks looks = {.query = query, .arena = arena, .ret = ret};
+    struct view *view = &looks.view;
     *ret = (struct msg_expired){.count = 0};
-    struct store_iter *iter = store_iter_channels(view.store, view.snapshot, view.slot, -1, BYTES_NONE, query->after);
-    store_iter_skip_damaged(iter);
+    enum err err = view_open_slot(msg, query->slot, view, why);
+    if (err != OK)
+        return err;
+    err = rules_read(view->store, view->snapshot, view->slot, arena, &ret->rules, why);
+    for (uint32_t i = 0; err == OK && i < query->count; i++) {
+        struct msg_expired_channel *item = add_item(&looks, query->channels[i].channel, query->channels[i].ttl_from_ms);
+        err = view_move(view, item->due.channel, why);
+        err = err == OK ? look(&looks, item, why) : note_damage(item, err);
+    }
+    if (err == OK && query->scans)
+        err = scan(&looks, why);
+    if (err == OK && query->forgets)
+        err = add_users(&looks, why);
+    view_close(view);
+    return err;
+}
+
+/* ---- rules, and their dry run ------------------------------------------------------------------ */
+static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
+                              struct why *why)
+{
+    struct plan plan = {
+        .view = view, .ages = &query->ages, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
+    enum err err = make_plan(&plan, why);
+    ret->idle_channels += plan.is_idle;
+    if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)
+        return err;
+    struct range range = {view->first_seq, plan.through_seq};
+    struct store_iter *iter =
+        store_iter_deleted(view->store, view->snapshot, view->slot, view->channel, range.start, range.end, false);
+    ret->channels++;
+    ret->messages += range.end - range.start + 1;
+    while (store_iter_next(iter))
+        ret->messages -= range_overlap(
+            range, (struct range){store_iter_deleted_row(iter)->start, store_iter_deleted_row(iter)->end});
+    err = store_iter_done(iter);
+    return err == OK ? OK : view_fault(view, err, "deleted intervals", range.start, why);
+}
+
+static enum err count_channels(struct view *view, const struct msg_rules_query *query, struct arena *arena,
+                               struct msg_rules *ret, struct why *why)
+{
+    struct store_iter *iter =
+        store_iter_channels(view->store, view->snapshot, view->slot, (int)query->rule.channel_types - 1,
+                            query->rule.channel_prefix, query->after);
     enum err err = OK;
-    for (uint32_t rows = 1, limited = 0; err == OK && store_iter_next(iter); rows++) {
+    for (uint32_t rows = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); rows++) {
         struct channel channel = store_iter_channel(iter);
-        const struct row_channel *row = store_iter_channel_row(iter);
-        if (row->retention.len != 0) {
-            limited++;
-            err = view_load_row(&view, channel, row, why);
-            err = err == OK ? plan_channel(msg, &view, query, arena, ret, why) : err;
-        }
-        if (err == ERR_CORRUPT && !MUTANT(expiry_stops_at_damage)) {
-            ret->has_damage = true;
-            err = OK;
-        }
-        if (rows == MSG_EXPIRED_ROWS || limited == MSG_EXPIRED_CHANNELS) {
+        err = view_load_row(view, channel, store_iter_channel_row(iter), why);
+        if (err == OK)
+            err = count_channel(view, query, ret, why);
+        if (rows == SCAN_CHANNELS)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};
-            break;
-        }
     }
     enum err done = store_iter_done(iter);
+    return err != OK || done == OK ? err : why_set(why, done, "cannot list the channels of slot %u", view->slot);
+}
+
+enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query, struct arena *arena,
+                       struct msg_rules *ret, struct why *why)
+{
+    struct view view;
+    *ret = (struct msg_rules){.messages = 0};
+    enum err err = view_open_slot(msg, slot, &view, why);
+    if (err != OK)
+        return err;
+    err = rules_read(view.store, view.snapshot, slot, arena, &ret->rules, why);
+    if (err == OK && query != NULL && query->counts)
+        err = count_channels(&view, query, arena, ret, why);
     view_close(&view);
-    if (err == OK && done != OK)
-        err = why_set(why, done, "cannot list the channels of slot %u", query->slot);
-    ret->has_damage |= err == ERR_CORRUPT;
-    return err == ERR_CORRUPT ? OK : err;
+    return err;
 }

@@ -80,6 +80,10 @@ MUST_USE enum err user_deletions_list(struct msg *msg, const struct store_snapsh
                                       struct bytes job, struct arena *arena, struct msg_user_deletions *ret,
                                       struct why *why);
 
+/* Sets the users of FORGET commands, in arena. Reads all rows of users in the slot (forgets.c). */
+MUST_USE enum err forgets_add_users(const struct view *view, struct command_forget *const *commands, uint32_t count,
+                                    struct arena *arena, struct why *why);
+
 /* Lists the channels after query->next that msg_get_user would read, also those without messages. */
 MUST_USE enum err view_list_selected(const struct view *view, const struct msg_user_query *query, struct arena *arena,
                                      struct msg_user *ret);

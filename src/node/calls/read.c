@@ -23,7 +23,7 @@ static void read_end(struct group *group, struct node_call *call)
 static void read_wait(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
-    if (!replica_may(group, REPLICA_READ) || call->priv.index <= group->applied) {
+    if (!replica_may(group, REPLICA_READ) || (call->priv.index <= group->applied && !group->is_restored)) {
         read_end(group, call);
         return;
     }
@@ -159,7 +159,7 @@ void read_done(struct group *group, const struct raft_read_done *done)
 void read_applied(struct group *group)
 {
     for (struct list *item = list_first(&group->calls->reads_waiting);
-         item != NULL && WAITER_OF(item)->priv.index <= group->applied;
+         item != NULL && WAITER_OF(item)->priv.index <= group->applied && !group->is_restored;
          item = list_first(&group->calls->reads_waiting)) {
         read_end(group, WAITER_OF(item));
     }

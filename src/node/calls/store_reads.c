@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads of this node's own store. Thread: any. */
 #include "node/calls/state.h"
+#include "node/engine/cluster_time.h"
 
 /* Returns why the replica here may not be read, or NULL. */
 static const char *unready_reason(const struct group *group)
@@ -50,6 +51,7 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_DELETE:
     case MSG_QUERY_USER_DELETIONS:
     case MSG_QUERY_CONSUMERS:
+    case MSG_QUERY_RULES:
         return query->slot;
     case MSG_QUERY_FEED:
         return query->feed.slot;
@@ -95,6 +97,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         own_query.changes.history = node_history(node);
     else if (query->kind == MSG_QUERY_FEED)
         own_query.feed.history = node_history(node);
+    else if (query->kind == MSG_QUERY_RULES)
+        own_query.rules.ages = time_ages(node);
     enum err err = msg_ask(node->msg, &own_query, arena, ret, why);
     if (store_would_have_waited()) { /* the query has seen only a part of the rows, which is no damage */
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};

@@ -102,15 +102,19 @@ uint64_t node_time_ms(const struct node *node)
     return at_offset(node, atomic_load(&node->time->offset_ms));
 }
 
+struct ages time_ages(const struct node *node)
+{
+    uint64_t now_ms = time_has_basis(node) ? node_time_ms(node) : 0, doubt_ms = atomic_load(&node->time->doubt_ms);
+    struct ages ret = {.now_ms = now_ms > doubt_ms ? now_ms - doubt_ms : 0};
+    ret.skipped_ms = MUTANT(steps_make_old) ? 0 : atomic_load(&node->time->skipped_ms);
+    ret.step_ms = atomic_load(&node->time->step_ms);
+    return ret;
+}
+
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
 {
-    uint64_t now_ms = time_has_basis(node) ? node_time_ms(node) : 0;
-    age_ms += atomic_load(&node->time->doubt_ms);
-    uint64_t ago_ms = now_ms > age_ms ? now_ms - age_ms : 0;
-    uint64_t skipped_ms = atomic_load(&node->time->skipped_ms);
-    if (ago_ms >= atomic_load(&node->time->step_ms) || MUTANT(steps_make_old))
-        return ago_ms;
-    return ago_ms > skipped_ms ? ago_ms - skipped_ms : 0;
+    struct ages ages = time_ages(node);
+    return ages_ago_ms(&ages, age_ms);
 }
 
 /* ---- the members' clocks --------------------------------------------------------------------- */

@@ -23,6 +23,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
 bool time_is_known(const struct node *node);
 /* False in a new cluster, until a majority of the clocks agrees. Thread: any */
 bool time_has_basis(const struct node *node);
+/* What node_ago_ms computes with. Thread: any */
+struct ages time_ages(const struct node *node);
 /* Whether the time has not jumped for an hour, and the clocks of a majority agree with it. */
 bool time_is_steady(const struct node *node);
 

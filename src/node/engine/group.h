@@ -50,6 +50,7 @@ struct group {
     /* After a start, the log is applied again. Local reads wait for readable_from, or deleted messages would return.
      * The node is ready after last_at_start. Both decrease if the end of the log is replaced. */
     raft_index readable_from, last_at_start;
+    bool is_restored; /* STORE_SLOT_RESTORED: reads wait until upkeep/expiry.c has deleted what is due */
 
     /* The log, including what the disk thread has not written yet */
     struct raft_pos base, last; /* base: the entry before the first one */

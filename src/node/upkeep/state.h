@@ -33,16 +33,17 @@ struct slot_upkeep {
     uint64_t consumers_ms;         /* last look of consumer_lag.c */
     uint64_t unconfirmed_since_ms; /* cluster time of the oldest delete that a consumer must confirm; 0: none */
 
-    struct owed raft_log, delete_log, expiry;
+    struct owed raft_log, delete_log;
 };
 
 struct upkeep {
     struct slot_upkeep *slots; /* owned */
     uint32_t slots_count;
-    struct flush *flush;         /* owned, flush.c */
-    struct retention *retention; /* owned, channel_retention.c */
-    uint32_t next;               /* slot that is looked at next */
-    uint64_t entries_bytes;      /* of the logs of all slots */
+    struct flush *flush;             /* owned, flush.c */
+    struct expiry *expiry;           /* owned, expiry.c */
+    struct rule_copies *rule_copies; /* owned, rule_copies.c */
+    uint32_t next;                   /* slot that is looked at next */
+    uint64_t entries_bytes;          /* of the logs of all slots */
 };
 
 static inline struct slot_upkeep *upkeep_of(const struct group *group)
@@ -53,9 +54,16 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
 struct flush *flush_new(uint64_t now_ms);
 void flush_free(struct flush *flush); /* no background work may be open */
 
-struct retention *retention_new(uint32_t slots);
-void retention_free(struct retention *retention, uint32_t slots); /* no background work may be open */
-void retention_second(struct node *node);
+struct expiry *expiry_new(uint32_t slots);
+void expiry_free(struct expiry *expiry, uint32_t slots); /* no background work may be open */
+void expiry_second(struct node *node);
+void expiry_offer(const struct group *group, struct node_metrics *ret);
+
+struct rule_copies *rule_copies_new(uint32_t slots);
+void rule_copies_free(struct rule_copies *copies);                            /* no call may be open */
+void rule_copies_set(struct node *node, const struct retention_rules *rules); /* as read from slot 0 */
+void rule_copies_second(struct node *node);
+void rule_copies_offer(const struct node *node, struct node_metrics *ret);
 
 /* Each looks at one slot, at most once per second. */
 void raft_log_second(struct group *group, uint64_t now_ms);

@@ -14,7 +14,8 @@ struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms)
     for (uint32_t i = 0; i < slots; i++)
         list_init(&upkeep->slots[i].compacts);
     upkeep->flush = flush_new(now_ms);
-    upkeep->retention = retention_new(slots);
+    upkeep->expiry = expiry_new(slots);
+    upkeep->rule_copies = rule_copies_new(slots);
     return upkeep;
 }
 
@@ -23,7 +24,8 @@ void upkeep_free(struct upkeep *upkeep)
     for (uint32_t i = 0; i < upkeep->slots_count; i++)
         free(upkeep->slots[i].marks);
     flush_free(upkeep->flush);
-    retention_free(upkeep->retention, upkeep->slots_count);
+    expiry_free(upkeep->expiry, upkeep->slots_count);
+    rule_copies_free(upkeep->rule_copies);
     free(upkeep->slots);
     free(upkeep);
 }
@@ -62,18 +64,20 @@ void upkeep_second(struct node *node)
         delete_log_second(group);
         consumer_lag_second(group);
     }
-    retention_second(node);
+    expiry_second(node);
+    rule_copies_second(node);
 }
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
 {
     ret->consumer_lag_s = 0;
+    rule_copies_offer(node, ret);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_upkeep *slot = &node->upkeep->slots[i];
         overdue_offer_owed(ret, NODE_WORK_RAFT_LOG, (int32_t)i, &slot->raft_log, node->now_ms);
         if (node->groups[i].role == RAFT_LEADER) {
             overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)i, &slot->delete_log, node->now_ms);
-            overdue_offer_owed(ret, NODE_WORK_EXPIRY, (int32_t)i, &slot->expiry, node->now_ms);
+            expiry_offer(&node->groups[i], ret);
             consumer_lag_offer(&node->groups[i], ret);
         }
     }

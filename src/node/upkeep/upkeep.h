@@ -3,10 +3,11 @@
  *
  *   log_retention.c          entries of the Raft log
  *   delete_log_collection.c  old records of the delete log
- *   channel_retention.c      messages beyond the limits of their channel
+ *   expiry.c                 messages beyond their ttl or the limits of their channel
  *   dedup_generation.c       old records of client_msg_no
  *
- * consumer_lag.c measures the lag of consumers. Thread: loop. */
+ * consumer_lag.c measures the lag of consumers. rule_copies.c gives the retention rules to all slots.
+ * Thread: loop. */
 #ifndef NODE_UPKEEP_H
 #define NODE_UPKEEP_H
 
@@ -58,7 +59,7 @@ uint64_t raft_log_bytes(const struct group *group);
 /* ---- the delete log -------------------------------------------------------------------------- */
 void delete_log_collect(struct group *group, struct node_call *call); /* NODE_CALL_COLLECT */
 
-/* ---- messages beyond the limits of their channel ----------------------------------------------- */
-void retention_turn(struct node *node);
+/* ---- expiry ---------------------------------------------------------------------------------- */
+void expiry_turn(struct node *node);
 
 #endif

@@ -135,10 +135,27 @@ def with_odd_payloads(node, copies):
     insist(node, "DELETE", f"/v1/channels/2/odd/messages?start_seq=1&end_seq={last}")
 
 
+def with_a_ttl(node, copies):
+    """Both programs remove the message by its time, without a server."""
+    def example(*words):
+        return retry(lambda: run_program(copies.words(*words), 120, LETHE_SERVER=copies.servers()), 60, words[0])[1]
+    insist(node, "POST", "/v1/channels/2/brief/messages", {"payload": "fleeting", "ttl": "1h", "client_msg_no": "1"})
+    example("search_index.py", copies.index, "update")
+    example("offline_cache.py", copies.cache, "sync", "2/brief")
+    for name, path, words in (("search_index.py", copies.index, ("search", "fleeting")),
+                              ("offline_cache.py", copies.cache, ("read", "2/brief"))):
+        expect("fleeting" in example(name, path, *words), f"{name} has the message")
+        with contextlib.closing(sqlite3.connect(path)) as db, db:
+            db.execute("UPDATE messages SET expires_at = expires_at - 3600000")
+        equal(example(name, path, *words), "")
+    insist(node, "DELETE", "/v1/channels/2/brief")
+
+
 def run(context):
     cluster = context.cluster(3).start()
     copies = Copies(context, cluster.nodes)
     with_odd_payloads(cluster.node(1), copies)
+    with_a_ttl(cluster.node(1), copies)
     copies.send(ROOMS[0])
     copies.change()
     copies.compare()

@@ -314,6 +314,7 @@ static void apply(struct node *node, struct node_call *call)
     } else if (command.kind == COMMAND_CONSUMER) {
         set_consumer(node, &command.consumer, call->slot);
     }
+    result->has_set_rules = command.kind == COMMAND_RULES;
     call->result = result;
     arena_done(&arena);
 }
@@ -1389,6 +1390,8 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
         ret->consumers = (struct msg_consumers){.items = &node->consumers[query->slot],
                                                 .count = node->consumers[query->slot].state.stated.name.len > 0,
                                                 .applied_index = node->log_index};
+        return OK;
+    case MSG_QUERY_RULES: /* it has none, and accepts every change */
         return OK;
     case MSG_QUERY_KINDS:
         break;

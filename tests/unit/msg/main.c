@@ -5,6 +5,7 @@ Suite *suite_append(void);
 Suite *suite_delete(void);
 Suite *suite_dedup(void);
 Suite *suite_edit(void);
+Suite *suite_expiry(void);
 Suite *suite_feed(void);
 Suite *suite_forget(void);
 Suite *suite_original(void);
@@ -24,5 +25,5 @@ Suite *suite_remote(void);
 #define MEASUREMENTS , suite_install_speed, suite_speed
 #endif
 
-UNIT_MAIN(suite_append, suite_delete, suite_dedup, suite_edit, suite_feed, suite_forget, suite_page, suite_history,
-          suite_delta, suite_install, suite_threads, suite_remote, suite_original MEASUREMENTS)
+UNIT_MAIN(suite_append, suite_delete, suite_dedup, suite_edit, suite_expiry, suite_feed, suite_forget, suite_page,
+          suite_history, suite_delta, suite_install, suite_threads, suite_remote, suite_original MEASUREMENTS)

@@ -444,6 +444,8 @@ void model_apply(struct model *model, uint32_t slot, uint64_t index, const struc
     case COMMAND_USER_DELETION:
         apply_user_deletion(model, &model->slots[slot], index, &command->user_deletion);
         break;
+    case COMMAND_RULES:
+    case COMMAND_DROP_TTLS:
     case COMMAND_CONSUMER: /* tested in the simulator */
     case COMMAND_EDIT:     /* tested in test_edit.c and in the simulator */
     case COMMAND_FORGET:   /* tested in test_forget.c and in the simulator */

@@ -100,6 +100,9 @@ static const struct msg_query queries[] = {
                  .max_bytes = 5,
                  .through_index = 6}},
     {.kind = MSG_QUERY_CONSUMERS, .slot = 18, .number = 1},
+    {.kind = MSG_QUERY_RULES,
+     .slot = 19,
+     .rules = {.counts = true, .rule = {.name = {(const uint8_t *)"r", 1}, .limits = {1, 2, 3, 4}}}},
 };
 enum { QUERIES = sizeof(queries) / sizeof(queries[0]) };
 
@@ -505,6 +508,11 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(user_deletions.applied_index);
         for (uint32_t i = 0; i < want->user_deletions.count; i++)
             same_user_deletion(&got->user_deletions.items[i], &want->user_deletions.items[i]);
+    } else if (kind == MSG_QUERY_RULES) {
+        SAME(rules.rules.revision);
+        SAME(rules.messages);
+        SAME(rules.channels);
+        SAME(rules.idle_channels);
     } else if (kind == MSG_QUERY_CONSUMERS) {
         SAME(consumers.count);
         SAME(consumers.applied_index);
@@ -544,6 +552,7 @@ static struct msg_answer whole_answer(void)
         .state = {.stated = {.name = {(const uint8_t *)"search", 6}, .index = 7}, .since_index = 3},
         .pending_since_ms = 8};
     answer.consumers = (struct msg_consumers){&consumer, 1, 9};
+    answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .idle_channels = 6};
     return answer;
 }
 

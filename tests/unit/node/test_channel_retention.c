@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "helpers.h"
+#include "memdisk_internal.h"
 #include "msg/retention.h"
 
 Suite *suite_retention(void);
@@ -142,7 +143,7 @@ START_TEST(a_channel_keeps_messages_up_to_an_age)
         world_run(world, MINUTE_MS / 2);
     }
     ck_assert_uint_eq(test_count(world, 1), 4); /* 120, 90, 60, 30 s old */
-    world_run(world, 15000);
+    world_run(world, 4000);
     ck_assert_uint_eq(test_count(world, 1), 3);
     world_run(world, 100000);
     ck_assert_uint_eq(test_count(world, 1), 0);
@@ -292,11 +293,6 @@ START_TEST(damaged_channels_do_not_stop_the_expiry_of_others)
 }
 END_TEST
 
-static uint64_t ago_ms(const void *world, uint64_t age_ms)
-{
-    return world_true_ms(world) - age_ms;
-}
-
 /* Plans the delete that the limits of "c" ask for. Before it is applied, `sends` messages are sent, and the newest one is
  * deleted. Returns the number of messages in the end. */
 static uint32_t count_after_a_race(uint64_t age_ms, uint64_t messages, int sends)
@@ -309,17 +305,12 @@ static uint32_t count_after_a_race(uint64_t age_ms, uint64_t messages, int sends
     set_limits(world, 1, age_ms, messages, 0);
     send_to(world, 1, "c", 5);
     world_run(world, 5000);
-    const struct msg_expired_query query = {.ago_ms = ago_ms, .arg = world};
+    const struct msg_expired_query query = {.ages.now_ms = world_true_ms(world), .scans = true};
     ck_assert_int_eq(msg_find_expired(node_msg(world_node(world, 1)), &query, &arena, &found, NULL), OK);
     ck_assert_uint_eq(found.count, 1);
     send_to(world, 1, "c", sends);
     delete_seqs(world, 1, 5 + (uint64_t)sends, 5 + (uint64_t)sends);
-    struct command command = {.kind = COMMAND_DELETE,
-                              .flags = COMMAND_PLANNED,
-                              .delete_ = {.channel = test_channel("c"),
-                                          .ranges = &found.channels[0].range,
-                                          .ranges_count = 1,
-                                          .planned_for = found.channels[0].planned_for}};
+    struct command command = found.channels[0].commands[0];
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, 1, &call, 0, command_encode(&command), 1000), OK);
     test_wait(world, &call, 1000);
@@ -352,6 +343,114 @@ START_TEST(a_damaged_channel_row_does_not_stop_the_expiry_of_others)
 }
 END_TEST
 
+static void set_rule(struct world *world, node_id id, struct retention limits)
+{
+    const struct retention_rule rule = {.name = bytes_of_string("all"), .limits = limits};
+    const struct command command = {.kind = COMMAND_RULES, .rules.rules = {.revision = 1, .items = &rule, .count = 1}};
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, id, &call, 0, command_encode(&command), 1000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert(call.call.err == OK && call.call.result->has_set_rules);
+    test_call_done(&call);
+}
+
+/* Channels expire after two hours, beyond the schedule. Returns the reads of the first 30 minutes. */
+static uint64_t reads_while_nothing_is_due(int channels)
+{
+    struct world *world = test_world(1, NULL);
+    set_rule(world, 1, (struct retention){.max_age_ms = 120 * MINUTE_MS});
+    for (int i = 0; i < channels; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "b%d", i);
+        send_to(world, 1, name, 1);
+    }
+    world_run(world, 5000);
+    memdisk_set_cache(world->machines[1].disk, UINT32_MAX, 0); /* it counts them */
+    world_run(world, 30 * MINUTE_MS);
+    uint64_t reads = world->machines[1].disk->reads;
+    world_run(world, 90 * MINUTE_MS - 6000);
+    ck_assert_uint_eq(test_state(world, 1).delete_log_count, 0);
+    world_run(world, 6000);
+    ck_assert_uint_eq(test_state(world, 1).delete_log_count, channels);
+    world_free(world);
+    return reads;
+}
+
+START_TEST(channels_cost_nothing_until_they_are_due)
+{
+    uint64_t few = reads_while_nothing_is_due(1);
+    ck_assert_uint_gt(few, 0);
+    ck_assert_uint_le(reads_while_nothing_is_due(600), few + 100);
+}
+END_TEST
+
+START_TEST(an_idle_channel_keeps_its_name_while_a_member_is_down)
+{
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    node_id down = leader % 3 + 1;
+    set_rule(world, leader, (struct retention){.max_idle_ms = 10000});
+    (void)test_send(world, leader, "x");
+    world_stop(world, down);
+    world_run(world, 10 * MINUTE_MS);
+    ck_assert_uint_eq(test_count(world, leader), 0);
+    ck_assert_uint_eq(test_state(world, leader).channels_count, 1);
+    world_run(world, 51 * MINUTE_MS); /* but not for ever */
+    ck_assert_uint_eq(test_state(world, leader).channels_count, 0);
+    (void)test_send(world, leader, "x");
+    world_run(world, MINUTE_MS);
+    test_start(world, down);
+    world_run(world, 30000);
+    ck_assert_uint_eq(test_state(world, down).channels_count, 0);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_restored_slot_is_read_when_nothing_is_due)
+{
+    struct world *world = test_world(1, NULL);
+    world->machines[1].is_background_stalled = true;
+    set_rule(world, 1, (struct retention){.max_age_ms = 1000});
+    (void)test_send(world, 1, "x");
+    world_run(world, 3000);
+    struct store_batch *batch = store_batch_new(world->machines[1].store);
+    store_put_slot_value(batch, 0, STORE_SLOT_RESTORED, bytes_of_string("1"));
+    ck_assert_int_eq(store_write(world->machines[1].store, batch, true, NULL), OK);
+    store_batch_free(batch);
+    world_stop(world, 1);
+    test_start(world, 1);
+    world->machines[1].is_background_stalled = true;
+    struct test_call call;
+    ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 20000), OK);
+    world_run(world, 5000);
+    ck_assert(!call.is_done);
+    ck_assert_uint_eq(test_count(world, 1), 1);
+    world->machines[1].is_background_stalled = false;
+    test_wait(world, &call, 5000);
+    ck_assert(call.is_done && call.call.err == OK);
+    ck_assert_uint_eq(test_count(world, 1), 0);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(late_expiry_is_overdue)
+{
+    struct world *world = test_world(1, NULL);
+    struct node_metrics metrics;
+    set_rule(world, 1, (struct retention){.max_age_ms = 10000});
+    (void)test_send(world, 1, "x");
+    world_run(world, 3000);
+    for (int is_stalled = 1; is_stalled >= 0; is_stalled--) {
+        world->machines[1].is_background_stalled = is_stalled;
+        world_run(world, 80000);
+        node_get_metrics(world_node(world, 1), &metrics);
+        ck_assert_int_eq(metrics.overdue[NODE_WORK_EXPIRY].ms > 0, is_stalled);
+    }
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_retention(void)
 {
     return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
@@ -360,5 +459,7 @@ Suite *suite_retention(void)
                       a_corrected_clock_deletes_nothing, three_corrected_clocks_delete_nothing,
                       many_channels_expire_within_seconds, damaged_channels_do_not_stop_the_expiry_of_others,
                       other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
-                      a_damaged_channel_row_does_not_stop_the_expiry_of_others);
+                      a_damaged_channel_row_does_not_stop_the_expiry_of_others,
+                      channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name_while_a_member_is_down,
+                      a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue);
 }

@@ -139,8 +139,9 @@ static void gen_delete(struct rng *rng, struct arena *arena, struct command *ret
     ret->flags |= gen_bool(rng) ? COMMAND_ERASE : 0;
     if (gen_bool(rng)) {
         ret->flags |= COMMAND_PLANNED;
-        delete_->planned_for = (struct command_limits){gen_number(rng), gen_number(rng), gen_number(rng),
-                                                       gen_number(rng), gen_number(rng)};
+        delete_->planned_for =
+            (struct command_limits){gen_number(rng), gen_number(rng), gen_number(rng), gen_number(rng),
+                                    gen_number(rng), gen_number(rng), gen_number(rng)};
     }
 }
 
@@ -277,6 +278,22 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->edit.salt[rng_below(rng, MESSAGE_SALT_BYTES)] = 7;
         ret->edit.origin.reason = gen_bytes(rng, arena, 0, DELETE_TEXT_MAX_BYTES);
         break;
+    case COMMAND_RULES: {
+        struct retention_rule *rule = arena_alloc(arena, sizeof(*rule));
+        *rule = (struct retention_rule){bytes_of_string("all"),
+                                        (uint32_t)rng_below(rng, UINT8_MAX + 2),
+                                        gen_channel(rng, arena).id,
+                                        {1, gen_number(rng), gen_number(rng), 2}};
+        ret->rules.rules = (struct retention_rules){1 + rng_below(rng, 1000), gen_number(rng), rule, gen_bool(rng)};
+        ret->rules.is_copy = gen_bool(rng);
+        break;
+    }
+    case COMMAND_DROP_TTLS: {
+        struct command_ttl *row = arena_alloc(arena, sizeof(*row));
+        *row = (struct command_ttl){gen_channel(rng, arena), gen_number(rng), gen_number(rng)};
+        ret->drop_ttls = (struct command_drop_ttls){row, 1};
+        break;
+    }
     case COMMAND_FORGET: {
         static const struct bytes users[] = {{(const uint8_t *)"ann", 3}, {(const uint8_t *)"bob", 3}};
         ret->forget.channel = gen_channel(rng, arena);
@@ -539,7 +556,8 @@ static bool same_ranges(const struct range *a, uint32_t a_count, const struct ra
 static bool same_limits(const struct command_limits *a, const struct command_limits *b)
 {
     return a->messages == b->messages && a->bytes == b->bytes && a->max_age_ms == b->max_age_ms &&
-           a->max_messages == b->max_messages && a->max_bytes == b->max_bytes;
+           a->max_messages == b->max_messages && a->max_bytes == b->max_bytes && a->max_idle_ms == b->max_idle_ms &&
+           a->last_seq == b->last_seq;
 }
 
 static bool same_delete(const struct command_delete *a, const struct command_delete *b)
@@ -562,6 +580,17 @@ static bool same_user_deletion(const struct command_user_deletion *a, const stru
            a->selection.forget_channels == b->selection.forget_channels &&
            bytes_is_equal(a->selection.channel_prefix, b->selection.channel_prefix) && a->deletes == b->deletes &&
            a->messages == b->messages && a->last_index == b->last_index && a->channels_in_doubt == b->channels_in_doubt;
+}
+
+static bool same_rules(const struct retention_rules *a, const struct retention_rules *b)
+{
+    bool ret = a->revision == b->revision && a->restored_ms == b->restored_ms && a->count == b->count;
+    for (uint32_t i = 0; ret && i < a->count; i++)
+        ret = bytes_is_equal(a->items[i].name, b->items[i].name) &&
+              a->items[i].channel_types == b->items[i].channel_types &&
+              bytes_is_equal(a->items[i].channel_prefix, b->items[i].channel_prefix) &&
+              memcmp(&a->items[i].limits, &b->items[i].limits, sizeof(struct retention)) == 0;
+    return ret;
 }
 
 bool same_command(const struct command *a, const struct command *b)
@@ -596,6 +625,13 @@ bool same_command(const struct command *a, const struct command *b)
                a->edit.payload_encoding == b->edit.payload_encoding &&
                memcmp(a->edit.salt, b->edit.salt, MESSAGE_SALT_BYTES) == 0 &&
                bytes_is_equal(a->edit.origin.reason, b->edit.origin.reason);
+    case COMMAND_RULES:
+        return same_rules(&a->rules.rules, &b->rules.rules) && a->rules.is_copy == b->rules.is_copy;
+    case COMMAND_DROP_TTLS:
+        return a->drop_ttls.count == b->drop_ttls.count &&
+               channel_is_equal(a->drop_ttls.rows[0].channel, b->drop_ttls.rows[0].channel) &&
+               a->drop_ttls.rows[0].expires_ms == b->drop_ttls.rows[0].expires_ms &&
+               a->drop_ttls.rows[0].seq == b->drop_ttls.rows[0].seq;
     case COMMAND_FORGET:
         return channel_is_equal(a->forget.channel, b->forget.channel) && a->forget.planned_at == b->forget.planned_at &&
                a->forget.users_count == b->forget.users_count && a->forget.has_more_users == b->forget.has_more_users &&

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/retention.h"
+
+#include "base/consumer.h"
+#include "base/utf8.h"
+
+static_assert((int)RULE_NAME_MAX_BYTES == (int)CONSUMER_NAME_MAX_BYTES, "one check serves both");
+
+enum err retention_check_name(struct bytes name, struct why *why)
+{
+    if (consumer_check_name(name, NULL) == OK)
+        return OK;
+    return why_set(why, ERR_BAD_PARAMETER,
+                   "the name of a rule must have 1 to %d letters, digits, '-', '_' and '.', and begin with a letter "
+                   "or a digit",
+                   RULE_NAME_MAX_BYTES);
+}
+
+struct selection retention_filter(const struct retention_rule *rule)
+{
+    return (struct selection){.channel_types = rule->channel_types, .channel_prefix = rule->channel_prefix};
+}
+
+enum err retention_check_rule(const struct retention_rule *rule, struct why *why)
+{
+    struct selection filter = retention_filter(rule);
+    if (retention_is_none(&rule->limits))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "a rule needs at least one of 'max_age', 'max_messages', 'max_bytes' and 'max_idle'");
+    if (MAX(rule->limits.max_age_ms, rule->limits.max_idle_ms) > RETENTION_AGE_MAX_MS)
+        return why_set(why, ERR_BAD_PARAMETER, "'max_age' and 'max_idle' must be at most 100 years");
+    if (!utf8_is_valid(rule->channel_prefix))
+        return why_set(why, ERR_BAD_PARAMETER, "'channel_prefix' must be UTF-8");
+    enum err err = retention_check_name(rule->name, why);
+    return err == OK ? selection_check(&filter, why) : err;
+}
+
+enum err retention_check_rules(const struct retention_rules *rules, struct why *why)
+{
+    if (rules->count > RULES_MAX || (rules->revision == 0 && rules->count > 0) || rules->revision > INT64_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "too many rules, or an invalid revision");
+    enum err err = OK;
+    for (uint32_t i = 0; err == OK && i < rules->count; i++) {
+        err = retention_check_rule(&rules->items[i], why);
+        if (err == OK && i > 0 && bytes_compare(rules->items[i - 1].name, rules->items[i].name) >= 0)
+            err = why_set(why, ERR_BAD_PARAMETER, "the rules are not in the order of their names");
+    }
+    return err;
+}
+
+void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
+{
+    struct retention *limits = &rule->limits;
+    codec_block(codec, &rule->name, RULE_NAME_MAX_BYTES);
+    codec_u32(codec, &rule->channel_types, UINT8_MAX + 1);
+    codec_block(codec, &rule->channel_prefix, CHANNEL_ID_MAX_BYTES);
+    CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->max_idle_ms);
+    codec_check(codec, retention_check_rule(rule, NULL) == OK);
+}
+
+void retention_rules_fields(struct codec *codec, struct retention_rules *rules)
+{
+    CODEC_NUMBERS(codec, &rules->revision, &rules->restored_ms);
+    CODEC_ARRAY(codec, rules->items, rules->count, RULES_MAX, retention_rule_fields);
+    codec_check(codec, retention_check_rules(rules, NULL) == OK);
+}
+
+void retention_rules_encode(const struct retention_rules *rules, struct buf *out)
+{
+    struct codec codec = codec_writer(out);
+    retention_rules_fields(&codec, (struct retention_rules *)rules);
+}
+
+bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct retention_rules *ret)
+{
+    struct codec codec = codec_reader(arena_copy(arena, encoded), arena);
+    *ret = (struct retention_rules){0};
+    retention_rules_fields(&codec, ret);
+    return codec_is_done(&codec);
+}
+
+static void lower(uint64_t *limit, uint64_t other)
+{
+    if (other != 0 && (*limit == 0 || other < *limit))
+        *limit = other;
+}
+
+struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct retention own)
+{
+    for (const struct retention_rule *rule = rules->items; rules->count > 0 && rule < rules->items + rules->count;
+         rule++) {
+        if ((rule->channel_types != 0 && rule->channel_types != channel.type + 1u) ||
+            !bytes_has_prefix(channel.id, rule->channel_prefix))
+            continue;
+        lower(&own.max_age_ms, rule->limits.max_age_ms);
+        lower(&own.max_messages, rule->limits.max_messages);
+        lower(&own.max_bytes, rule->limits.max_bytes);
+        lower(&own.max_idle_ms, rule->limits.max_idle_ms);
+    }
+    return own;
+}
+
+uint64_t ages_ago_ms(const struct ages *ages, uint64_t age_ms)
+{
+    uint64_t ago_ms = ages->now_ms > age_ms ? ages->now_ms - age_ms : 0;
+    if (ago_ms >= ages->step_ms)
+        return ago_ms;
+    return ago_ms > ages->skipped_ms ? ago_ms - ages->skipped_ms : 0;
+}
+
+uint64_t ages_due_ms(const struct ages *ages, uint64_t timestamp_ms, uint64_t age_ms)
+{
+    if (timestamp_ms < ages->step_ms)
+        timestamp_ms = MIN(timestamp_ms + ages->skipped_ms, ages->step_ms - 1);
+    return MIN(timestamp_ms, UINT64_MAX / 4) + MIN(age_ms, UINT64_MAX / 4); /* far from an overflow */
+}

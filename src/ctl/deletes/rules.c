@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The retention commands. */
+#include "client/url.h"
+#include "ctl/common/show.h"
+
+static void add_row(struct client_table *table, const json_t *rule)
+{
+    static const char *const members[] = {"name",         "channel_type", "channel_prefix", "max_age",
+                                          "max_messages", "max_bytes",    "max_idle"};
+    for (size_t i = 0; i < ARRAY_LEN(members); i++)
+        ctl_add_value(table, json_object_get(rule, members[i]));
+}
+
+/* root: one rule, or the list. Frees it. */
+static int show(const struct ctl *ctl, int code, json_t *root)
+{
+    static const char *const heads[] = {"NAME",          ">TYPE",      "PREFIX",   ">MAX AGE",
+                                        ">MAX MESSAGES", ">MAX BYTES", ">MAX IDLE"};
+    const json_t *list = json_object_get(root, "rules");
+    if (code == CTL_OK && ctl->is_json) {
+        code = ctl_write_tree(ctl, root, list != NULL ? "rules" : NULL);
+    } else if (code == CTL_OK) {
+        struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+        struct buf out = BUF_INIT;
+        JTREE_EACH (rule, list)
+            add_row(table, rule);
+        if (list == NULL)
+            add_row(table, root);
+        client_table_print(table, &out);
+        client_table_free(table);
+        code = ctl_write_take(&out);
+    }
+    json_decref(root);
+    return code;
+}
+
+/* Frees body. */
+static int call(struct ctl *ctl, enum client_method method, json_t *body, json_t **ret_root)
+{
+    struct buf path = BUF_INIT;
+    buf_append_string(&path, "/v1/retention/");
+    client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
+    int code = ctl_send(ctl, method, buf_string(&path), body, NULL, ret_root);
+    if (code == CTL_UNKNOWN)
+        ctl_fail(code, "the change may be in force in some slots: repeat the command until it succeeds");
+    buf_done(&path);
+    return code;
+}
+
+int ctl_run_retention_list(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    int code = ctl_get(ctl, "/v1/retention", &root);
+    return show(ctl, code, root);
+}
+
+static json_t *if_given(const char *text)
+{
+    return text == NULL ? NULL : jtree_text(text);
+}
+
+static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
+{
+    return JTREE_OBJECT({"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
+                        {"channel_prefix", if_given(flags->channel_prefix)},
+                        {"all", flags->is_all ? json_true() : NULL}, {"max_age", if_given(flags->max_age)},
+                        {"max_idle", if_given(flags->max_idle)},
+                        {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
+                        {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
+                        {"dry_run", is_dry_run ? json_true() : NULL});
+}
+
+/* Shows the counts of a dry run, or asks if they are not 0. */
+static int judge_counts(struct ctl *ctl, const json_t *counts)
+{
+    uint64_t messages = jtree_get_u64(counts, "messages", 0), idle = jtree_get_u64(counts, "idle_channels", 0);
+    char count[CLIENT_COUNT_SIZE];
+    struct buf text = BUF_INIT;
+    int code = CTL_OK;
+    buf_printf(&text, "would delete %s messages", client_count_text(messages, count));
+    buf_printf(&text, " in %s channels now", client_count_text(jtree_get_u64(counts, "channels", 0), count));
+    if (idle > 0)
+        buf_printf(&text, ", and remove %s idle channels with their names", client_count_text(idle, count));
+    if (ctl->flags.is_dry_run) {
+        buf_put_u8(&text, '\n');
+        code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
+    } else if (messages > 0 || idle > 0) {
+        code = ctl_confirm(ctl, buf_string(&text), "Set the rule, and delete them permanently?");
+    }
+    buf_done(&text);
+    return code;
+}
+
+int ctl_run_retention_set(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    int code = CTL_OK;
+    if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
+        json_t *counts = NULL;
+        code = call(ctl, CLIENT_PUT, rule_of(&ctl->flags, true), &counts);
+        if (code == CTL_OK)
+            code = judge_counts(ctl, counts);
+        json_decref(counts);
+    }
+    if (code != CTL_OK || ctl->flags.is_dry_run)
+        return code;
+    code = call(ctl, CLIENT_PUT, rule_of(&ctl->flags, false), &root);
+    return show(ctl, code, root);
+}
+
+int ctl_run_retention_remove(struct ctl *ctl)
+{
+    json_t *root = NULL;
+    int code = ctl_confirm(ctl, "Its channels keep their messages, unless another limit applies.", "Remove the rule?");
+    if (code == CTL_OK)
+        code = call(ctl, CLIENT_DELETE, NULL, &root);
+    if (code == CTL_OK)
+        code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : ctl_write(bytes_of_string("removed\n"));
+    json_decref(root);
+    return code;
+}

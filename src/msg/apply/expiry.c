@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* RULES replaces the retention rules, which are one value of the slot. DROP_TTLS removes rows from the index of ttls.
+ *
+ * No row says when a channel is due: the leader keeps that in memory (node/upkeep/expiry.c). It is told about the few
+ * changes that make a channel due earlier: a message with a ttl, the only message of a channel, a message that exceeds
+ * a size, new limits, and new rules. A delete makes nothing due earlier. */
+#include "msg/apply/expiry.h"
+
+#include <stdlib.h>
+
+#include "msg/retention.h"
+#include "store/ttl.h"
+
+/* ---- changes for the leader -------------------------------------------------------------------- */
+/* Those of one batch. */
+struct due_notes {
+    struct due_notes *next;
+    struct buf encoded;
+};
+
+static void note_fields(struct codec *codec, uint32_t *slot, struct msg_due *due)
+{
+    codec_u32(codec, slot, SLOTS_MAX - 1);
+    codec_u8(codec, &due->channel.type, UINT8_MAX);
+    codec_block(codec, &due->channel.id, CHANNEL_ID_MAX_BYTES);
+    CODEC_NUMBERS(codec, &due->due_ms, &due->ttl_from_ms);
+}
+
+static void note(struct msg *msg, uint32_t slot, struct msg_due due)
+{
+    struct codec codec = codec_writer(&msg->open_notes);
+    note_fields(&codec, &slot, &due);
+}
+
+void expiry_publish(struct msg *msg)
+{
+    if (msg->open_notes.len == 0 || !atomic_load(&msg->keeps_notes)) {
+        buf_clear(&msg->open_notes);
+        return;
+    }
+    struct due_notes *notes = alloc(sizeof(*notes));
+    *notes = (struct due_notes){.next = atomic_load(&msg->notes), .encoded = msg->open_notes};
+    msg->open_notes = BUF_INIT;
+    while (!atomic_compare_exchange_weak(&msg->notes, &notes->next, notes))
+        continue;
+}
+
+void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
+{
+    if (!atomic_load(&msg->keeps_notes))
+        atomic_store(&msg->keeps_notes, true);
+    struct due_notes *next = atomic_load(&msg->notes) == NULL ? NULL : atomic_exchange(&msg->notes, NULL);
+    for (struct due_notes *notes = next; notes != NULL; notes = next) {
+        struct codec codec = codec_reader(buf_bytes(&notes->encoded), NULL);
+        while (on_due != NULL && reader_left(&codec.in) > 0) {
+            struct msg_due due;
+            uint32_t slot;
+            note_fields(&codec, &slot, &due);
+            assert(!codec.in.failed);
+            on_due(arg, slot, &due);
+        }
+        next = notes->next;
+        buf_done(&notes->encoded);
+        free(notes);
+    }
+}
+
+void expiry_done(struct msg *msg)
+{
+    msg_take_due(msg, NULL, NULL);
+    buf_done(&msg->open_notes);
+}
+
+struct retention own_limits(const struct row_channel *row)
+{
+    struct msg_channel own = {0};
+    retention_decode(row->retention, &own);
+    return (struct retention){own.retention_max_age_ms, own.retention_max_messages, own.retention_max_bytes, 0};
+}
+
+struct retention limits_in_force(const struct slot *slot, const struct head *head)
+{
+    return retention_of(&slot->rules, head->channel, own_limits(&head->row));
+}
+
+/* A step of the clocks can only make it later. */
+static uint64_t look_ms(uint64_t timestamp_ms, uint64_t age_ms)
+{
+    return age_ms == 0 ? MSG_NEVER
+                       : ages_due_ms(&(struct ages){0}, timestamp_ms, age_ms) + retention_grace_ms(age_ms) + 1;
+}
+
+void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
+                        const struct row_message *row)
+{
+    if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
+        return;
+    struct msg_due due = {head->channel, look_ms(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)), MSG_NEVER};
+    struct retention limits = limits_in_force(slot, head);
+    uint64_t count = head->last_seq - head->row.deleted_count;
+    store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
+    if (row->body.expire_s != 0)
+        due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
+    if (count == 1) {
+        due.due_ms = MIN(due.due_ms, look_ms(row->timestamp_ms, limits.max_age_ms));
+        due.due_ms = MIN(due.due_ms, look_ms(row->timestamp_ms, limits.max_idle_ms));
+    }
+    if (retention_is_exceeded(count, limits.max_messages) ||
+        retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits.max_bytes))
+        due.due_ms = 0;
+    if (due.due_ms != MSG_NEVER && !MUTANT(expiry_misses_sends))
+        note(msg, slot->id, due);
+}
+
+void expiry_add_channel(struct msg *msg, const struct slot *slot, const struct head *head)
+{
+    uint64_t since_ms = head->last_timestamp_ms != 0 ? head->last_timestamp_ms : head->row.created_ms;
+    uint64_t due_ms = look_ms(since_ms, limits_in_force(slot, head).max_idle_ms);
+    if (due_ms != MSG_NEVER)
+        note(msg, slot->id, (struct msg_due){head->channel, due_ms, MSG_NEVER});
+}
+
+void expiry_look_again(struct msg *msg, uint32_t slot, struct channel channel)
+{
+    note(msg, slot, (struct msg_due){channel, 0, MSG_NEVER});
+}
+
+/* ---- commands ---------------------------------------------------------------------------------- */
+enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, struct arena *arena,
+                    struct retention_rules *ret, struct why *why)
+{
+    struct store_value value;
+    struct bytes bytes;
+    *ret = (struct retention_rules){0};
+    store_value_init(&value);
+    enum err err = store_get_slot_value(store, snapshot, slot, STORE_SLOT_RULES, &value, &bytes);
+    if (err == OK && (!retention_rules_decode(bytes, arena, ret) || ret->revision == 0))
+        err = ERR_CORRUPT;
+    store_value_done(&value);
+    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read the rules of slot %u", slot);
+}
+
+static void rules_put(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
+{
+    struct buf value = BUF_INIT;
+    if (slot->rules.revision != 0)
+        retention_rules_encode(&slot->rules, &value);
+    slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, buf_bytes(&value)));
+    buf_clear(&value);
+    retention_rules_encode(rules, &value);
+    slot_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, buf_bytes(&value)));
+    store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, buf_bytes(&value));
+    arena_clear(&slot->rules_arena);
+    bool is_valid = retention_rules_decode(buf_bytes(&value), &slot->rules_arena, &slot->rules);
+    assert(is_valid);
+    buf_done(&value);
+    expiry_look_again(msg, slot->id, (struct channel){0});
+}
+
+void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
+{
+    const struct command_rules *command = &entry->command->rules;
+    uint64_t revision = command->rules.revision;
+    bool fits = command->is_copy ? revision > slot->rules.revision || MUTANT(rules_go_back)
+                                 : slot->id == 0 && revision == slot->rules.revision + 1;
+    if (fits)
+        rules_put(msg, slot, &command->rules);
+    if (entry->result != NULL)
+        entry->result->has_set_rules = fits;
+}
+
+void drop_ttls_apply(struct msg *msg, const struct slot *slot, const struct entry *entry)
+{
+    const struct command_drop_ttls *drop = &entry->command->drop_ttls;
+    for (uint32_t i = 0; i < drop->count; i++)
+        store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);
+}

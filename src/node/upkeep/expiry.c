@@ -1,0 +1,511 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Deletes what has expired: by a ttl, by the limits of a channel, or by a rule. The leader of each slot proposes
+ * ordinary deletes with the operator name "retention". So all replicas delete the same messages, whatever their clocks
+ * say, and the delete log records it.
+ *
+ * The leader has a schedule in memory: the channels that are due within AHEAD_MS, by time. A *look* at a channel, on a
+ * background thread, finds its commands and its next time. Apply reports the changes that make a channel due earlier
+ * (msg_take_due). A *scan* looks at all channels of the slot, in steps. It fills the schedule of a new leader, after a
+ * change of the rules or a step of the clocks, and shortly before a channel is due that was too far ahead to be kept.
+ * Otherwise nothing is read.
+ *
+ * The slots take turns. A slot continues when its commands are applied, so the speed of the cluster sets the pace. One
+ * that does not apply them holds up the others for at most a second.
+ *
+ * Idle channels are forgotten in groups, after their messages are deleted: each plan reads all rows of users in the
+ * slot, so plans get a tenth of the time. No delta reaches back before a FORGET, so they also wait, up to
+ * FORGET_WAIT_MS, while a member is behind. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "base/heap.h"
+#include "base/map.h"
+#include "msg/retention.h"
+#include "node/calls/calls.h"
+#include "node/engine/background.h"
+#include "node/engine/cluster_time.h"
+#include "node/engine/disk.h"
+#include "node/engine/limits.h"
+#include "node/upkeep/state.h"
+#include "wire/command.h"
+
+enum {
+    AHEAD_MS = 3600000,
+    SCAN_EARLY_MS = 600000, /* a scan begins this long before the first channel that it is for */
+    DAMAGED_MS = 10000,     /* until damaged rows are read again */
+    STEP_CHANNELS = 256,    /* looks in one step, and commands of all slots for which a step waits */
+    STEP_FORGETS = 1000,
+    FORGET_ONE_OF = 10,
+    FORGET_EVERY_MS = 3000, /* in one slot */
+    FORGET_WAIT_MS = 3600000
+};
+
+/* A channel in the schedule. During a look it is in no heap. */
+struct item {
+    struct heap_node node;
+    struct heap *heap; /* that has it; NULL: none */
+    uint64_t ttl_from_ms;
+    uint32_t key_len;
+    uint8_t key[]; /* type and id */
+};
+
+/* Times are those of struct ages, unless they are marked as monotonic. */
+struct schedule {
+    raft_term term;    /* of the leadership that it is for; 0: none, and the schedule is empty */
+    struct map *items; /* owned */
+    struct heap due;
+    struct heap idle; /* channels to forget, by the time since which they wait */
+
+    uint64_t scan_ms;     /* from this time on, channels that are not in the schedule can be due */
+    uint64_t scanning_ms; /* scan_ms of the scan that is under way; MSG_NEVER: none is */
+    struct channel after; /* where it continues; id owned */
+
+    struct raft_pos proposed;      /* the last command */
+    uint64_t proposed_ms, rest_ms; /* monotonic: when that was; no step begins before this time */
+    uint64_t forget_ms;            /* monotonic: no channel is forgotten before this time */
+    raft_index applied[2];         /* by this node, at the last two seconds */
+    struct owed damage;            /* the schedule lacks what damaged rows hide */
+    uint64_t damage_ms;            /* monotonic: when a step met them last */
+};
+
+struct expiry {
+    struct schedule *slots; /* owned */
+    struct ages ages;       /* of this turn */
+    slot_id slot;           /* whose turn it is */
+    bool is_active;         /* a slot may have something to do now */
+    uint32_t unawaited;     /* commands that were proposed since the last wait */
+    uint64_t forget_ms;     /* as in struct schedule, for all slots */
+
+    struct node_background_job job;
+    bool is_busy, is_void; /* is_busy: the background thread owns the fields below. is_void: the schedule has ended */
+    struct msg_expired_query query;
+    struct arena arena;
+    struct msg_expired found;
+    uint64_t took_us;
+    enum err err;
+    struct why why;
+};
+
+/* ---- the schedule ---------------------------------------------------------------------------- */
+
+static struct schedule *schedule_of(const struct group *group)
+{
+    return &group->node->upkeep->expiry->slots[group->slot];
+}
+
+static void schedule_end(struct schedule *schedule)
+{
+    heap_done(&schedule->due);
+    heap_done(&schedule->idle);
+    map_free(schedule->items, free);
+    free((void *)schedule->after.id.data);
+    *schedule = (struct schedule){.damage = schedule->damage, .damage_ms = schedule->damage_ms};
+}
+
+static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
+{
+    space[0] = channel.type;
+    memcpy(space + 1, channel.id.data, channel.id.len);
+    return bytes_of(space, 1 + channel.id.len);
+}
+
+static void item_leave(struct item *item)
+{
+    if (item->heap != NULL)
+        heap_remove(item->heap, &item->node);
+    item->heap = NULL;
+}
+
+/* Makes the channel due in this heap at the given time, unless it is due earlier. A look comes before a FORGET. */
+static void schedule_add(struct schedule *schedule, struct heap *heap, const struct msg_due *due, uint64_t now_ms)
+{
+    uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
+    struct bytes key = key_of(due->channel, space);
+    struct item *item = map_find(schedule->items, key);
+    uint64_t due_ms = MAX(due->due_ms, now_ms);
+    if (item != NULL)
+        item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
+    if (due_ms - now_ms > AHEAD_MS) {
+        if (!MUTANT(expiry_forgets_far))
+            schedule->scan_ms = MIN(schedule->scan_ms, due_ms);
+        return;
+    }
+    if (item == NULL) {
+        item = alloc_zero(sizeof(*item) + key.len);
+        item->key_len = (uint32_t)key.len;
+        memcpy(item->key, key.data, key.len);
+        map_put(schedule->items, key, item);
+    }
+    if (item->heap == heap ? item->node.key <= due_ms : item->heap == &schedule->due)
+        return;
+    item_leave(item);
+    item->heap = heap;
+    heap_push(heap, &item->node, due_ms);
+}
+
+/* After its look, a channel stays only if it has got a new time. */
+static void schedule_release(struct schedule *schedule, struct channel channel)
+{
+    uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
+    struct bytes key = key_of(channel, space);
+    const struct item *item = map_find(schedule->items, key);
+    if (item != NULL && item->heap == NULL)
+        free(map_remove(schedule->items, key));
+}
+
+static uint64_t first_ms(const struct heap *heap)
+{
+    return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
+}
+
+static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
+{
+    struct expiry *expiry = arg;
+    struct schedule *schedule = &expiry->slots[slot];
+    if (schedule->term == 0)
+        return;
+    if (due->channel.id.len > 0)
+        schedule_add(schedule, &schedule->due, due, expiry->ages.now_ms);
+    else if (!MUTANT(expiry_misses_rules))
+        schedule->scan_ms = MIN(schedule->scan_ms, expiry->ages.now_ms);
+}
+
+/* ---- background thread ----------------------------------------------------------------------- */
+
+/* Leaves out the commands that would stop the slot. */
+static enum err check_commands(const struct group *group, struct msg_expired_channel *item, struct why *why)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < item->commands_count; i++) {
+        enum err err = upkeep_check_command(group, &item->commands[i], why);
+        if (err == OK)
+            item->commands[kept++] = item->commands[i];
+        else if (err == ERR_CORRUPT)
+            item->is_damaged = true;
+        else
+            return err;
+    }
+    item->commands_count = kept;
+    return OK;
+}
+
+static void step_run(struct node_background_job *job)
+{
+    struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
+    struct msg_expired *found = &expiry->found;
+    uint64_t began_us = node_now_us(job->node);
+    expiry->err = msg_find_expired(job->node->msg, &expiry->query, &expiry->arena, found, &expiry->why);
+    expiry->took_us = node_now_us(job->node) - began_us;
+    for (uint32_t i = 0; expiry->err == OK && i < found->count; i++)
+        expiry->err = check_commands(&job->node->groups[expiry->query.slot], &found->channels[i], &expiry->why);
+}
+
+/* ---- the result of a step -------------------------------------------------------------------- */
+
+static bool may_work(const struct group *group)
+{
+    return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
+}
+
+/* After a refusal, the slot rests, and proposes nothing more in this step. */
+static bool propose(struct group *group, const struct command *command)
+{
+    struct schedule *schedule = schedule_of(group);
+    struct node *node = group->node;
+    struct raft_pos pos;
+    if (node->now_ms < schedule->rest_ms)
+        return false;
+    if (!may_work(group) || route_propose_own(group, command, &pos) != OK) {
+        schedule->rest_ms = node->now_ms + NODE_SECOND_MS / 10;
+        return false;
+    }
+    schedule->proposed = pos;
+    schedule->proposed_ms = node->now_ms;
+    node->upkeep->expiry->unawaited++;
+    return true;
+}
+
+static void meet_damage(struct group *group)
+{
+    struct schedule *schedule = schedule_of(group);
+    schedule->damage_ms = group->node->now_ms;
+    owed_set(&schedule->damage, group->node->now_ms, "damaged");
+    if (replica_is_complete(group))
+        damage_found(group->node, group->slot);
+}
+
+static void take_channel(struct group *group, const struct msg_expired_channel *item, uint64_t now_ms)
+{
+    struct schedule *schedule = schedule_of(group);
+    struct msg_due due = item->due;
+    if (item->is_damaged) {
+        meet_damage(group);
+        due.due_ms = item->commands_count > 0 ? due.due_ms : now_ms + DAMAGED_MS;
+    }
+    for (uint32_t i = 0; i < item->commands_count; i++)
+        if (!propose(group, &item->commands[i]))
+            due.due_ms = now_ms;
+    if (item->awaits_forget)
+        due.due_ms = now_ms;
+    schedule_add(schedule, item->awaits_forget ? &schedule->idle : &schedule->due, &due, now_ms);
+    schedule_release(schedule, due.channel);
+}
+
+static void take_scan(struct group *group, const struct msg_expired *found, uint64_t now_ms)
+{
+    struct schedule *schedule = schedule_of(group);
+    struct bytes id = found->next.id;
+    if (found->has_damage) {
+        meet_damage(group);
+        schedule->scan_ms = MIN(schedule->scan_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
+    }
+    free((void *)schedule->after.id.data);
+    schedule->after = (struct channel){0};
+    if (id.len > 0)
+        schedule->after = (struct channel){found->next.type, bytes_of(alloc_copy(id.data, id.len), id.len)};
+    else
+        schedule->scanning_ms = MSG_NEVER;
+}
+
+static void take_found(struct group *group)
+{
+    struct node *node = group->node;
+    struct expiry *expiry = node->upkeep->expiry;
+    struct schedule *schedule = schedule_of(group);
+    const struct msg_expired *found = &expiry->found;
+    uint64_t now_ms = expiry->ages.now_ms;
+    if (group->slot == 0)
+        rule_copies_set(node, &found->rules);
+    bool has_dropped = found->drops.count == 0 ||
+                       propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
+    for (uint32_t i = 0; i < found->count; i++)
+        take_channel(group, &found->channels[i], now_ms);
+    for (uint32_t i = 0; !has_dropped && i < found->drops.count; i++)
+        schedule_add(schedule, &schedule->due, &(struct msg_due){found->drops.rows[i].channel, now_ms, 0}, now_ms);
+    if (expiry->query.scans)
+        take_scan(group, found, now_ms);
+    if (expiry->query.forgets) {
+        expiry->forget_ms = node->now_ms + expiry->took_us * (FORGET_ONE_OF - 1) / 1000;
+        schedule->forget_ms = expiry->query.count == STEP_FORGETS ? 0 : node->now_ms + FORGET_EVERY_MS;
+    }
+}
+
+static void step_done(struct node_background_job *job)
+{
+    struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
+    struct node *node = job->node;
+    struct group *group = &node->groups[expiry->query.slot];
+    struct schedule *schedule = schedule_of(group);
+    expiry->is_busy = false;
+    if (expiry->err != OK && expiry->err != ERR_CORRUPT && (expiry->err == ERR_DISK_FAILED || may_work(group))) {
+        node_fail(node, expiry->err, expiry->why.text);
+    } else if (expiry->is_void || schedule->term != group->term || !may_work(group)) {
+        schedule_end(schedule); /* its rows may be replaced just now */
+    } else if (expiry->err == OK) {
+        take_found(group);
+    } else {
+        meet_damage(group);
+        schedule_end(schedule);
+        schedule->rest_ms = node->now_ms + DAMAGED_MS;
+    }
+    arena_clear(&expiry->arena);
+}
+
+static void step_forget(struct node_background_job *job)
+{
+    CONTAINER_OF(job, struct expiry, job)->is_busy = false;
+}
+
+/* ---- the next step --------------------------------------------------------------------------- */
+
+static bool is_waiting(const struct group *group)
+{
+    const struct schedule *schedule = schedule_of(group);
+    return may_work(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
+}
+
+static bool has_member_behind(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    bool ret = false;
+    for (uint32_t i = 0; i < status.peers_count; i++)
+        ret |= status.peers[i].applied < schedule_of(group)->applied[1] || !status.peers[i].active;
+    return ret && !MUTANT(idle_forces_full_copy);
+}
+
+static bool may_forget(const struct group *group, const struct expiry *expiry)
+{
+    const struct schedule *schedule = schedule_of(group);
+    uint64_t since_ms = first_ms(&schedule->idle), now_ms = expiry->ages.now_ms;
+    return since_ms <= now_ms && group->node->now_ms >= MAX(schedule->forget_ms, expiry->forget_ms) &&
+           (now_ms - since_ms >= FORGET_WAIT_MS || !has_member_behind(group));
+}
+
+static void end_restore(struct group *group)
+{
+    if (!group->is_restored)
+        return;
+    group->is_restored = false;
+    store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
+    group_touch(group);
+    group->node->view_due = true;
+    read_applied(group);
+}
+
+/* Moves the channels that are due from the heap into the query. */
+static void ask_for(struct expiry *expiry, struct heap *heap, uint32_t max)
+{
+    struct msg_expired_query *query = &expiry->query;
+    struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, max) + 1) * sizeof(*channels));
+    query->channels = channels;
+    while (query->count < max && first_ms(heap) <= query->ages.now_ms) {
+        struct item *item = CONTAINER_OF(heap_peek(heap), struct item, node);
+        struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
+        channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
+        item->ttl_from_ms = MSG_NEVER;
+        item_leave(item);
+    }
+}
+
+/* Returns false if the slot has nothing to do now. */
+static bool begin_step(struct group *group)
+{
+    struct node *node = group->node;
+    struct expiry *expiry = node->upkeep->expiry;
+    struct schedule *schedule = schedule_of(group);
+    uint64_t now_ms = expiry->ages.now_ms;
+    if (!may_work(group) || node->now_ms < schedule->rest_ms || is_waiting(group))
+        return false;
+    if (schedule->term != group->term) {
+        schedule_end(schedule);
+        schedule->term = group->term;
+        schedule->items = map_new();
+        schedule->scan_ms = now_ms;
+        schedule->scanning_ms = MSG_NEVER;
+    }
+    if (schedule->scanning_ms == MSG_NEVER && schedule->scan_ms <= now_ms + SCAN_EARLY_MS) {
+        schedule->scanning_ms = schedule->scan_ms;
+        schedule->scan_ms = MSG_NEVER;
+    }
+    bool scans = schedule->scanning_ms != MSG_NEVER, forgets = may_forget(group, expiry);
+    if (!scans && !forgets && first_ms(&schedule->due) > now_ms) {
+        if (group->applied >= group->last_at_start)
+            end_restore(group);
+        return false;
+    }
+    expiry->query = (struct msg_expired_query){
+        .slot = group->slot, .ages = expiry->ages, .forgets = forgets, .scans = scans && !forgets};
+    expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
+    ask_for(expiry, forgets ? &schedule->idle : &schedule->due, forgets ? STEP_FORGETS : STEP_CHANNELS);
+    expiry->is_busy = true;
+    expiry->is_void = false;
+    background_submit(node, &expiry->job);
+    return true;
+}
+
+static void end_slot(struct expiry *expiry, slot_id slot)
+{
+    schedule_end(&expiry->slots[slot]);
+    expiry->is_void |= expiry->is_busy && expiry->query.slot == slot;
+}
+
+/* The times in the schedules depend on the last step of the clocks. */
+static void take_time(struct node *node)
+{
+    struct expiry *expiry = node->upkeep->expiry;
+    struct ages ages = time_ages(node);
+    bool has_stepped = ages.step_ms != expiry->ages.step_ms || ages.skipped_ms != expiry->ages.skipped_ms ||
+                       ages.now_ms + DAMAGED_MS < expiry->ages.now_ms;
+    for (uint32_t i = 0; has_stepped && i < node->groups_count; i++)
+        end_slot(expiry, i);
+    expiry->ages = ages;
+}
+
+void expiry_turn(struct node *node)
+{
+    struct expiry *expiry = node->upkeep->expiry;
+    take_time(node);
+    msg_take_due(node->msg, take_due, expiry);
+    if (!expiry->is_active || expiry->is_busy || node->is_failed || node->was_drained || !time_is_known(node))
+        return;
+    if (expiry->unawaited >= STEP_CHANNELS && is_waiting(&node->groups[expiry->slot]) &&
+        node->now_ms - expiry->slots[expiry->slot].proposed_ms < NODE_SECOND_MS)
+        return;
+    expiry->unawaited = expiry->unawaited >= STEP_CHANNELS ? 0 : expiry->unawaited;
+    bool will_continue = false;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        expiry->slot = (expiry->slot + 1) % node->groups_count;
+        struct group *group = &node->groups[expiry->slot];
+        if (begin_step(group))
+            return;
+        will_continue |= is_waiting(group) && node->now_ms - schedule_of(group)->proposed_ms < NODE_SECOND_MS;
+    }
+    expiry->is_active = will_continue; /* otherwise until the next second */
+}
+
+void expiry_second(struct node *node)
+{
+    struct expiry *expiry = node->upkeep->expiry;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct group *group = &node->groups[i];
+        struct schedule *schedule = &expiry->slots[i];
+        bool is_leader = group->role == RAFT_LEADER;
+        if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
+            end_slot(expiry, i);
+        schedule->applied[1] = schedule->applied[0];
+        schedule->applied[0] = group->applied;
+        if (is_leader && !may_work(group))
+            owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
+        else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
+            owed_set(&schedule->damage, node->now_ms, NULL);
+        /* Another leader, or damage, must not keep the reads waiting for ever. */
+        if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
+            end_restore(group);
+    }
+    expiry->is_active = true;
+}
+
+void expiry_offer(const struct group *group, struct node_metrics *ret)
+{
+    const struct schedule *schedule = schedule_of(group);
+    const struct node *node = group->node;
+    int32_t slot = (int32_t)group->slot;
+    const struct expiry *expiry = node->upkeep->expiry;
+    uint64_t now_ms = expiry->ages.now_ms, idle_ms = first_ms(&schedule->idle);
+    uint64_t due_ms = MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
+    if (expiry->is_busy && !expiry->query.forgets && expiry->query.slot == group->slot && expiry->query.count > 0)
+        due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
+    overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
+    if (schedule->term != group->term) { /* it has not begun, because another step does not end */
+        if (expiry->is_busy && may_work(group))
+            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.ages.now_ms, NULL);
+        return;
+    }
+    if (due_ms < now_ms)
+        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
+                      is_waiting(group) ? "not_applied" : NULL);
+    if (idle_ms < now_ms)
+        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - idle_ms) - FORGET_WAIT_MS, NULL);
+}
+
+struct expiry *expiry_new(uint32_t slots)
+{
+    struct expiry *expiry = alloc_zero(sizeof(*expiry));
+    expiry->slots = alloc_array(slots, sizeof(*expiry->slots));
+    expiry->is_active = true;
+    expiry->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
+    arena_init(&expiry->arena);
+    return expiry;
+}
+
+void expiry_free(struct expiry *expiry, uint32_t slots)
+{
+    for (uint32_t i = 0; i < slots; i++)
+        schedule_end(&expiry->slots[i]);
+    arena_done(&expiry->arena);
+    free(expiry->slots);
+    free(expiry);
+}

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Slot 0 decides about the retention rules. The request that changes them also sends a copy to every other slot, but it
+ * can fail or end before that. So the leader of slot 0 sends copies, too, until every slot has applied one. A copy that
+ * is not newer changes nothing. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/calls/calls.h"
+#include "node/upkeep/state.h"
+#include "wire/command.h"
+
+enum { CALLS_MAX = 64, CALL_MS = 2000 };
+
+struct copy {
+    uint64_t revision; /* the slot has this one, or a later one */
+    bool is_open;
+    struct owed owed;
+};
+
+struct rule_copies {
+    struct blob *command; /* owned; NULL: there never was a rule */
+    uint64_t revision;
+    struct copy *slots; /* owned */
+    slot_id next;
+    uint32_t open;
+};
+
+struct sent {
+    struct node_call call;
+    struct rule_copies *copies;
+    uint64_t revision;
+};
+
+void rule_copies_set(struct node *node, const struct retention_rules *rules)
+{
+    struct rule_copies *copies = node->upkeep->rule_copies;
+    if (rules->revision <= copies->revision)
+        return;
+    blob_unref(copies->command);
+    copies->command = command_encode(&(struct command){.kind = COMMAND_RULES, .rules = {*rules, .is_copy = true}});
+    copies->revision = copies->slots[0].revision = rules->revision;
+}
+
+static void end_call(struct sent *sent, bool is_applied)
+{
+    struct copy *copy = &sent->copies->slots[sent->call.slot];
+    if (is_applied) {
+        copy->revision = sent->revision;
+        copy->owed.blocked_by = NULL;
+    }
+    copy->is_open = false;
+    sent->copies->open--;
+    free(sent);
+}
+
+static void on_done(struct node_call *call, void *arg)
+{
+    node_call_free_result(call);
+    end_call(arg, call->err == OK);
+}
+
+static void send_copy(struct node *node, struct rule_copies *copies, slot_id slot)
+{
+    struct sent *sent = alloc_zero(sizeof(*sent));
+    sent->copies = copies;
+    sent->revision = copies->revision;
+    sent->call = (struct node_call){.kind = NODE_CALL_COMMAND,
+                                    .slot = slot,
+                                    .command = blob_copy(blob_bytes(copies->command)), /* its time is set in place */
+                                    .deadline_ms = node->now_ms + CALL_MS,
+                                    .on_done = on_done,
+                                    .arg = sent};
+    copies->slots[slot].is_open = true;
+    copies->open++;
+    if (node_submit(node, &sent->call, NULL) != OK)
+        end_call(sent, false);
+}
+
+void rule_copies_second(struct node *node)
+{
+    struct rule_copies *copies = node->upkeep->rule_copies;
+    bool is_leader = node->groups[0].role == RAFT_LEADER && !MUTANT(rules_stay_half_set);
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
+        owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);
+    }
+    for (uint32_t i = 0, begun = 0; is_leader && i < node->groups_count && MAX(begun, copies->open) < CALLS_MAX; i++) {
+        const struct copy *copy = &copies->slots[copies->next];
+        if (copy->revision < copies->revision && !copy->is_open) {
+            send_copy(node, copies, copies->next);
+            begun++;
+        }
+        copies->next = (copies->next + 1) % node->groups_count;
+    }
+}
+
+void rule_copies_offer(const struct node *node, struct node_metrics *ret)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        overdue_offer_owed(ret, NODE_WORK_EXPIRY, (int32_t)i, &node->upkeep->rule_copies->slots[i].owed, node->now_ms);
+}
+
+struct rule_copies *rule_copies_new(uint32_t slots)
+{
+    struct rule_copies *copies = alloc_zero(sizeof(*copies));
+    copies->slots = alloc_array(slots, sizeof(*copies->slots));
+    return copies;
+}
+
+void rule_copies_free(struct rule_copies *copies)
+{
+    assert(copies->open == 0);
+    blob_unref(copies->command);
+    free(copies->slots);
+    free(copies);
+}

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "store/ttl.h"
+
+#include "store/internal.h"
+
+void store_put_ttl(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
+                   const struct row_message *message)
+{
+    if (message->body.expire_s == 0)
+        return;
+    struct store_key key;
+    uint32_t ttl_s = message->body.expire_s;
+    const uint8_t value[] = {(uint8_t)ttl_s, (uint8_t)(ttl_s >> 8), (uint8_t)(ttl_s >> 16), (uint8_t)(ttl_s >> 24)};
+    key_ttl(&key, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
+    record_opaque_encode(&batch->value, STORE_DELETE_LOG, key_bytes(&key), bytes_of(value, sizeof(value)));
+    store_batch_put(batch, STORE_DELETE_LOG, &key);
+}
+
+void store_remove_ttl(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t expires_ms,
+                      uint64_t seq)
+{
+    struct store_key key;
+    key_ttl(&key, slot, channel, expires_ms, seq);
+    store_batch_remove(batch, STORE_DELETE_LOG, &key);
+}
+
+void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel channel)
+{
+    struct store_key start, end;
+    key_ttls(&start, slot, &channel);
+    end = start;
+    key_end_of_prefix(&end);
+    store_batch_remove_range(batch, STORE_DELETE_LOG, &start, &end);
+}
+
+static enum err decode(struct bytes key, struct bytes value, struct row_ttl *ret)
+{
+    struct reader reader;
+    enum err err = record_open(STORE_DELETE_LOG, key, value, &reader);
+    if (err != OK)
+        return err;
+    ret->ttl_s = reader_le32(&reader);
+    bool is_valid = reader_is_done(&reader) && key_ttl_parse(key, &ret->expires_ms, &ret->seq) && ret->seq > 0 &&
+                    ret->expires_ms / 1000 >= ret->ttl_s;
+    return is_valid ? OK : ERR_CORRUPT;
+}
+
+static enum err visit_range(struct store *store, const struct store_snapshot *snapshot, const struct store_key *start,
+                            const struct store_key *end, bool is_scan, store_ttl_visitor *visit, void *arg)
+{
+    const struct engine_ops *ops = store->engine->ops;
+    struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), STORE_DELETE_LOG,
+                                             key_bytes(start), key_bytes(end), is_scan);
+    enum err err = OK;
+    for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
+        struct row_ttl row;
+        err = decode(iter->key, iter->value, &row);
+        if (err != OK || !visit(arg, &row))
+            break;
+    }
+    enum err closed = ops->iter_close(iter);
+    return err == OK ? closed : err;
+}
+
+enum err store_visit_ttls(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                          const struct channel *channel, uint64_t from_ms, store_ttl_visitor *visit, void *arg)
+{
+    struct store_key start, end;
+    key_ttls(&start, slot, channel);
+    end = start;
+    key_end_of_prefix(&end);
+    if (channel != NULL)
+        key_ttl(&start, slot, *channel, from_ms, 0);
+    return visit_range(store, snapshot, &start, &end, channel == NULL, visit, arg);
+}
+
+static bool set_found(void *arg, const struct row_ttl *row)
+{
+    (void)row;
+    *(bool *)arg = true;
+    return false;
+}
+
+enum err store_find_ttl(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                        struct channel channel, uint64_t seq, const struct row_message *message)
+{
+    struct store_key start, end;
+    bool is_found = false;
+    key_ttl(&start, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
+    end = start;
+    key_step(&end);
+    enum err err = visit_range(store, snapshot, &start, &end, false, set_found, &is_found);
+    return err == OK && !is_found ? ERR_NOT_FOUND : err;
+}

@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Rules, ttls and idle channels: what is planned, and which plans lose their effect. */
+#include "msg/retention.h"
+#include "rig.h"
+#include "store/ttl.h"
+#include "unit.h"
+
+Suite *suite_expiry(void);
+
+enum { START_MS = 1000000, DAY_MS = 86400000 };
+
+static uint32_t room_slot(void)
+{
+    return rig_slot(channel_of("room"));
+}
+
+static void begin(struct rig *rig)
+{
+    *rig = (struct rig){0};
+    rig_open_memory(rig);
+    rig->time_ms = START_MS;
+}
+
+static bool set_rule(struct rig *rig, uint64_t revision, struct retention limits, uint64_t restored_ms)
+{
+    const struct retention_rule rule = {bytes_of_string("r"), 0, bytes_of_string("ro"), limits};
+    const struct command command = {.kind = COMMAND_RULES,
+                                    .rules = {{revision, restored_ms, &rule, !retention_is_none(&limits)}, true}};
+    struct msg_result *result = rig_apply(rig, room_slot(), &command);
+    bool ret = result->has_set_rules;
+    msg_result_free(result);
+    return ret;
+}
+
+static struct msg_expired look_with(struct rig *rig, struct ages ages, bool forgets)
+{
+    const struct msg_due room = {.channel = channel_of("room")};
+    const struct msg_expired_query query = {
+        .slot = room_slot(), .ages = ages, .channels = &room, .count = 1, .forgets = forgets};
+    struct msg_expired found;
+    rig_flush(rig);
+    ck_assert_ok(msg_find_expired(rig->msg, &query, &rig->arena, &found, NULL));
+    return found;
+}
+
+static struct msg_expired_channel look(struct rig *rig, uint64_t now_ms, bool forgets)
+{
+    return look_with(rig, (struct ages){.now_ms = now_ms}, forgets).channels[0];
+}
+
+/* Returns whether its only command has had an effect. */
+static bool carry_out(struct rig *rig, struct msg_expired_channel item)
+{
+    ck_assert_uint_eq(item.commands_count, 1);
+    struct msg_result *result = rig_apply(rig, room_slot(), &item.commands[0]);
+    bool ret = result->deleted.logged;
+    msg_result_free(result);
+    return ret;
+}
+
+static void send_with_ttl(struct rig *rig, uint32_t ttl_s)
+{
+    struct message_body message = message_from("x", "ann", NULL);
+    message.expire_s = ttl_s;
+    ck_assert_ok(rig_append(rig, "room", message).err);
+}
+
+static bool count_row(void *count, const struct row_ttl *row)
+{
+    (void)row;
+    return ++*(uint32_t *)count > 0;
+}
+
+static uint32_t ttl_rows(struct rig *rig)
+{
+    uint32_t count = 0;
+    rig_flush(rig);
+    ck_assert_ok(store_visit_ttls(rig->store, NULL, room_slot(), NULL, 0, count_row, &count));
+    return count;
+}
+
+START_TEST(each_message_goes_at_its_own_ttl)
+{
+    struct rig rig;
+    begin(&rig);
+    static const uint32_t ttls[] = {500, 10, 0, 10, 10};
+    for (size_t i = 0; i < ARRAY_LEN(ttls); i++)
+        send_with_ttl(&rig, ttls[i]);
+    rig_delete(&rig, "room", 5, 5);
+    struct msg_expired_channel early = look(&rig, START_MS + 10000, false);
+    ck_assert_uint_eq(early.commands_count, 0);
+    ck_assert(early.due.due_ms > START_MS + 10000 && early.due.due_ms < START_MS + 11000);
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 20000, false)));
+    struct msg_expired next = look_with(&rig, (struct ages){.now_ms = START_MS + 20000}, false);
+    ck_assert_uint_eq(next.channels[0].commands_count, 0);
+    ck_assert_uint_gt(next.channels[0].due.due_ms, START_MS + 500000);
+    msg_result_free(
+        rig_apply(&rig, room_slot(), &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = next.drops}));
+    ck_assert_uint_eq(ttl_rows(&rig), 1);
+    struct msg_page page = rig_page(&rig, "room", 0, 0, 10, false);
+    ck_assert(page.messages_count == 2 && page.messages[0].seq == 1 && page.messages[1].seq == 3);
+    rig_check(&rig, room_slot());
+    rig_close(&rig);
+}
+END_TEST
+
+/* The clocks jump a day ahead. The message from before must not hold up a later one either. */
+START_TEST(a_step_of_the_clocks_ends_no_ttl)
+{
+    struct rig rig;
+    begin(&rig);
+    send_with_ttl(&rig, 100);
+    struct ages ages = {START_MS + DAY_MS + 20000, START_MS + DAY_MS + 1000, DAY_MS};
+    rig.time_ms = ages.step_ms;
+    send_with_ttl(&rig, 10);
+    ck_assert(carry_out(&rig, look_with(&rig, ages, false).channels[0]));
+    rig_flush(&rig);
+    ck_assert_uint_eq(rig_page(&rig, "room", 0, 0, 10, false).messages_count, 1);
+    ages.now_ms = look_with(&rig, ages, false).channels[0].due.due_ms;
+    ck_assert_uint_lt(ages.now_ms, START_MS + DAY_MS + 103000);
+    ck_assert(carry_out(&rig, look_with(&rig, ages, false).channels[0]));
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(an_idle_channel_loses_against_a_send)
+{
+    struct rig rig;
+    begin(&rig);
+    set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, 0);
+    send_with_ttl(&rig, 500);
+    struct msg_expired_channel plan = look(&rig, rig.time_ms = START_MS + 2000, false);
+    send_with_ttl(&rig, 0);
+    ck_assert(!carry_out(&rig, plan));
+    ck_assert(carry_out(&rig, look(&rig, rig.time_ms = START_MS + 4000, false)));
+    ck_assert(look(&rig, rig.time_ms, false).awaits_forget);
+    plan = look(&rig, rig.time_ms, true);
+    send_with_ttl(&rig, 0);
+    ck_assert(!carry_out(&rig, plan));
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 6000, false)));
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 6000, true)));
+    ck_assert_uint_eq(ttl_rows(&rig), 0);
+    struct row_user_channel row;
+    ck_assert_int_eq(
+        store_get_user_channel(rig.store, NULL, room_slot(), bytes_of_string("ann"), channel_of("room"), &row),
+        ERR_NOT_FOUND);
+    ck_assert_uint_eq(look(&rig, START_MS + 6000, false).due.due_ms, MSG_NEVER);
+    rig_check(&rig, room_slot());
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_rule_that_has_changed_does_nothing_by_an_old_plan)
+{
+    struct rig rig;
+    begin(&rig);
+    set_rule(&rig, 1, (struct retention){.max_age_ms = 1000}, 0);
+    send_with_ttl(&rig, 0);
+    struct msg_expired_channel plan = look(&rig, START_MS + 2000, false);
+    ck_assert(set_rule(&rig, 3, (struct retention){.max_age_ms = DAY_MS}, 0));
+    ck_assert(!set_rule(&rig, 2, (struct retention){.max_age_ms = 1000}, 0)); /* a late copy */
+    ck_assert(!carry_out(&rig, plan));
+    set_rule(&rig, 4, (struct retention){.max_idle_ms = 1000}, 0);
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 2000, false)));
+    plan = look(&rig, START_MS + 2000, true);
+    set_rule(&rig, 5, (struct retention){0}, 0);
+    ck_assert(!carry_out(&rig, plan));
+    rig_check(&rig, room_slot());
+    rig_close(&rig);
+}
+END_TEST
+
+/* The restore may have lost the messages that kept it from being idle. */
+START_TEST(a_restored_channel_is_idle_from_the_restore_on)
+{
+    struct rig rig;
+    begin(&rig);
+    send_with_ttl(&rig, 0);
+    set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, START_MS + DAY_MS);
+    ck_assert_ok(msg_skip_seqs(rig.msg, room_slot(), ++rig.index[room_slot()], 1, channel_of("room"), 100, 1, NULL));
+    ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);
+    ck_assert(carry_out(&rig, look(&rig, START_MS + DAY_MS + 2000, false)));
+    rig_close(&rig);
+}
+END_TEST
+
+Suite *suite_expiry(void)
+{
+    return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_step_of_the_clocks_ends_no_ttl,
+                      an_idle_channel_loses_against_a_send, a_rule_that_has_changed_does_nothing_by_an_old_plan,
+                      a_restored_channel_is_idle_from_the_restore_on);
+}
