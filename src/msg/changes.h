@@ -66,7 +66,9 @@ struct msg_changes_query {
     bool wants_records;     /* return delete records as they are, instead of adding their ranges to `deleted` */
     /* Of all channels together; the first message or record may exceed it. 0: MSG_PAGE_MAX_BYTES, the maximum */
     uint64_t max_bytes;
-    uint64_t through_index; /* no messages and records of later entries; next.index can be higher. 0: no limit */
+    /* No messages and records of later entries; next.index can be higher. An edit can be left out if a later entry has
+     * edited or deleted the same message. 0: no limit */
+    uint64_t through_index;
 };
 
 struct msg_message;

@@ -254,7 +254,8 @@ static void check_copy(const struct answered *it)
     for (uint32_t i = 0; i < copy->held.count; i++) {
         struct held held = copy->held.items[i];
         const struct held *now = messages_find(&allowed, held);
-        if (now != NULL && held.version < now->version)
+        bool is_last = now != NULL && messages_has(&needed, *now); /* otherwise its last change is still to come */
+        if (is_last && held.version < now->version)
             fail(it, "I73: after a complete sync, a reader has a replaced text of seq", held.seq);
         else if (now == NULL || (held.version == now->version && held.hash != now->hash))
             fail(it, "I61: after a complete sync, a reader has the deleted or lost seq", held.seq);
