@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Image with lethed, lethectl and lethe-bench, for x86-64 or arm64. It runs as an unprivileged user.
+# Image with lethed, lethectl and lethe-bench, and the scripts of scripts/ops, for x86-64 or arm64.
+# It runs as an unprivileged user.
 #
 #   docker build -t lethe .
 #   docker run -p 127.0.0.1:5001:5001 -v lethe:/var/lib/lethe \
@@ -7,7 +8,8 @@
 #
 # Without these two variables, lethed listens only on the loopback of the container. For access control,
 # use LETHE_AUTH_TOKENS_FILE instead of LETHE_AUTH_ALLOW_INSECURE. BASE must be an image of Debian 12 or 13;
-# scripts/base-image creates one without a registry. For a cluster of three nodes see conf/compose.
+# scripts/base-image creates one without a registry. For a cluster of three nodes see conf/compose and
+# conf/kubernetes.
 ARG BASE=debian:13-slim
 
 FROM ${BASE} AS build
@@ -24,22 +26,25 @@ RUN objdump -p /out/usr/bin/* | awk '$1 == "NEEDED" { print "*/" $2 }' | xargs d
 
 FROM ${BASE}
 COPY --from=build /packages /tmp/packages
+# age, curl and rclone are for the script offsite, which sends backups to a bucket.
 RUN apt-get -q update \
     && DEBIAN_FRONTEND=noninteractive apt-get -q -y -o Dpkg::Use-Pty=0 install --no-install-recommends \
-        $(cat /tmp/packages) ca-certificates \
+        $(cat /tmp/packages) ca-certificates age curl rclone \
     && rm -rf /tmp/packages /var/lib/apt/lists/* /var/cache/apt/*.bin /var/log/apt /var/log/*.log \
     && groupadd --system --gid 10001 lethe \
     && useradd --system --uid 10001 --gid lethe --home-dir /var/lib/lethe --shell /usr/sbin/nologin \
         lethe \
     && install -d -o lethe -g lethe -m 750 /var/lib/lethe
 COPY --from=build /out/ /
+COPY scripts/ops /usr/share/lethe/ops
 COPY LICENSE /usr/share/doc/lethe/copyright
 # Fails if a library is missing.
 RUN ["lethed", "--version"]
 RUN ["lethectl", "--version"]
 RUN ["lethe-bench", "--help"]
 
-ENV LETHE_NODE_DATA_DIR=/var/lib/lethe
+# Not the root of the volume, so that 'lethed recover' can build a new data directory beside it.
+ENV LETHE_NODE_DATA_DIR=/var/lib/lethe/data
 WORKDIR /var/lib/lethe
 VOLUME /var/lib/lethe
 # A numeric id lets orchestrators verify that it is not root.

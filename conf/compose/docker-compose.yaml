@@ -32,27 +32,23 @@ x-node: &node
     options:
       max-size: "20m"
       max-file: "5"
-
-# This cluster has no authentication. The nodes communicate on an internal network, and the ports for
-# clients are published only on the loopback of this machine. Use tokens before you publish them elsewhere.
-x-environment: &environment
-  LETHE_AUTH_ALLOW_INSECURE: "true"
-  LETHE_HTTP_LISTEN: 0.0.0.0:5001
-  # For lethectl in a container.
-  LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
-  LETHE_LOG_LEVEL: ${LETHE_LOG_LEVEL:-info}
-  # Of each node. The default is for a node that has a machine to itself.
-  LETHE_STORAGE_MEMORY_BYTES: ${LETHE_MEMORY:-256MiB}
+  # This cluster has no authentication. The nodes communicate on an internal network, and the ports for
+  # clients are published only on the loopback of this machine. Use tokens before you publish them elsewhere.
+  environment:
+    # The name of a node is the host name of its container.
+    LETHE_CLUSTER_MEMBERS: node1@peer1:11110,node2@peer2:11110,node3@peer3:11110
+    LETHE_AUTH_ALLOW_INSECURE: "true"
+    LETHE_HTTP_LISTEN: 0.0.0.0:5001
+    # For lethectl in a container.
+    LETHE_SERVER: http-1:5001,http-2:5001,http-3:5001
+    LETHE_LOG_LEVEL: ${LETHE_LOG_LEVEL:-info}
+    # Of each node. The default is for a node that has a machine to itself.
+    LETHE_STORAGE_MEMORY_BYTES: ${LETHE_MEMORY:-256MiB}
 
 services:
   node1:
     <<: *node
-    environment:
-      <<: *environment
-      LETHE_NODE_NAME: "1"
-      LETHE_CLUSTER_MEMBERS: 1@peer1:11110,2@peer2:11110,3@peer3:11110
-      # For redirects: the address at which clients on this machine reach the node.
-      LETHE_HTTP_ADVERTISE: 127.0.0.1:${LETHE_PORT1:-5001}
+    hostname: node1
     ports: ["127.0.0.1:${LETHE_PORT1:-5001}:5001"]
     volumes: ["data1:/var/lib/lethe"]
     networks:
@@ -61,11 +57,7 @@ services:
 
   node2:
     <<: *node
-    environment:
-      <<: *environment
-      LETHE_NODE_NAME: "2"
-      LETHE_CLUSTER_MEMBERS: 1@peer1:11110,2@peer2:11110,3@peer3:11110
-      LETHE_HTTP_ADVERTISE: 127.0.0.1:${LETHE_PORT2:-5002}
+    hostname: node2
     ports: ["127.0.0.1:${LETHE_PORT2:-5002}:5001"]
     volumes: ["data2:/var/lib/lethe"]
     networks:
@@ -74,11 +66,7 @@ services:
 
   node3:
     <<: *node
-    environment:
-      <<: *environment
-      LETHE_NODE_NAME: "3"
-      LETHE_CLUSTER_MEMBERS: 1@peer1:11110,2@peer2:11110,3@peer3:11110
-      LETHE_HTTP_ADVERTISE: 127.0.0.1:${LETHE_PORT3:-5003}
+    hostname: node3
     ports: ["127.0.0.1:${LETHE_PORT3:-5003}:5001"]
     volumes: ["data3:/var/lib/lethe"]
     networks:

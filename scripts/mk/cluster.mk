@@ -48,6 +48,7 @@ soak: all failpoints cluster-tools cluster-checkers ## run more random tests, al
 	$(Q)$(MAKE) --no-print-directory sim-rocks N=600
 	$(Q)$(MAKE) --no-print-directory $(ASAN) sim N=3000
 	$(Q)$(MAKE) --no-print-directory fuzz-live LIVE_SECONDS=60
+	$(Q)$(MAKE) --no-print-directory kubernetes-check
 	$(Q)$(MAKE) --no-print-directory mutants
 	$(Q)$(CLUSTER_RUN) --for $(SOAK_FOR)
 	$(Q)$(MAKE) --no-print-directory soak-sanitized

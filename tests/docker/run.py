@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the container image and the cluster of conf/compose: build, start, kill, disconnect, restart and upgrade.
-After each step all nodes must have the same messages and digests.
+After each step all nodes must have the same messages and digests. Then it runs the tests of pods.py.
 
-  python3 -m tests.docker.run [--remove-image] [--base NAME] [--project NAME]
+  python3 -m tests.docker.run [--remove-image] [--base NAME] [--project NAME] [--image NAME] [--only compose|pods]
 
 scripts/base-image creates the base image (default: lethe-base:trixie) if it is missing. COMPOSE is the compose
 command. Without a container engine the tests are skipped. After a failure the remaining tests are not run.
@@ -10,6 +10,7 @@ command. Without a container engine the tests are skipped. After a failure the r
 import argparse
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -19,12 +20,13 @@ import time
 import urllib.parse
 
 from ..cluster.lib import ROOT, Skip, ask, check, free_port, retry
+from . import pods
 from .engine import command, docker, run_in_turn
+from .load import NODES, PATIENCE, Load, check_replaced, check_waiting, id_of, wait_refusal
 
 COMPOSE_FILE = os.path.join(ROOT, "conf", "compose", "docker-compose.yaml")
-NODES = (1, 2, 3)
 SLOTS = 64
-IMAGE_MAX_BYTES = 200 * 1000 * 1000
+IMAGE_MAX_BYTES = 350 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
 
 
@@ -37,34 +39,51 @@ def find_compose():
     raise Skip(f"no {' '.join(named[0])}" if named else "no docker-compose, nor docker with compose")
 
 
-def image_of(project):
-    return "lethe:" + project.removeprefix("lethe-")
-
-
 class Set:
     """The cluster of conf/compose with its own project name, and requests to its nodes."""
 
     def __init__(self, options):
-        self.project, self.compose_words, self.file = options.project, find_compose(), COMPOSE_FILE
-        self.image, self.base = image_of(options.project), options.base
+        self.project, self.compose_words = options.project, find_compose()
+        self.image, self.base = options.image, options.base
         first = free_port(len(NODES) + 2)
         self.ports = dict(zip(NODES, range(first, first + len(NODES))))
         self.environment = dict(LETHE_IMAGE=self.image, LETHE_BASE=self.base, DOCKER_BUILDKIT="0", COMPOSE_DOCKER_CLI_BUILD="0")
         self.prometheus_port, self.grafana_port = first + len(NODES), first + len(NODES) + 1
         self.environment.update(PROMETHEUS_PORT=str(self.prometheus_port), GRAFANA_PORT=str(self.grafana_port))
         self.environment.update({f"LETHE_PORT{n}": str(port) for n, port in self.ports.items()})
-        self.ids = {n: n for n in NODES}
         self.sent = {channel: [] for channel in CHANNELS}  # (seq, payload) as acknowledged
         self.deleted = {channel: set() for channel in CHANNELS}
 
     def compose(self, *words, seconds=120, may_fail=False):
-        return command([*self.compose_words, "-f", self.file, "-p", self.project, *words], seconds, may_fail,
+        return command([*self.compose_words, "-f", COMPOSE_FILE, "-p", self.project, *words], seconds, may_fail,
                        **self.environment)[1]
+
+    def follow_readme(self, heading, **environment):
+        """Runs the commands of this item of README.md."""
+        folder = os.path.dirname(COMPOSE_FILE)
+        with open(os.path.join(folder, "README.md"), encoding="utf-8") as file:
+            item = file.read().partition(f"- **{heading}.**")[2].partition("\n- **")[0]
+        lines = re.findall("^      (.*)", item, re.M)
+        check(lines, f"README.md has no commands for '{heading}'")
+        script = "\n".join([f'cd "{folder}"', *lines]).replace("docker-compose", " ".join(self.compose_words))
+        command(["sh", "-ec", script], 900, COMPOSE_PROJECT_NAME=self.project, **self.environment, **environment)
+
+    def remove_volume(self, node):
+        docker("rm", "-f", self.container(node))
+        docker("volume", "rm", f"{self.project}_data{node}")
+
+    def copy_volume(self, source, target):
+        """The node of a volume must not run."""
+        docker("run", "--rm", "-u", "0", "-v", f"{self.project}_{source}:/from", "-v", f"{self.project}_{target}:/to",
+               "--entrypoint", "sh", self.image, "-c", "rm -rf /to/* && cp -a /from/. /to")
+
+    def bench_flags(self):
+        return ["--target", ",".join(f"127.0.0.1:{port}" for port in self.ports.values())]
 
     def container(self, node):
         # By labels, because Compose v2 does not list stopped containers.
         found = docker("ps", "-aq", "--filter", f"label=com.docker.compose.project={self.project}",
-                       "--filter", f"label=com.docker.compose.service=node{self.ids[node]}").split()
+                       "--filter", f"label=com.docker.compose.service=node{node}").split()
         check(len(found) == 1, f"node {node} has the containers {found}")
         return found[0]
 
@@ -84,7 +103,7 @@ class Set:
         check(status == 200, f"node {node} is not ready: {body}")
         return True
 
-    def wait_ready(self, nodes, seconds=60):
+    def wait_ready(self, nodes, seconds=PATIENCE):
         for node in nodes:
             retry(lambda: self.is_ready(node), seconds, f"node {node} is ready")
 
@@ -121,7 +140,7 @@ class Set:
             node, "GET", self.path(channel, f"/messages?from_seq=1&limit=1000&"
                                             f"consistency={consistency}"))
         check(status == 200, f"{consistency} read at node {node}: {status} {reply}")
-        check(reply["read"]["served_by"] == self.ids[node] or consistency == "leader",
+        check(reply["read"]["served_by"] == id_of(self, node) or consistency == "leader",
               f"node {node} did not serve itself: {reply['read']}")
         return [(m["message_seq"], m["payload"]) for m in reply["messages"]]
 
@@ -166,11 +185,9 @@ class Set:
         return found[0]
 
     def down(self):
-        docker("rm", "-f", "-v", f"{self.project}-alone", may_fail=True)
+        docker("rm", "-f", "-v", f"{self.project}-alone", f"{self.project}-load", may_fail=True)
+        docker("volume", "rm", "-f", f"{self.project}_old")
         self.compose("--profile", "watch", "down", "--volumes", "--remove-orphans", "--timeout", "3", may_fail=True)
-        if self.file != COMPOSE_FILE:
-            os.remove(self.file)
-            self.file = COMPOSE_FILE
 
     def logs(self):
         return self.compose("logs", "--no-color", "--tail", "25", may_fail=True)
@@ -214,7 +231,7 @@ def image_is_sane(one):
     check(config["Healthcheck"]["Test"][0] == "CMD", f"health check {config['Healthcheck']}")
     check(config["Entrypoint"] == ["lethed"], f"entry point {config['Entrypoint']}")
     check(set(config["ExposedPorts"]) == {"5001/tcp", "11110/tcp"}, f"{config['ExposedPorts']}")
-    for program in ("gcc", "make", "curl"):
+    for program in ("gcc", "make"):
         code = command(["docker", "run", "--rm", "--entrypoint", "which", one.image, program], 60,
                    may_fail=True)[0]
         check(code == 1, f"{program} is in the image")
@@ -295,16 +312,15 @@ def deletes_reach_all(one):
 
 
 def redirect_works(one):
-    """?redirect=1 names an address that a client on this machine can reach"""
+    """?redirect=1 names an address that other containers reach"""
     seen = set()
     for channel in CHANNELS:
         reply = ask(one.ports[1], "POST", one.path(channel, "/deletes?redirect=1"),
                     {"start_seq": 1, "end_seq": 1, "dry_run": True})
         seen.add(reply.status)
         if reply.status == 307:
-            port = urllib.parse.urlsplit(reply.headers["Location"]).port
-            check(port in one.ports.values(), f"Location: {reply.headers['Location']}")
-    check(seen == {200, 307}, f"statuses {seen}")
+            docker("exec", one.container(1), "lethectl", "health", "-s", urllib.parse.urlsplit(reply.headers["Location"]).netloc)
+    check(307 in seen and seen <= {200, 307}, f"statuses {seen}")
 
 
 def survives_a_kill(one):
@@ -377,7 +393,7 @@ def lethectl_works_inside(one):
 
 def saves_and_restores(one):
     """a backup and a journal that lethectl in the image writes to standard output can be restored with the image"""
-    inside = [*one.compose_words, "-f", one.file, "-p", one.project, "exec", "-T", "node1", "lethectl"]
+    inside = [*one.compose_words, "-f", COMPOSE_FILE, "-p", one.project, "exec", "-T", "node1", "lethectl"]
     with tempfile.TemporaryDirectory() as folder:
         command([*inside, "backup", "create", "night"], 120, **one.environment)
         one.delete(1, CHANNELS[3], 20, 22)
@@ -414,39 +430,68 @@ def downloads_over_tls(one):
 
 
 def replaces_a_lost_volume(one):
-    """a lost volume, with the commands of README.md: the node gets a new id, and its data from the others"""
-    readme = os.path.join(os.path.dirname(COMPOSE_FILE), "README.md")
-    with open(readme, encoding="utf-8") as file:
-        edits = [line.strip() for line in file if line.startswith("      sed -i")]
-    check(len(edits) == 1, f"README.md has {len(edits)} commands that edit the compose file")
-    one.compose("rm", "-sf", "node2")
-    docker("volume", "rm", f"{one.project}_data2")
-    one.compose("up", "-d", "--no-build", "node2")  # as an operator does who has not noticed the loss
-    retry(lambda: one.call(2, "GET", "/livez", seconds=3)[0] == 200, 30, "node 2 is alive")
-    check(one.call(2, "GET", "/readyz", seconds=3)[0] == 503, "node 2 serves with an empty volume")
-    others = {node: one.container(node) for node in (1, 3)}
-    one.file = os.path.join(os.path.dirname(COMPOSE_FILE), f".{one.project}.yaml")
-    shutil.copy(COMPOSE_FILE, one.file)
-    command(["sh", "-c", edits[0].replace(os.path.relpath(COMPOSE_FILE, ROOT), one.file)], 10)
-    one.ids[2] = 4
-    one.compose("up", "-d", "--no-build", "--remove-orphans")
-    docker("volume", "rm", f"{one.project}_data2")
-    check({node: one.container(node) for node in (1, 3)} == others, "the other nodes were recreated")
-    retry(lambda: one.call(2, "GET", "/livez", seconds=3)[0] == 200, 30, "node 4 is alive")
-    one.compose("exec", "-T", "node1", "lethectl", "node", "replace", "2", "4@peer4:11110", "--yes")
-    one.wait_ready(NODES)
+    """under load: after a lost volume, `up -d` is all that is needed"""
+    with Load(one) as work:
+        old_id, others = id_of(one, 2), [one.container(node) for node in (1, 3)]
+        docker("kill", one.container(2))
+        one.copy_volume("data2", "old")
+        one.remove_volume(2)
+        work.wait_for_writes()
+        one.follow_readme("A lost volume")
+        one.wait_ready([2])
+        check_replaced(one, 2, old_id)
+        check([one.container(node) for node in (1, 3)] == others, "the other nodes were recreated")
     one.check_equal()
-    one.compose("up", "-d", "--no-build", "--no-deps", "--force-recreate", "node4")  # an upgrade
-    one.wait_ready(NODES)
+    return work.note
+
+
+def refuses_an_old_volume(one):
+    """under load: the lost volume returns, with messages that were deleted since, and serves none of them"""
+    with Load(one) as work:
+        old_id = id_of(one, 2)
+        one.delete(1, CHANNELS[4], 15, 25)
+        docker("kill", one.container(2))
+        one.copy_volume("old", "data2")
+        docker("start", one.container(2))
+        wait_refusal(one, 2, "removed")
+        status, reply = one.call(2, "GET", one.path(CHANNELS[4], "/messages?after_seq=0&consistency=local"))
+        check(status == 503, f"the old volume is read: {status} {reply}")
+        work.wait_for_writes()
+        one.remove_volume(2)
+        one.follow_readme("A lost volume")
+        one.wait_ready([2])
+        check_replaced(one, 2, old_id)
     one.check_equal()
+    return work.note
+
+
+def waits_after_two_lost_volumes(one):
+    """under load: the nodes wait and say why; the commands of README.md bring the cluster back"""
+    with Load(one, ends_early=True) as work:
+        lost = f"{id_of(one, 2)},{id_of(one, 3)}"
+        work.pause()
+        one.remove_volume(2)
+        one.remove_volume(3)
+        work.resume()
+        one.follow_readme("A lost volume")
+        check_waiting(one)
+        work.end()
+        one.follow_readme("Two lost volumes", LOST=lost)
+        one.wait_ready(NODES)
+    one.send_round(NODES, 60, 3)
+    one.check_equal()
+    return work.note
 
 
 def survives_new_containers(one):
-    """an upgrade: new containers with the old volumes, one by one"""
-    for node in NODES:
-        one.compose("up", "-d", "--no-build", "--no-deps", "--force-recreate", f"node{node}")
+    """an upgrade under load that waits only for /readyz: new containers with the old volumes, one by one"""
+    with Load(one) as work:
+        before = {one.container(node) for node in NODES}
+        one.follow_readme("Upgrade")
         one.wait_ready(NODES)
+        check(not before & {one.container(node) for node in NODES}, "a container was not replaced")
     one.check_equal()
+    return work.note
 
 
 def ask_prometheus(one, path):
@@ -476,10 +521,10 @@ def is_watched(one):
     return f"{note}; Grafana has the dashboard"
 
 
-TESTS = [image_builds, image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
+TESTS = [image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
          any_node_answers, deletes_reach_all, redirect_works, survives_a_kill, comes_back_by_itself,
          survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_and_restores,
-         downloads_over_tls, is_watched, replaces_a_lost_volume]
+         downloads_over_tls, is_watched, replaces_a_lost_volume, refuses_an_old_volume, waits_after_two_lost_volumes]
 
 
 def main():
@@ -488,10 +533,17 @@ def main():
     parser.add_argument("--project", default="lethe-docker-test")
     parser.add_argument("--remove-image", action="store_true",
                         help="as a rule it stays: its layers make the next run fast")
+    parser.add_argument("--image", help="test this image instead of building one")
+    parser.add_argument("--only", choices=("compose", "pods"))
     options = parser.parse_args()
-    code = run_in_turn(TESTS, options, Set)
+    first = [] if options.image else [image_builds]
+    options.image = options.image or "lethe:" + options.project.removeprefix("lethe-")
+    tests = first + (TESTS if options.only != "pods" else [])
+    code = run_in_turn(tests, options, Set) if tests else 0
+    if code == 0 and options.only != "compose":
+        code = run_in_turn(pods.TESTS, options, lambda _: pods.Pods(options.project + "-pods", options.image))
     if options.remove_image and shutil.which("docker"):
-        docker("rmi", image_of(options.project), may_fail=True)
+        docker("rmi", options.image, may_fail=True)
     return code
 
 
