@@ -128,4 +128,5 @@ def test_tokens_and_rules(_daemon):
         for number in range(17):
             it.ask("part", "PUT", f"/v1/retention/mine-{number}", rooms, expect=200 if number < 16 else 409)
         it.ask("part", "DELETE", "/v1/retention/mine-0", expect=200)
-        equal([len(it.ask(who, "GET", "/v1/retention", expect=200).json["rules"]) for who in ("part", "app")], [15, 16])
+        lists = [it.ask(token, "GET", "/v1/retention", expect=200).json["rules"] for token in ("part", "app")]
+        equal([len(rules) for rules in lists], [15, 16])

@@ -4,7 +4,7 @@
  *
  *   rule N NAME [type=T] [prefix=a] [age=ms] [idle=ms] [messages=n]
  *       sets the rule through node N, based on the newest revision of the model; without a limit, removes it. Only
- *       slot 0 is told, as by a request that fails after that
+ *       slot 0 receives it, as by a request that fails after that
  */
 #include <stdint.h>
 

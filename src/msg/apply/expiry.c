@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* RULES replaces the retention rules, which are one value of the slot. DROP_TTLS removes rows from the index of ttls.
  *
- * No row says when a channel is due: the leader keeps that in memory (node/upkeep/expiry.c). It is told about the few
+ * No row says when a channel is due: the leader keeps that in memory (node/upkeep/expiry.c). It learns of the few
  * changes that make a channel due earlier: a message with a ttl, the only message of a channel, a message that exceeds
  * a size, new limits, and new rules. A delete makes nothing due earlier. */
 #include "msg/apply/expiry.h"

@@ -460,7 +460,7 @@ void expiry_second(struct node *node)
             owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
             owed_set(&schedule->damage, node->now_ms, NULL);
-        /* Another leader, or damage, must not keep the reads waiting for ever. */
+        /* Another leader, or damage, must not keep the reads waiting permanently. */
         if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
             end_restore(group);
     }

@@ -395,7 +395,7 @@ START_TEST(an_idle_channel_keeps_its_name_while_a_member_is_down)
     world_run(world, 10 * MINUTE_MS);
     ck_assert_uint_eq(test_count(world, leader), 0);
     ck_assert_uint_eq(test_state(world, leader).channels_count, 1);
-    world_run(world, 51 * MINUTE_MS); /* but not for ever */
+    world_run(world, 51 * MINUTE_MS); /* but not permanently */
     ck_assert_uint_eq(test_state(world, leader).channels_count, 0);
     (void)test_send(world, leader, "x");
     world_run(world, MINUTE_MS);
