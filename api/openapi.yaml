@@ -4419,6 +4419,24 @@ components:
         delete_version:
           type: integer
           format: int64
+        retention:
+          type: object
+          description: The channel's own limits, if it has any. Only in lists.
+          properties:
+            max_age:
+              type:
+              - string
+              - 'null'
+            max_messages:
+              type:
+              - integer
+              - 'null'
+              format: int64
+            max_bytes:
+              type:
+              - integer
+              - 'null'
+              format: int64
         skipped:
           description: >-
             Ranges of seqs that were never used, because a restore continued after them. They are neither in

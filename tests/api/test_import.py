@@ -10,7 +10,7 @@ import time
 import zipfile
 import zoneinfo
 
-from ..cluster.lib import LETHECTL, ROOT, Daemon, check, equal, wait_job
+from ..cluster.lib import LETHECTL, PATIENCE, ROOT, Daemon, check, equal, wait_job, wait_until
 from .lib import NDJSON, Client, path_of, seqs
 from .test_access import Guarded, make_token
 
@@ -144,6 +144,30 @@ def test_repeated_import_revives_nothing(daemon):
     equal(client.get("/v1/channels?prefix=again", expect=200).json["channels"], [])
 
 
+def test_settings_and_ages(_daemon):
+    """Ages count from the original time. A setting that could delete other messages needs --yes."""
+    def payloads(name):
+        return [one["payload"] for one in client.page((2, name))["messages"]]
+    with Daemon("--cluster-slot-count", "2") as daemon:
+        client = Client(daemon)
+        client.ask("PUT", "/v1/retention/idle", {"channel_prefix": "idle", "max_idle": "30d"}, expect=200)
+        client.fill((2, "busy"), 2)
+        rule = {"name": "year", "channel_prefix": "aged", "max_age": "8760h"}
+        lines = text_of([{"rule": rule}, line_of("aged", "old", timestamp=OLD), line_of("aged", "new"),
+                         line_of("ttl", "old", timestamp=OLD, ttl="24h"), line_of("ttl", "new", ttl="24h"),
+                         {"channel_type": 2, "channel_id": "idle", "deleted": {"start_seq": 1, "end_seq": 5}, "timestamp": OLD}])
+        counts, failed, errors = load(daemon, lines, expect=1)
+        check(failed == [1] and "would delete 1 messages" in errors, counts, errors)
+        limits = {"channel_type": 2, "channel_id": "busy", "retention": {"max_messages": 1}}
+        equal(load(daemon, text_of([limits]), expect=1)[1], [1])
+        equal(load(daemon, text_of([{"rule": rule}, limits]), "--yes")[0], {"holes_and_settings": 2})
+        equal(load(daemon, text_of([{"rule": rule}, limits]))[0], {"duplicates": 2})
+        other = [{"rule": rule | {"max_age": "1d"}}, limits | {"retention": {"max_messages": 2}}]
+        equal(load(daemon, text_of(other), "--yes", expect=1)[1], [1, 2])
+        wait_until(lambda: payloads("aged") == payloads("ttl") == ["new"] and
+                   not client.get("/v1/channels?prefix=idle", expect=200).json["channels"], PATIENCE, "the old ones expire")
+
+
 def test_resume(daemon):
     """The third request is stored without a reply, and the sixth is refused."""
     requests = []
@@ -182,7 +206,7 @@ def store_of(daemon):
         channels[channel] = ({name: info[name] for name in info if name not in ("slot", "leader", "delete_version")},
                              [line | {"message_id": None} for line in lines],
                              client.get(f"{path_of(channel)}/retention", expect=200).json)
-    return channels, client.get("/v1/blocks", expect=200).json
+    return channels, client.get("/v1/blocks", expect=200).json, client.get("/v1/retention", expect=200).json
 
 
 def fill_store(client):
@@ -205,6 +229,10 @@ def fill_store(client):
     run_job(from_uid="bob", block=True)
     for name, limits in {"holes": {"max_age": "3650d", "max_bytes": 10**6}, "unused": {"max_messages": 5}}.items():
         client.ask("PUT", f"{path_of((2, name))}/retention", limits, expect=200)
+    client.send((2, "reborn"), "for a day", ttl="24h")
+    for name, rule in {"idle": {"channel_type": 2, "channel_prefix": "e", "max_idle": "90d"},
+                       "size": {"all": True, "max_messages": 10**6}}.items():
+        client.ask("PUT", f"/v1/retention/{name}", rule, expect=200)
 
 
 def test_export_and_import_give_the_same_store(_daemon):

@@ -136,7 +136,8 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         client_progress_set(&export->progress, export->messages);
     }
     buf_clear(&export->line);
-    int code = export->code == CTL_OK ? ctl_export_limits(export->ctl, channel, &export->line) : export->code;
+    int code =
+        export->code == CTL_OK ? ctl_export_limits(export->ctl, channel, export->listed, &export->line) : export->code;
     return code == CTL_OK ? write_text(export) : code;
 }
 

@@ -333,6 +333,7 @@ static void make_settings(struct import *import, struct client *client, const st
         const struct deferred *one = &list->items[i];
         setting.line = one->json;
         setting.channel = one->target == NULL ? NULL : &one->target->channel;
+        setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
         setting.is_held = is_held || (one->target != NULL && one->target->failed_line != 0);
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
@@ -516,7 +517,7 @@ static bool take_line(struct import *import, struct bytes text)
         why_wrap(&why, "not JSON");
     else if (line->kind != JVALUE_OBJECT)
         why_set(&why, ERR_BAD_JSON, "not a JSON object");
-    else if (jvalue_find(line, "block") != NULL)
+    else if (jvalue_find(line, "block") != NULL || jvalue_find(line, "rule") != NULL)
         defer(import, text, NULL, &why);
     else if ((target = target_of(import, line, &why)) != NULL && jvalue_find(line, "retention") != NULL)
         defer(import, text, target, &why);

@@ -2,18 +2,37 @@
 #include "ctl/messages/settings.h"
 
 #include "client/url.h"
+#include "text/times.h"
 
-static const char *const limit_names[] = {"max_age", "max_messages", "max_bytes"};
+#include <string.h>
 
-/* The members of a reply that are limits. */
+/* Returns a copy without the members that are null, which mean the same as missing ones. */
+static json_t *without_nulls(const json_t *object)
+{
+    json_t *ret = json_object(), *value;
+    const char *name;
+    json_object_foreach((json_t *)object, name, value)
+    {
+        if (!json_is_null(value))
+            json_object_set(ret, name, value);
+    }
+    return ret;
+}
+
 static json_t *limits_of(const json_t *reply)
 {
-    json_t *ret = json_object();
-    for (size_t i = 0; i < ARRAY_LEN(limit_names); i++) {
-        json_t *value = json_object_get(reply, limit_names[i]);
-        if (value != NULL && !json_is_null(value))
-            json_object_set(ret, limit_names[i], value);
-    }
+    json_t *ret = without_nulls(reply);
+    json_object_del(ret, "channel_type");
+    json_object_del(ret, "channel_id");
+    return ret;
+}
+
+/* As in a request, a rule for all channels says so. */
+static json_t *rule_of(const json_t *reply)
+{
+    json_t *ret = without_nulls(reply);
+    if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL)
+        json_object_set_new(ret, "all", json_true());
     return ret;
 }
 
@@ -25,15 +44,15 @@ static void add_line(struct buf *out, json_t *line)
     buf_append_string(out, "\n");
 }
 
-int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, struct buf *out)
+int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     ctl_channel_path(channel, "/retention", &path);
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
-    int code = ctl_get(ctl, buf_string(&path), &reply);
-    json_t *limits = limits_of(reply);
+    int code = listed != NULL ? CTL_OK : ctl_get(ctl, buf_string(&path), &reply);
+    json_t *limits = limits_of(listed != NULL ? json_object_get(listed, "retention") : reply);
     if (json_object_size(limits) > 0)
         add_line(out, JTREE_OBJECT({"channel_type", jtree_u64(channel->type)}, {"channel_id", jtree_text(channel->id)},
                                    {"retention", json_incref(limits)}));
@@ -45,10 +64,15 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, struct
 
 int ctl_export_settings(struct ctl *ctl, struct buf *out)
 {
-    json_t *reply = NULL;
+    json_t *reply = NULL, *rules = NULL;
     int code = ctl_get(ctl, "/v1/blocks", &reply);
+    if (code == CTL_OK)
+        code = ctl_get(ctl, "/v1/retention", &rules);
     JTREE_EACH (item, json_object_get(reply, "blocks"))
         add_line(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
+    JTREE_EACH (item, json_object_get(rules, "rules"))
+        add_line(out, JTREE_OBJECT({"rule", rule_of(item)}));
+    json_decref(rules);
     json_decref(reply);
     return code;
 }
@@ -92,19 +116,100 @@ static int call(struct ctl_setting *setting, enum client_method method, const ch
 
 #define HELD "not set, because other lines have failed"
 
+/* Durations can be spelled in several ways. */
+static bool is_same_value(const char *name, const json_t *a, const json_t *b)
+{
+    uint64_t a_ms, b_ms;
+    if (strncmp(name, "max_", 4) != 0 || !json_is_string(a) || !json_is_string(b))
+        return json_equal(a, b);
+    return times_parse_duration(bytes_of_string(json_string_value(a)), UINT64_MAX, &a_ms) &&
+           times_parse_duration(bytes_of_string(json_string_value(b)), UINT64_MAX, &b_ms) && a_ms == b_ms;
+}
+
+/* Decides about a setting, given the one that the cluster has in its place. Frees that one; it is empty if there is none. */
+static int compare(struct ctl_setting *setting, json_t *present, const json_t *wanted)
+{
+    json_t *given = without_nulls(wanted), *value;
+    const char *name;
+    bool is_same = json_object_size(present) == json_object_size(given);
+    json_object_foreach(given, name, value)
+    {
+        is_same = is_same && is_same_value(name, value, json_object_get(present, name));
+    }
+    setting->is_known = json_object_size(present) > 0;
+    json_decref(given);
+    json_decref(present);
+    if (setting->is_known)
+        return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
+    return setting->is_held ? refuse(setting, HELD) : CTL_OK;
+}
+
+static int check_last_seq(struct ctl_setting *setting)
+{
+    struct buf path = BUF_INIT;
+    json_t *reply = NULL;
+    ctl_channel_path(setting->channel, "", &path);
+    int code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
+    if (code == CTL_OK && jtree_get_u64(reply, "last_seq", 0) > setting->last_seq)
+        code = refuse(setting, "the channel has later messages, which these limits could delete; --yes sets them");
+    json_decref(reply);
+    buf_done(&path);
+    return code;
+}
+
 static int import_limits(struct ctl_setting *setting, const json_t *wanted)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     ctl_channel_path(setting->channel, "/retention", &path);
     int code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
-    json_t *limits = limits_of(reply);
-    setting->is_known = json_object_size(limits) > 0;
-    if (code == CTL_OK && setting->is_known && !json_equal(limits, wanted))
-        code = refuse(setting, "the channel has other limits");
+    if (code == CTL_OK)
+        code = compare(setting, limits_of(reply), wanted);
+    if (code == CTL_OK && !setting->is_known && !setting->may_delete)
+        code = check_last_seq(setting);
     if (code == CTL_OK && !setting->is_known)
-        code = setting->is_held ? refuse(setting, HELD) : call(setting, CLIENT_PUT, buf_string(&path), wanted, NULL);
-    json_decref(limits);
+        code = call(setting, CLIENT_PUT, buf_string(&path), wanted, NULL);
+    json_decref(reply);
+    buf_done(&path);
+    return code;
+}
+
+static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *body)
+{
+    json_t *reply = NULL;
+    json_object_set_new(body, "dry_run", json_true());
+    int code = call(setting, CLIENT_PUT, path, body, &reply);
+    unsigned long long messages = jtree_get_u64(reply, "messages", 0), idle = jtree_get_u64(reply, "idle_channels", 0);
+    json_object_del(body, "dry_run");
+    json_decref(reply);
+    if (code != CTL_OK || messages + idle == 0)
+        return code;
+    buf_printf(&setting->problem, "the rule would delete %llu messages and %llu idle channels now; --yes sets it",
+               messages, idle);
+    return CTL_REFUSED;
+}
+
+static int import_rule(struct ctl_setting *setting, const json_t *rule)
+{
+    const char *name = jtree_get_text(rule, "name", "");
+    if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
+        return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");
+    struct buf path = BUF_INIT;
+    json_t *reply = NULL, *present = NULL, *body = without_nulls(rule);
+    json_object_del(body, "name");
+    buf_append_string(&path, "/v1/retention/");
+    client_url_append_encoded(&path, bytes_of_string(name));
+    int code = call(setting, CLIENT_GET, "/v1/retention", NULL, &reply);
+    JTREE_EACH (item, json_object_get(reply, "rules"))
+        if (present == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
+            present = rule_of(item);
+    if (code == CTL_OK)
+        code = compare(setting, present, rule);
+    if (code == CTL_OK && !setting->is_known && !setting->may_delete)
+        code = check_dry_run(setting, buf_string(&path), body);
+    if (code == CTL_OK && !setting->is_known)
+        code = call(setting, CLIENT_PUT, buf_string(&path), body, NULL);
+    json_decref(body);
     json_decref(reply);
     buf_done(&path);
     return code;
@@ -151,5 +256,7 @@ int ctl_import_setting(struct ctl_setting *setting)
         return refuse(setting, "a line with a setting has other members");
     if (setting->channel != NULL)
         return import_limits(setting, json_object_get(line, "retention"));
+    if (json_object_get(line, "rule") != NULL)
+        return import_rule(setting, json_object_get(line, "rule"));
     return import_block(setting, json_object_get(line, "block"));
 }

@@ -7,16 +7,18 @@
 #include "base/map.h"
 #include "ctl/common/command.h"
 
-/* These append whole lines to out, and print errors. Thread: main */
-int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, struct buf *out);
+/* These append whole lines to out, and print errors. Thread: main
+ * listed: the channel's item in the list of channels, or NULL. */
+int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
 int ctl_export_settings(struct ctl *ctl, struct buf *out); /* those of the cluster */
 
 struct ctl_setting {
     struct client *client;             /* borrowed, like the next two */
     const struct ctl_channel *channel; /* of limits; otherwise NULL */
     const json_t *line;
+    uint64_t last_seq;  /* of the channel in the input */
     bool is_held;       /* fail instead of changing anything */
-    bool may_delete;    /* set limits even if they delete messages at once */
+    bool may_delete;    /* set limits and rules even if they may delete other messages */
     struct map *blocks; /* owned by the caller; the blocked users, read for the first block. NULL at first */
     /* The result: */
     bool is_known; /* the cluster had it already */

@@ -8,9 +8,11 @@
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
 #include "http/messages/etag.h"
+#include "http/messages/retention_limits.h"
 #include "http/request/slot_scan.h"
 
-static void write_channel(struct buf *out, const struct msg_channel *channel, node_id leader)
+/* Only lists have the limits, because the ETag of a channel does not change with them. */
+static void write_channel(struct buf *out, const struct msg_channel *channel, node_id leader, bool is_listed)
 {
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", channel->channel.type);
@@ -25,6 +27,14 @@ static void write_channel(struct buf *out, const struct msg_channel *channel, no
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
+    const struct retention own = {channel->retention_max_age_ms, channel->retention_max_messages,
+                                  channel->retention_max_bytes, 0};
+    if (is_listed && !retention_is_none(&own)) {
+        jwrite_key(out, "retention");
+        buf_put_u8(out, '{');
+        retention_limits_write(out, &own, false);
+        buf_put_u8(out, '}');
+    }
     buf_put_u8(out, '}');
 }
 
@@ -38,7 +48,7 @@ static void channel_read(struct request *req)
     etag_set_channel(req, &channel);
     if (reply_is_unchanged(req))
         return;
-    write_channel(&req->out, &channel, req->call.leader);
+    write_channel(&req->out, &channel, req->call.leader, false);
     reply_send(req, 200, MEDIA_JSON);
 }
 
@@ -91,7 +101,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     for (uint32_t i = 0; i < found.count; i++) {
         if (req->accepts == MEDIA_JSON)
             jwrite_comma(out);
-        write_channel(out, &found.channels[i], leader);
+        write_channel(out, &found.channels[i], leader, true);
         if (req->accepts == MEDIA_NDJSON)
             buf_put_u8(out, '\n');
     }

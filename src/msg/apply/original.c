@@ -62,8 +62,20 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
                         const struct command_original *original, struct msg_append_result *ret, struct why *why)
 {
     struct row_message row;
-    enum err err =
-        store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq, &msg->value, &row);
+    struct row_deleted interval = {.end = head->first_deleted_end};
+    enum err err = ERR_NOT_FOUND;
+    if (original->seq > interval.end) /* first the message: a search for an interval costs much more */
+        err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq, &msg->value, &row);
+    enum err searched = err == ERR_NOT_FOUND && original->seq > interval.end
+                            ? read_interval(msg, head, original->seq, &interval, why)
+                            : OK;
+    if (searched != OK)
+        return searched;
+    if (original->seq <= interval.end) {
+        *ret = (struct msg_append_result){
+            .seq = original->seq, .duplicate = true, .deleted = !MUTANT(import_leaves_no_mark)};
+        return OK;
+    }
     if (err != OK)
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read message %" PRIu64 " in slot %u",
                        original->seq, head->slot);
@@ -114,12 +126,7 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     enum err err = is_in_batch ? msg_apply_flush(msg, why) : OK;
     if (err != OK || is_hole)
         return err == OK ? look_up_hole(msg, head, original, ret, why) : err;
-    struct row_deleted interval;
-    err = read_interval(msg, head, seq, &interval, why);
-    if (err != OK || interval.end < seq)
-        return err == OK ? compare(msg, head, message, original, &ret->result, why) : err;
-    ret->result = (struct msg_append_result){.seq = seq, .duplicate = true, .deleted = !MUTANT(import_leaves_no_mark)};
-    return OK;
+    return compare(msg, head, message, original, &ret->result, why);
 }
 
 bool original_is_settled(const struct command_original *original, const struct original_found *found,
