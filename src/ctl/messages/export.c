@@ -68,7 +68,7 @@ static int read_last_time(struct export *export, uint64_t end_seq, uint64_t *ret
     return code;
 }
 
-/* Damaged messages are lost, but nobody has deleted them. So they are written as skipped. */
+/* Damaged messages are lost, but were not deleted. So they are written as skipped. */
 static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;

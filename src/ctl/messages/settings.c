@@ -6,14 +6,14 @@
 
 #include <string.h>
 
-/* Returns a copy without the members that are null, which mean the same as missing ones. */
-static json_t *without_nulls(const json_t *object)
+/* Returns a copy with the members whose names have the prefix. Those that are null mean the same as missing ones. */
+static json_t *members_of(const json_t *object, const char *prefix)
 {
     json_t *ret = json_object(), *value;
     const char *name;
     json_object_foreach((json_t *)object, name, value)
     {
-        if (!json_is_null(value))
+        if (!json_is_null(value) && strncmp(name, prefix, strlen(prefix)) == 0)
             json_object_set(ret, name, value);
     }
     return ret;
@@ -21,16 +21,13 @@ static json_t *without_nulls(const json_t *object)
 
 static json_t *limits_of(const json_t *reply)
 {
-    json_t *ret = without_nulls(reply);
-    json_object_del(ret, "channel_type");
-    json_object_del(ret, "channel_id");
-    return ret;
+    return members_of(reply, "max_");
 }
 
 /* As in a request, a rule for all channels says so. */
 static json_t *rule_of(const json_t *reply)
 {
-    json_t *ret = without_nulls(reply);
+    json_t *ret = members_of(reply, "");
     if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL)
         json_object_set_new(ret, "all", json_true());
     return ret;
@@ -129,7 +126,7 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
 /* Decides about a setting, given the one that the cluster has in its place. Frees that one; it is empty if there is none. */
 static int compare(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
-    json_t *given = without_nulls(wanted), *value;
+    json_t *given = members_of(wanted, ""), *value;
     const char *name;
     bool is_same = json_object_size(present) == json_object_size(given);
     json_object_foreach(given, name, value)
@@ -195,7 +192,7 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
     if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
         return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *present = NULL, *body = without_nulls(rule);
+    json_t *reply = NULL, *present = NULL, *body = members_of(rule, "");
     json_object_del(body, "name");
     buf_append_string(&path, "/v1/retention/");
     client_url_append_encoded(&path, bytes_of_string(name));

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Messages that keep their original time and seq, and the holes between them (struct command_original).
  *
- * A seq is used once, so it recognizes a repeated import for ever, without a dedup row. A seq that is not above the
+ * A seq is used once, so it recognizes a repeated import at any age, without a dedup row. A seq that is not above the
  * last one stores nothing. Its result is:
  *
  *   it has the same message   a duplicate
