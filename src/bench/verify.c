@@ -268,6 +268,21 @@ static void check_missing(struct verify *verify, uint32_t channel)
             count_fault(verify, &result->wrong_place, channel, book->by_seq[i]->seq, "was given to two messages");
 }
 
+/* Returns the first seq up to last_seq that is not known, or 0. A restore or a recovery skips at least RESTORE_MARGIN
+ * numbers by default, and no page lists them. An acknowledged message in such a gap is still reported as lost. */
+static uint64_t find_hole(const struct ranges *known, uint64_t last_seq)
+{
+    enum { RESTORE_MARGIN = 1000000 };
+    uint64_t next = 1;
+    for (size_t i = 0; i <= known->count; i++) {
+        uint64_t start = i < known->count ? known->items[i].start : last_seq + 1;
+        if (start < next || (start > next && start - next < RESTORE_MARGIN))
+            return next;
+        next = i < known->count ? known->items[i].end + 1 : next;
+    }
+    return 0;
+}
+
 static enum err check_channel(struct verify *verify, uint32_t channel, struct why *why)
 {
     struct client_reply reply;
@@ -301,10 +316,9 @@ static enum err check_channel(struct verify *verify, uint32_t channel, struct wh
     }
     for (size_t i = 0; i < seen.count; i++)
         ranges_add(&all, seen.items[i].start, seen.items[i].end);
-    bool is_whole =
-        last_seq == 0 ? all.count == 0 : all.count == 1 && all.items[0].start == 1 && all.items[0].end == last_seq;
-    if (err == OK && !is_whole)
-        count_fault(verify, &verify->result->unexplained_holes, channel, all.count > 0 ? all.items[0].end + 1 : 1,
+    uint64_t hole = find_hole(&all, last_seq);
+    if (err == OK && hole != 0)
+        count_fault(verify, &verify->result->unexplained_holes, channel, hole,
                     "is missing, and not reported as deleted");
     if (err == OK)
         check_missing(verify, channel);

@@ -174,6 +174,18 @@ START_TEST(test_silent_hole)
 }
 END_TEST
 
+START_TEST(test_margin_of_a_restore_is_no_hole)
+{
+    struct shown shown = truth();
+    shown.last_seq = 4 + 999999;
+    ck_assert_uint_eq(verify(&shown, NULL, true).unexplained_holes, 1);
+    shown.last_seq++;
+    ck_assert_uint_eq(verify(&shown, NULL, true).unexplained_holes, 0);
+    shown.count = 1; /* the acknowledged message 3 is in the gap */
+    ck_assert_uint_eq(verify(&shown, NULL, true).lost, 1);
+}
+END_TEST
+
 START_TEST(test_disorder_and_one_seq_for_two)
 {
     struct shown shown = truth();
@@ -206,5 +218,6 @@ Suite *suite_verify(void)
 {
     return UNIT_SUITE("verify", 20, test_correct_data, test_lost, test_deleted_is_shown, test_stored_twice,
                       test_refused_is_stored, test_changed_payload, test_swapped_messages, test_silent_hole,
-                      test_disorder_and_one_seq_for_two, test_unrecorded_only_when_strict);
+                      test_margin_of_a_restore_is_no_hole, test_disorder_and_one_seq_for_two,
+                      test_unrecorded_only_when_strict);
 }
