@@ -12,19 +12,16 @@ PATIENCE = 300
 
 class Load:
     """Sends, reads and deletes during a `with` block. At its end, every node must have what was acknowledged, and
-    nothing that was deleted.
+    nothing that was deleted."""
 
-    ends_early: the test calls end(), and the journal is verified after the block. That is for a recovery, after which
-    new messages skip numbers that lethe-bench would miss."""
-
-    def __init__(self, one, ends_early=False):
-        self.one, self.name, self.ends_early, self.note = one, f"{one.project}-load", ends_early, None
+    def __init__(self, one):
+        self.one, self.name, self.note = one, f"{one.project}-load", None
 
     def __enter__(self):
         docker("run", "-d", "--name", self.name, "--network", "host", "--no-healthcheck", "--entrypoint", "lethe-bench",
                self.one.image, "mixed", *self.one.bench_flags(), "--clients", "9", "--rate", "150", "--patience", "1s",
-               "--duration", "3600s", "--channels", "24", "--preload", "20", "--numbers", "--quiet",
-               *(["--journal", "journal"] if self.ends_early else ["--verify", "--verify-local"]))
+               "--duration", "3600s", "--channels", "24", "--preload", "20", "--numbers", "--verify", "--verify-local",
+               "--quiet")
         self.wait_for_writes()
         return self
 
@@ -59,19 +56,11 @@ class Load:
             equal(len({(reply["applied_index"], reply["digest"]) for _, reply in replies}), 1, replies)
         return True
 
-    def end(self):
+    def finish(self):
+        self.wait_for_writes()
         docker("kill", "--signal", "INT", self.name)
         docker("wait", self.name, seconds=PATIENCE)  # 1 also if a request has failed
-
-    def finish(self):
-        if self.ends_early:
-            text = docker("run", "--rm", "--network", "host", "--volumes-from", self.name, "--entrypoint", "lethe-bench",
-                          self.one.image, "verify", *self.one.bench_flags(), "--journal", "journal", "--verify-local",
-                          "--quiet", seconds=PATIENCE)
-        else:
-            self.wait_for_writes()
-            self.end()
-            text = docker("logs", self.name)
+        text = docker("logs", self.name)
         verdicts = re.findall(r"^verified.*: ([1-9].* acknowledged messages, .*, [1-9].* deleted);.*; no errors$", text, re.M)
         equal(len(verdicts), 2, text[-3000:])  # through the leaders, and on each replica
         retry(self.are_equal, PATIENCE, "all replicas are equal")

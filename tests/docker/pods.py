@@ -148,7 +148,7 @@ def pod_loses_its_volume(one):
 
 def pods_lose_two_volumes(one):
     """they wait and say why; the commands of 'Two lost volumes' bring the cluster back"""
-    with Load(one, ends_early=True) as work:
+    with Load(one) as work:
         lost = f"{id_of(one, 2)},{id_of(one, 3)}"
         work.pause()
         for pod in one.pods[1:]:
@@ -160,7 +160,6 @@ def pods_lose_two_volumes(one):
         check_waiting(one)
         retry(lambda: not any(one.probe(pod, "readinessProbe") for pod in one.pods), PATIENCE, "no pod is ready")
         check(all(one.probe(pod, "livenessProbe") for pod in one.pods), "a pod would be restarted")
-        work.end()
         one.sh("".join(commands("Two lost volumes")), LOST=lost)
     return work.note
 

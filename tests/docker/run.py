@@ -26,7 +26,7 @@ from .load import NODES, PATIENCE, Load, check_replaced, check_waiting, id_of, w
 
 COMPOSE_FILE = os.path.join(ROOT, "conf", "compose", "docker-compose.yaml")
 SLOTS = 64
-IMAGE_MAX_BYTES = 350 * 1000 * 1000
+IMAGE_MAX_BYTES = 280 * 1000 * 1000
 CHANNELS = [f"room/{n}" for n in range(12)]
 
 
@@ -467,7 +467,7 @@ def refuses_an_old_volume(one):
 
 def waits_after_two_lost_volumes(one):
     """under load: the nodes wait and say why; the commands of README.md bring the cluster back"""
-    with Load(one, ends_early=True) as work:
+    with Load(one) as work:
         lost = f"{id_of(one, 2)},{id_of(one, 3)}"
         work.pause()
         one.remove_volume(2)
@@ -475,7 +475,6 @@ def waits_after_two_lost_volumes(one):
         work.resume()
         one.follow_readme("A lost volume")
         check_waiting(one)
-        work.end()
         one.follow_readme("Two lost volumes", LOST=lost)
         one.wait_ready(NODES)
     one.send_round(NODES, 60, 3)
