@@ -387,7 +387,8 @@ def test_no_leader(nodes, browser):
 
 
 TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
-         test_matrix, test_user_job, test_theme_and_jobs, test_silence, test_phone, test_unreachable, test_no_leader)
+         test_matrix, test_rules, test_user_job, test_theme_and_jobs, test_silence, test_phone, test_unreachable,
+         test_no_leader)
 
 
 if __name__ == "__main__":
