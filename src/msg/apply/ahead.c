@@ -59,11 +59,12 @@ static enum err look_at_append(struct msg *msg, struct slot *slot, const struct 
         enum err head_err = append_look_up_channel(msg, slot, part->channel, &head, &seq_base, why);
         for (uint32_t m = 0; m < part->messages_count; m++) {
             struct dedup_hit hit;
-            struct original_found found;
-            enum err err =
-                head_err == OK ? append_look_up_message(msg, slot, head, &part->messages[m], &hit, why) : head_err;
+            struct original_found found = {0};
+            enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
+            if (err == OK && found.result.seq == 0) /* a seq that is used needs no other row */
+                err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
             if (err == ERR_WOULD_WAIT)
                 add_missing(missing, (struct msg_missing_message){p, m, head_err == OK && part->originals == NULL});
             else if (err != OK)

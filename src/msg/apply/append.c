@@ -95,10 +95,11 @@ static enum err look_up(struct msg *msg, struct slot *slot, const struct command
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
             struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
-            err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
-            if (err == OK && part->originals != NULL)
+            if (part->originals != NULL)
                 err = original_look_up(msg, planned->head, planned->seq_base, &part->messages[m], &part->originals[m],
                                        &plan->originals[position], why);
+            if (err == OK && (part->originals == NULL || plan->originals[position].result.seq == 0))
+                err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
         }
     }
     return err;

@@ -114,12 +114,15 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
     struct head cached = {.slot = slot->id, .channel = part->channel, .exists = true, .row.deleted_count = 1};
     struct head *head = &cached;
     struct dedup_hit hit;
+    struct original_found found = {0};
     uint64_t seq_base = 0;
     enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
     if (err == OK && part->originals != NULL)
         err = original_look_up(reader, head, seq_base, &part->messages[missing.message],
-                               &part->originals[missing.message], &(struct original_found){0}, why);
-    return err == OK ? append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why) : err;
+                               &part->originals[missing.message], &found, why);
+    if (err != OK || found.result.seq != 0)
+        return err;
+    return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
 }
 
 /* Reads what slot_open reads after the state. */
