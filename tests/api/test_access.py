@@ -89,6 +89,18 @@ def logged(daemon, room, *wanted):
     return [one[0] for one in found]
 
 
+def test_operator_of_edits(_daemon):
+    messages = "/v1/channels/2/room-1/messages"
+    it = Guarded()
+    it.tokens["editor"] = make_token("editor", "write@2/room-,delete@2/room-", it.file)
+    with it:
+        it.ask("app", "POST", messages, {"payload": "x"}, expect=201)
+        for version, query in enumerate(("", "?operator=somebody"), 1):
+            it.ask("editor", "PUT", f"{messages}/1{query}", {"payload": "y", "expected_version": version}, expect=200)
+        listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
+        equal([row["operator"] for row in listed], ["editor"] * 2)
+
+
 def test_operator_of_deletes(_daemon):
     """The delete log and the audit log have the name of the token, whatever the request says."""
     with Guarded() as it:

@@ -52,6 +52,7 @@ static enum err read_command(struct request *req, struct command *ret, struct wh
     edit->payload_encoding = item.message.payload_encoding;
     memcpy(edit->salt, item.message.salt, sizeof(edit->salt));
     edit->origin.request_id = bytes_of_string(req->id);
+    access_set_operator(req, &edit->origin);
     return err == OK ? command_check(ret, why) : err;
 }
 

@@ -191,8 +191,7 @@ static void begin_job(struct request *req, job_reader *read)
     deletion->step = USER_DELETION_BEGIN;
     deletion->job = arena_copy(&req->arena, bytes_of_string(id));
     enum err err = read(req, deletion, &dry_run, &why);
-    if (req->caller.name != NULL) /* as for other deletes (delete_parts.c) */
-        deletion->origin.operator_name = bytes_of_string(req->caller.name);
+    access_set_operator(req, &deletion->origin);
     if (err == OK && deletion->blocks && !access_is_unlimited(req))
         err =
             why_set(&why, ERR_FORBIDDEN,

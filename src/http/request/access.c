@@ -199,6 +199,12 @@ enum err access_check_selection(struct request *req, const struct selection *sel
                    req->caller.name == NULL ? "" : req->caller.name);
 }
 
+void access_set_operator(const struct request *req, struct delete_origin *origin)
+{
+    if (req->caller.name != NULL)
+        origin->operator_name = bytes_of_string(req->caller.name);
+}
+
 bool access_is_unlimited(const struct request *req)
 {
     return covers(req, req->route->access, -1, BYTES_NONE);

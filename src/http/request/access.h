@@ -7,6 +7,7 @@
 
 #include <stdatomic.h>
 
+#include "base/delete_origin.h"
 #include "base/selection.h"
 #include "http/request/request.h"
 #include "http/request/tokens.h"
@@ -53,6 +54,8 @@ MUST_USE enum err access_check_member(struct request *req, struct channel channe
                                       struct why *why);
 /* Checks that one grant of the caller covers all channels that the selection can match. Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
+/* With tokens, the operator is the token's name: a name in the request cannot be trusted. */
+void access_set_operator(const struct request *req, struct delete_origin *origin);
 /* Returns whether the caller has a role of the route for all channels. */
 bool access_is_unlimited(const struct request *req);
 /* Checks a long poll or stream again if the tokens were replaced since. Errors: as access_check */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/ranges.h"
+#include "http/request/access.h"
 #include "http/request/limits.h"
 #include "sys/clock.h"
 #include "wire/command.h"
@@ -90,9 +91,7 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     parts->left_count = parts->ranges_count;
     memcpy(parts->left, parts->ranges, size);
     parts->origin.request_id = bytes_of_string(req->id);
-    /* With tokens, the operator is the token's name. A name in the request cannot be trusted. */
-    if (req->caller.name != NULL)
-        parts->origin.operator_name = bytes_of_string(req->caller.name);
+    access_set_operator(req, &parts->origin);
     req->delete_parts = parts;
     send(req);
 }
