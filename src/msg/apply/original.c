@@ -85,7 +85,7 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
         bytes_is_equal(row.body.from_uid, message->from_uid) &&
         bytes_is_equal(row.body.client_msg_no, message->client_msg_no) && row.body.expire_s == message->expire_s &&
         (is_edited || (row.body.edits == message->edits && bytes_is_equal(row.body.payload, message->payload)));
-    *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq};
+    *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .edited = is_edited};
     if (is_same || MUTANT(other_message_is_known))
         *ret = (struct msg_append_result){.seq = original->seq,
                                           .message_id = row.message_id,
@@ -96,12 +96,15 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
     return OK;
 }
 
-/* The channel row has the last timestamp at the last delete. */
+/* Notes a time that is too early, if a deleted or replaced text may have had it. The channel row has the last timestamp
+ * at the last delete or edit. The times of skipped seqs are unknown. */
 static void look_up_time(const struct head *head, const struct command_original *original,
                          struct msg_append_result *ret)
 {
-    if (head->row.deleted_count > 0 && original->timestamp_ms <= head->row.last_timestamp_ms &&
-        original_check_time(original, head->last_timestamp_ms, UINT64_MAX, ret) != OK)
+    const struct row_channel *row = &head->row;
+    bool may_be_gone = (row->deleted_count > 0 || row->edited_count > 0) &&
+                       (original->timestamp_ms <= row->last_timestamp_ms || row->skipped.len > 0);
+    if (may_be_gone && original_check_time(original, head->last_timestamp_ms, UINT64_MAX, ret) != OK)
         ret->deleted = true;
 }
 

@@ -119,6 +119,36 @@ START_TEST(an_original_time_neither_falls_nor_is_in_the_future)
 }
 END_TEST
 
+static void assert_retry(struct rig *rig, const char *wanted, const struct line *lines, uint32_t count)
+{
+    ck_assert(has_retry(rig, lines, count));
+    assert_import(rig, wanted, lines, count);
+    ck_assert_uint_eq(retried_index(rig), rig->index[the_slot()]);
+}
+
+/* No node signs a certificate while its log has a retry. */
+START_TEST(a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    assert_import(&rig, "stored stored", LINES(TEXT("a", 0, 50), TEXT("b", 0, 60)));
+    const struct command edit = {.kind = COMMAND_EDIT,
+                                 .edit = {channel_of("room"), .seq = 1, .expected_version = 1, bytes_of_string("new")}};
+    msg_result_free(rig_apply(&rig, the_slot(), &edit));
+    assert_retry(&rig, "timestamp_too_early", LINES(TEXT("a", 0, 50)));
+    assert_retry(&rig, "seq_taken", LINES({"a", "numbered", {50, 1, 0, false}}));
+    (void)rig_delete(&rig, "room", 1, 2);
+    const struct bytes user = message_of("a", NULL).from_uid;
+    const struct command forget = {
+        .kind = COMMAND_FORGET,
+        .forget = {channel_of("room"), .planned_at = rig.index[the_slot()], &user, .users_count = user.len > 0}};
+    msg_result_free(rig_apply(&rig, the_slot(), &forget));
+    assert_import(&rig, "stored", LINES(TEXT("now", 0, 0)));
+    assert_retry(&rig, "timestamp_too_early", LINES(TEXT("b", 0, 60)));
+    rig_close(&rig);
+}
+END_TEST
+
 #define HISTORY LINES(HOLE(1, 2), TEXT("a", 3, 50), TEXT("b", 4, 50), HOLE(5, 5), HOLE(6, 9))
 
 START_TEST(a_repeated_import_revives_nothing)
@@ -222,6 +252,7 @@ END_TEST
 Suite *suite_original(void)
 {
     return UNIT_SUITE("original", 60, an_original_time_neither_falls_nor_is_in_the_future,
-                      a_repeated_import_revives_nothing, an_import_does_not_join_other_messages,
-                      a_leader_leaves_out_deleted_lines, a_delta_has_the_holes_of_an_import);
+                      a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry, a_repeated_import_revives_nothing,
+                      an_import_does_not_join_other_messages, a_leader_leaves_out_deleted_lines,
+                      a_delta_has_the_holes_of_an_import);
 }
