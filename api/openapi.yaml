@@ -7643,7 +7643,8 @@ components:
           type: string
           description: >-
             A duration. This long after its last message, all messages of a channel are deleted. The channel is then
-            removed, with its name and its own limits.
+            removed, with its name and its own limits. If it has such limits, it stays at least this long after its
+            creation.
         dry_run:
           type: boolean
           description: only count what the rule would delete now

@@ -184,9 +184,32 @@ START_TEST(a_restored_channel_is_idle_from_the_restore_on)
 }
 END_TEST
 
+START_TEST(an_old_timestamp_does_not_remove_the_limits_of_a_new_channel)
+{
+    struct rig rig;
+    begin(&rig);
+    const struct command limits = {.kind = COMMAND_SET_RETENTION,
+                                   .set_retention = {channel_of("room"), .max_messages = 5}};
+    const struct message_body message = message_of("x", NULL);
+    const struct command_part part = {.channel = channel_of("room"),
+                                      .messages = &message,
+                                      .originals = &(struct command_original){.timestamp_ms = 1},
+                                      .messages_count = 1};
+    set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, 0);
+    msg_result_free(rig_apply(&rig, room_slot(), &limits));
+    msg_result_free(rig_apply(&rig, room_slot(), &(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}}));
+    ck_assert(carry_out(&rig, look(&rig, START_MS + 500, true)));
+    struct msg_expired_channel empty = look(&rig, START_MS + 500, true);
+    ck_assert_uint_eq(empty.commands_count, 0);
+    ck_assert(carry_out(&rig, look(&rig, empty.due.due_ms, true)));
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_expiry(void)
 {
     return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_step_of_the_clocks_ends_no_ttl,
                       an_idle_channel_loses_against_a_send, a_rule_that_has_changed_does_nothing_by_an_old_plan,
-                      a_restored_channel_is_idle_from_the_restore_on);
+                      a_restored_channel_is_idle_from_the_restore_on,
+                      an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
 }
