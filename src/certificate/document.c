@@ -17,7 +17,7 @@ static const char delete_claim[] = "Each member below states that it has checked
                                    "does not prove that the bytes are "
                                    "gone.";
 static const char edit_claim[] =
-    "An edit has replaced the text of the message, which still exists. Each member below states that it has checked "
+    "An edit has replaced the text of the message. Each member below states that it has checked "
     "the files of its store, and that none of them has the versions up to 'replaced_version' any more. A signature "
     "proves who stated this. It does not prove that the bytes are gone.";
 static const char *const delete_not_claimed[] = {

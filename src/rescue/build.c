@@ -433,7 +433,10 @@ static enum err delete_in(struct build *build, struct channel channel, const str
     enum err err = command_check(&command, why);
     if (err != OK || MUTANT(restore_no_journal) || (is_edit && MUTANT(restore_skips_edits)))
         return err;
-    build->report->slots[build->slot].deletes++;
+    struct rescue_slot_report *report = &build->report->slots[build->slot];
+    report->deletes++;
+    if (is_edit && report->first_edit == 0)
+        report->first_edit = record->log_index;
     const struct msg_replayed_delete replayed = {
         .has_counts = !is_edit, .deleted_count = record->deleted_count, .already_deleted = record->already_deleted};
     return replay_delete(build, command, replayed, why);

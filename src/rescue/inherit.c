@@ -2,8 +2,9 @@
 /* The journal has the catalog of each node that has answered. A source has its own, which counts unless the journal has a
  * later one. The record of a source itself always counts: that backup exists, whatever its node has believed.
  *
- * `purged` of a record stays valid, because the new log continues above the old one. `lacks_from` does so only
- * if the backup ends no later than the source. A later one can have messages that the restore has lost, of any user and channel. */
+ * `purged` of a record stays valid, because the new log continues above the old one. But it ends before an edit that the
+ * restore has made a delete: the backup can have the new text. `lacks_from` stays valid only if the backup ends no later
+ * than the source. A later one can have messages that the restore has lost, of any user and channel. */
 #include "rescue/inherit.h"
 
 #include <string.h>
@@ -51,9 +52,13 @@ static bool take_catalog(struct heir *heir, node_id node, struct bytes encoded, 
         }
         record->old_node = record->old_node == 0 ? node : record->old_node;
         record->state = record->state == CATALOG_GONE ? CATALOG_GONE : CATALOG_INHERITED;
-        for (uint32_t i = 0; i < heir->slot_count; i++)
-            if (record->lacks_from[i] > heir->slots[i].applied + 1 && !MUTANT(restore_trusts_later_backups))
+        for (uint32_t i = 0; i < heir->slot_count; i++) {
+            const struct rescue_slot_report *slot = &heir->slots[i];
+            if (record->lacks_from[i] > slot->applied + 1 && !MUTANT(restore_trusts_later_backups))
                 record->lacks_from[i] = 0;
+            if (slot->first_edit != 0 && record->purged[i] != UINT64_MAX && !MUTANT(restored_edit_hides_backups))
+                record->purged[i] = MIN(record->purged[i], slot->first_edit - 1);
+        }
         take(heir, record);
     }
     catalog_records_free(records, 0);

@@ -107,6 +107,7 @@ struct rescue_slot_report {
     uint64_t applied, entries;         /* copied up to this index; number of log entries applied
                                         * afterwards */
     uint64_t deletes;                  /* deletes of the journal that were applied */
+    uint64_t first_edit;               /* log index of the first of these that was an edit; 0: none */
     uint64_t log_end;                  /* the log of the source is applied up to this index */
     uint64_t dropped;                  /* messages in intact log entries after that: they are not applied */
     uint64_t channels, base_index;     /* number of raised channels; index before the first entry

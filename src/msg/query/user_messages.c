@@ -303,8 +303,8 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Another job may have removed the rows that tell when a user began, and a raise of the floor may have removed that job,
- * or deletes of this one. */
+/* Another job, or the FORGET of an idle channel, may have removed the rows that tell when a user or a channel began. A
+ * raise of the floor may have removed that job, or deletes of this one. */
 static enum err widen_span(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
                            bool has_earlier_counts, struct msg_user_deletion *item)
 {
@@ -318,7 +318,7 @@ static enum err widen_span(struct msg *msg, const struct store_snapshot *snapsho
         err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
     if (err != OK)
         return err;
-    if (!is_alone || state.floor > 0 || has_earlier_counts)
+    if (!is_alone || state.floor > 0 || has_earlier_counts || (state.forgotten != 0 && !MUTANT(idle_hides_backups)))
         item->origin.first_index = 0;
     if (state.floor > item->log_index)
         item->last_index = MAX(item->last_index, state.floor); /* consumers must confirm all deletes of the job */
