@@ -334,7 +334,7 @@ def test_bundle(cluster):
                  for name, full in zip(names, archive.getnames())}
     for node in (1, 2, 3):
         config = json.loads(files[f"node-{node}/config.json"])["values"]
-        check({"key": "node.name", "value": str(node)}.items() <= config[0].items(), str(config[0]))
+        check({"key": "node.name", "value": f'"{node}"'}.items() <= config[0].items(), str(config[0]))
         check(len(json.loads(files[f"node-{node}/slots.json"])["slots"]) == 64, "slots")
         check(b"raft_log_count" in files[f"node-{node}/metrics.txt"], "metrics")
     check(b"healthy" in files["status.txt"] and "logs/1-log" in files, str(names))

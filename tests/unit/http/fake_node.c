@@ -391,6 +391,7 @@ static struct blob *make_placement(void)
     for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
         buf_put_varint(&buf, sizes[i]);
     buf_put_varint(&buf, 7);
+    buf_put_block(&buf, bytes_of_string("seven"));
     buf_put_u8(&buf, NODE_PLACED_DRAINING);
     buf_put_u8(&buf, 0);
     buf_put_block(&buf, bytes_of_string("rack-1"));
