@@ -47,7 +47,7 @@ def statuses(reply):
 
 
 def test_original_time(daemon):
-    client, channel = Client(daemon), (2, "times")
+    client, channel = Client(daemon), (2, "original-times")
     path = path_of(channel)
     equal(client.send(channel, timestamp=int(time.time() * 1000) + 3600000, expect=422)["code"], "timestamp_in_future")
     equal(client.send(channel, timestamp=OLD, client_msg_no="a")["timestamp"], OLD)
