@@ -6,6 +6,7 @@
  * Layout, little-endian, 8 bytes each: offset of the wall clock in ns; then three numbers for each kind of
  * call (opens of files and sockets, allocations, threads): calls so far, the first call that fails (0: none),
  * and how many fail in a row; then whether lstat waits for paths in a folder named "volume" (2: it has).
+ * If the variable PRELOAD_NO_IPV6 is set, there are no sockets for IPv6.
  * Thread: any. */
 #include <dlfcn.h>
 #include <errno.h>
@@ -103,6 +104,8 @@ int lstat(const char *restrict path, struct stat *restrict ret)
 
 int socket(int domain, int type, int protocol)
 {
+    if (domain == AF_INET6 && getenv("PRELOAD_NO_IPV6") != NULL)
+        return refused(EAFNOSUPPORT);
     return fails(OPENS) ? refused(EMFILE) : (int)syscall(SYS_socket, domain, type, protocol);
 }
 

@@ -39,11 +39,12 @@ static bool split_address(const char *text, char *ret_host, char *ret_port, size
 
 static int try_listen(const struct addrinfo *info)
 {
-    int one = 1;
+    int one = 1, zero = 0;
     int fd = socket(info->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) == 0 &&
+        (info->ai_family != AF_INET6 || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero)) == 0) &&
         bind(fd, info->ai_addr, info->ai_addrlen) == 0 && listen(fd, LISTEN_BACKLOG) == 0)
         return fd;
     int fault = errno;
@@ -85,6 +86,11 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
         fd = try_listen(info);
     int listen_errno = errno;
     freeaddrinfo(found);
+    if (fd < 0 && listen_errno == EAFNOSUPPORT && strcmp(host, "::") == 0) { /* all interfaces, but there is no IPv6 */
+        char any[sizeof("0.0.0.0:") + sizeof(port)];
+        snprintf(any, sizeof(any), "0.0.0.0:%s", port);
+        return listen_open(option, any, ret_fd, ret_address, why);
+    }
     if (fd < 0)
         return why_set(why, ERR_IO, "cannot listen on '%.80s': %s", listen_text, strerror(listen_errno));
     set_address(ret_address, fd, host);

@@ -4,6 +4,7 @@ import os
 
 from lib.context import expect
 from lib.daemon import free_port
+from lib.preload import Preload
 
 TITLE = "start, stop, identity of the data directory"
 CI_SECONDS = SECONDS = 2
@@ -47,4 +48,10 @@ def run(context):
     expect(busy.wait_end() not in (0, None), "two nodes use the same port")
     expect(str(node.port) in busy.log_text(), "the log does not name the port")
     expect(os.path.isdir(node.data_dir) and free_port() != node.port, "the data directory is gone")
+
+    plain = context.extra_node("no-ipv6", 1, {"cluster": {"slot_count": 4}, "auth": {"allow_insecure": "true"}})
+    plain.settings["http"]["listen"] = f"[::]:{plain.port}"
+    plain.write_config()
+    plain.start(wrapper=(*Preload(plain).wrapper, "PRELOAD_NO_IPV6=1")).wait_ready()
+    expect(plain.stop() == 0, "a node without IPv6 does not end with 0")
     context.finish(cluster, stop="term")
