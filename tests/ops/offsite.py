@@ -121,9 +121,9 @@ class Site:
     def names(self):
         return self.run("list").split()
 
-    def restore(self, *names, identity=None, error=None):
+    def restore(self, *names, identity=None, flags=(), error=None):
         self.run("restore", "--identity", identity or self.identity, *names, "--", "--data-dir", self.restored,
-                 "--node-id", "1", "--address", self.address, error=error)
+                 "--node-id", "1", "--address", self.address, *flags, error=error)
         equal(self.restored.exists(), error is None)
 
     def rclone(self, *words):
@@ -234,7 +234,14 @@ def test_faults(cluster):
             path.write_bytes(content)
             site.restore(name, error=error)
             path.write_bytes(intact)
-        site.restore(name)
+
+        successor = site.keys / "00"  # its name is the lowest, its files are the newest
+        successor.mkdir()
+        (successor / "offsite-29990101T000000Z-1-node1-until-never.key.age").touch()
+        equal(site.names(), [name, other, "00/offsite-29990101T000000Z-1-node1-until-never"])
+        (successor / "journal-29990101T000000Z-1.age").touch()
+        site.restore(name, error="the messages that it has deleted would return")
+        site.restore(name, flags=["--accept-resurrection"])
 
 
 def build_s3_server():
