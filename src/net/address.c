@@ -34,6 +34,14 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
 {
     char host[INET6_ADDRSTRLEN] = "?";
     char port[8] = "?";
+    const struct sockaddr_in6 *v6 = (const void *)raw;
+    struct sockaddr_in v4 = {.sin_family = AF_INET};
+    if (raw->sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr)) { /* accepted on all interfaces */
+        v4.sin_port = v6->sin6_port;
+        memcpy(&v4.sin_addr, v6->sin6_addr.s6_addr + 12, sizeof(v4.sin_addr));
+        raw = (const struct sockaddr *)&v4;
+        len = sizeof(v4);
+    }
     (void)getnameinfo(raw, len, host, sizeof(host), port, sizeof(port), NI_NUMERICHOST | NI_NUMERICSERV);
     const char *format = raw->sa_family == AF_INET6 ? "[%s]:%s" : "%s:%s";
     (void)snprintf(ret_text, NET_ADDRESS_TEXT_SIZE, format, host, port);
@@ -100,6 +108,20 @@ enum err net_address_of_listener(const char *text, struct net_address *ret, stru
         return err;
     *ret = found.items[0];
     return OK;
+}
+
+bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret)
+{
+    struct net_addresses found;
+    char text[NET_ADDRESS_MAX_BYTES];
+    const char *port = strrchr(configured, ':');
+    if (port == NULL || look_up(configured, AI_NUMERICHOST, &found, NULL) == OK)
+        return false;
+    (void)snprintf(text, sizeof(text), "%.*s%s", (int)(strrchr(remote, ':') - remote), remote, port);
+    if (look_up(text, AI_NUMERICHOST, &found, NULL) != OK)
+        return false;
+    *ret = found.items[0];
+    return true;
 }
 
 static void lookup_unref(struct net_lookup *lookup)

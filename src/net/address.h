@@ -4,6 +4,7 @@
 #ifndef NET_ADDRESS_H
 #define NET_ADDRESS_H
 
+#include <stdbool.h>
 #include <sys/socket.h>
 
 #include "base/check.h"
@@ -30,6 +31,10 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
 /* Parses an address to listen on. An empty host means all interfaces. Blocks while it resolves a host name.
  * Errors: ERR_BAD_PARAMETER  not host:port, or unknown host */
 MUST_USE enum err net_address_of_listener(const char *text, struct net_address *ret, struct why *why);
+
+/* The host of remote, a text of net_address_format, with the port of configured. False unless configured has a host
+ * name. */
+bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret);
 
 /* A running lookup of a host name. */
 struct net_lookup;

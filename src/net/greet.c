@@ -71,23 +71,24 @@ static const char *address_of(const struct net *net, const char *name)
     return strcmp(name, net->name) == 0 ? net->peer_address : peer == NULL ? "" : peer->address;
 }
 
-/* The node `name` is at the address of a member. If only one side has joined a cluster, it is a new node in place of the
- * member. If both have this address by the member table, it has replaced the member. Otherwise a configuration is
- * wrong. */
+/* The node `name` is at the address of a member. If only one side has joined a cluster, it is a new node in place of
+ * the member, unless this node knows two addresses for them. If both have this address by the member table, it has
+ * replaced the member. Otherwise a configuration or a name server is wrong. */
 static void explain_place(const struct net *net, const char *name, const char *member, node_id member_id,
                           struct bytes address, bool is_new, struct why *why)
 {
-    const char *own = address_of(net, name);
-    if (is_new) {
+    const char *own = address_of(net, name), *other = address_of(net, member);
+    bool is_shared = own[0] != 0 && strcmp(own, other) == 0;
+    if (is_new && (is_shared || own[0] == 0 || other[0] == 0)) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
             "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", name,
             member, member, (unsigned)member_id, name, (int)(MIN(address.len, 80)), (const char *)address.data);
-    } else if (own[0] != 0 && strcmp(own, address_of(net, member)) == 0) {
+    } else if (is_shared) {
         (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", name, member);
     } else {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s is at the address of node %s: correct 'cluster.members'", name,
-                      member);
+        (void)why_set(why, ERR_WRONG_IDENTITY,
+                      "node %s is at the address of node %s: correct 'cluster.members', or wait for DNS", name, member);
     }
 }
 

@@ -166,10 +166,9 @@ struct net_answer {
 };
 /* answer: NULL if there was none, then why has the reason. Both are valid during the call. Thread: loop */
 typedef void net_on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg);
-/* Finds out which node listens at host:port. Calls on_done once with the caller's
- * number, within about timeout_ms, unless net_stop comes first. */
-void net_probe(struct net *net, const char *address, uint64_t number, uint64_t timeout_ms, net_on_probed *on_done,
-               void *arg);
+/* Finds out which node listens at host:port. Calls on_done once with the caller's number, unless net_stop comes first.
+ * It waits as long as a link to a member does: for the lookup of the host, and NET_HANDSHAKE_MS for each address. */
+void net_probe(struct net *net, const char *address, uint64_t number, net_on_probed *on_done, void *arg);
 /* Time of the last data from the peer (clock_mono_ms), including pings; 0 if it is down. */
 uint64_t net_heard_ms(const struct net *net, node_id id);
 /* Whether there is a connection to send packets on. */

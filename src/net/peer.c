@@ -7,8 +7,8 @@
  *
  * The delay in RESTING is random and doubles up to NET_BACKOFF_MAX_MS. A connection that was open for NET_STEADY_MS
  * resets it, and a HELLO from the peer ends it at once. The host name is resolved each time, because a restarted
- * container may have another address. If that fails, the last addresses are tried. When a connection breaks,
- * its send queue is cleared.
+ * container may have another address. If that fails, the last addresses are tried. If none answers,
+ * the one that the peer connects from is tried. When a connection breaks, its send queue is cleared.
  *
  * A peer is up while the MAIN connections in both directions are open. peer_refresh may call the owner's callbacks,
  * which may remove the peer: call it last. */
@@ -93,6 +93,25 @@ void net_outlet_hurry(struct net_outlet *outlet)
 
 /* ---- outlets: connecting -------------------------------------------------------------------------- */
 
+/* Name servers keep the old address of a container for a while. Other nodes may have the new one, and make the peer a
+ * leader that this node cannot reach. A peer without data must prove that it is at its address. */
+static bool outlet_add_caller(struct net_outlet *outlet)
+{
+    const struct net_peer *peer = outlet->peer;
+    const struct net_link *in = peer->in[HELLO_LANE_MAIN - 1];
+    struct net_addresses *list = &outlet->addresses;
+    struct net_address caller;
+    if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX ||
+        !net_address_of_caller(in->remote, peer->address, &caller)) {
+        return false;
+    }
+    for (unsigned i = 0; i < list->count; i++)
+        if (list->items[i].len == caller.len && memcmp(&list->items[i].raw, &caller.raw, caller.len) == 0)
+            return false;
+    list->items[list->count++] = caller;
+    return true;
+}
+
 static void on_addresses(const struct net_addresses *found, const struct why *why, void *arg)
 {
     struct net_outlet *outlet = arg;
@@ -100,7 +119,11 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     if (found != NULL) {
         outlet->peer->known = *found;
     } else if (outlet->peer->known.count == 0) {
-        outlet_rest(outlet, why->text);
+        outlet->addresses.count = 0;
+        if (outlet_add_caller(outlet))
+            outlet_try(outlet);
+        else
+            outlet_rest(outlet, why->text);
         return;
     } else {
         log_every(NET_COMPLAIN_MS, LOG_LEVEL_WARN, "net",
@@ -245,7 +268,8 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
         peer_refresh(peer, cause == NET_CLOSE_GONE);
         return;
     }
-    if (!outlet->is_refused && cause != NET_CLOSE_GARBAGE && outlet->address_at + 1 < outlet->addresses.count) {
+    if (!outlet->is_refused && cause != NET_CLOSE_GARBAGE &&
+        (outlet->address_at + 1 < outlet->addresses.count || outlet_add_caller(outlet))) {
         outlet->address_at++;
         outlet_try(outlet);
         return;
@@ -265,7 +289,7 @@ static void outlet_try(struct net_outlet *outlet)
     struct net *net = outlet->peer->net;
     struct why why = {0};
     outlet->state = NET_OUTLET_LINKING;
-    for (; outlet->address_at < outlet->addresses.count; outlet->address_at++) {
+    for (; outlet->address_at < outlet->addresses.count || outlet_add_caller(outlet); outlet->address_at++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_at];
         if (net_link_connect(net, &outlet_owner, address, &outlet->link, &why) == OK) {
             outlet->link->outlet = outlet;

@@ -40,8 +40,6 @@ static void probe_free(struct net_probe *probe)
 static void on_time(void *arg)
 {
     struct net_probe *probe = arg;
-    if (!probe->is_answered && probe->why.err == OK)
-        (void)why_set(&probe->why, ERR_TIMEOUT, "no reply");
     probe->on_done(probe->number, probe->is_answered ? &probe->answer : NULL, &probe->why, probe->arg);
     probe_free(probe);
 }
@@ -147,8 +145,7 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     probe_try(probe);
 }
 
-void net_probe(struct net *net, const char *address, uint64_t number, uint64_t timeout_ms, net_on_probed *on_done,
-               void *arg)
+void net_probe(struct net *net, const char *address, uint64_t number, net_on_probed *on_done, void *arg)
 {
     struct net_probe *probe = alloc_zero(sizeof(*probe));
     enum err err = OK;
@@ -158,7 +155,6 @@ void net_probe(struct net *net, const char *address, uint64_t number, uint64_t t
     probe->arg = arg;
     list_append(&net->probes, &probe->item);
     net_timer_init(&probe->timer, net->loop, on_time, probe);
-    net_timer_set(&probe->timer, timeout_ms);
     probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);
     if (probe->lookup != NULL)
         return;

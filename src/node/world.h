@@ -68,8 +68,8 @@ struct node_world {
     bool (*is_sending)(void *arg, node_id to);
 
     /* Finds out which node listens at address. The result is passed to node_found,
-     * with the same number, within about timeout_ms. False: cannot connect. Thread: loop */
-    bool (*probe)(void *arg, uint64_t number, const char *address, uint64_t timeout_ms);
+     * with the same number, also if no node answers. False: cannot connect. Thread: loop */
+    bool (*probe)(void *arg, uint64_t number, const char *address);
 
     /* Sets the member table: keep connections to its live nodes, and refuse all others. The table is
      * borrowed for the call. Thread: loop */

@@ -354,11 +354,10 @@ static void face_link_figures(void *arg, struct node_link_stats *ret)
     *ret = (struct node_link_stats){0};
 }
 
-static bool face_probe(void *arg, uint64_t number, const char *address, uint64_t timeout_ms)
+static bool face_probe(void *arg, uint64_t number, const char *address)
 {
     struct machine *machine = arg;
     unsigned id = 0;
-    (void)timeout_ms;
     if (!machine->world->options.has_probes || machine->probe != 0)
         return false;
     machine->probed = sscanf(address, "node%u:", &id) == 1 ? id : 0;

@@ -22,7 +22,6 @@
 #include "sys/log.h"
 
 enum {
-    TIMEOUT_MS = 3000,
     LISTEN_MS = 3000, /* a member that cannot reach this node tries again every 2 s */
     LOG_EVERY_MS = 30000
 };
@@ -67,7 +66,7 @@ static void ask(struct node *node, uint32_t at)
 {
     const struct node_member *member = &node->options.members[at];
     uint64_t number = ++node->membership->probes;
-    bool is_asked = node->world.probe(node->world.arg, number, member->address, TIMEOUT_MS);
+    bool is_asked = node->world.probe(node->world.arg, number, member->address);
     node->membership->growth.at = at;
     node->membership->growth.number = is_asked ? number : 0;
 }

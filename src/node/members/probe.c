@@ -6,14 +6,12 @@
 #include "node/calls/calls.h"
 #include "node/members/state.h"
 
-enum { TIMEOUT_MS = 3000 };
-
 bool probe_start(struct node *node, struct node_call *call, const struct node_member_change *change)
 {
     if (call->priv.is_probed)
         return false;
     uint64_t number = ++node->membership->probes;
-    if (!node->world.probe(node->world.arg, number, change->address, TIMEOUT_MS))
+    if (!node->world.probe(node->world.arg, number, change->address))
         return false;
     call->priv.id = number;
     waiter_pend(node, call);

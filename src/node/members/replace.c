@@ -14,7 +14,6 @@
 #include "sys/log.h"
 
 enum {
-    TIMEOUT_MS = 3000,
     LOG_EVERY_MS = 30000,
     /* Each replacement uses a row of the table permanently. */
     HOUR_MS = 3600000,
@@ -180,7 +179,7 @@ void replace_second(struct node *node)
             continue;
         notes->was_refused = false;
         uint64_t number = ++membership->probes;
-        if (node->world.probe(node->world.arg, number, peer->member.address, TIMEOUT_MS)) {
+        if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;
             membership->suspect_probe = number;
         }

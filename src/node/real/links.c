@@ -145,12 +145,12 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
     node_found(real->node, number, &found);
 }
 
-bool links_probe(void *arg, uint64_t number, const char *address, uint64_t timeout_ms)
+bool links_probe(void *arg, uint64_t number, const char *address)
 {
     struct real *real = arg;
     if (real->net == NULL)
         return false;
-    net_probe(real->net, address, number, timeout_ms, on_probed, real);
+    net_probe(real->net, address, number, on_probed, real);
     return true;
 }
 

@@ -27,7 +27,7 @@ bool links_is_sending(void *arg, node_id to);
 void links_flush(void *arg);
 uint64_t links_heard_ms(void *arg, node_id peer);
 void links_set_identity(void *arg, const struct cluster_identity *identity);
-bool links_probe(void *arg, uint64_t number, const char *address, uint64_t timeout_ms);
+bool links_probe(void *arg, uint64_t number, const char *address);
 void links_set_members(void *arg, const struct members *table);
 void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 

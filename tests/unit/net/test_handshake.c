@@ -617,7 +617,6 @@ END_TEST
 struct probing {
     struct rig *rig;
     const char *address;
-    uint32_t timeout_ms;
     atomic_bool is_done;
     bool is_answered;
     struct net_answer answer;
@@ -638,12 +637,12 @@ static void on_probed(uint64_t number, const struct net_answer *answer, const st
 static void begin_probe(void *arg)
 {
     struct probing *probing = arg;
-    net_probe(probing->rig->net, probing->address, 77, probing->timeout_ms, on_probed, probing);
+    net_probe(probing->rig->net, probing->address, 77, on_probed, probing);
 }
 
-static struct probing probe(struct rig *rig, const char *address, uint32_t timeout_ms)
+static struct probing probe(struct rig *rig, const char *address)
 {
-    struct probing probing = {.rig = rig, .address = address, .timeout_ms = timeout_ms};
+    struct probing probing = {.rig = rig, .address = address};
     rig_do(rig, begin_probe, &probing);
     unit_wait_for(probing.is_done);
     return probing;
@@ -658,23 +657,85 @@ START_TEST(a_probe_finds_out_who_listens)
             rigs[2].options.cluster_id = "another";
         rig_start(&rigs[id - 1]);
     }
-    struct probing found = probe(&rigs[0], rigs[1].address, 15000);
+    struct probing found = probe(&rigs[0], rigs[1].address);
     ck_assert(found.is_answered && found.answer.speaks && found.answer.identity.id[0] == 7);
     ck_assert_uint_eq(found.answer.node, 2);
     ck_assert_str_eq(found.answer.cluster_id, "test-cluster");
     ck_assert_uint_eq(found.answer.slot_count, RIG_SLOTS);
     ck_assert_uint_eq(found.answer.incarnation, rigs[1].options.incarnation);
-    found = probe(&rigs[0], rigs[2].address, 15000);
+    found = probe(&rigs[0], rigs[2].address);
     ck_assert(found.is_answered);
     ck_assert_str_eq(found.answer.cluster_id, "another");
     ck_assert_uint_eq(rig_status(&rigs[0]).peers_count, 0);
     rig_stop(&rigs[1]);
-    found = probe(&rigs[0], rigs[1].address, 15000);
+    found = probe(&rigs[0], rigs[1].address);
     ck_assert(!found.is_answered && found.why.text[0] != '\0');
-    found = probe(&rigs[0], "no-such-host.invalid:1", 1500);
+    found = probe(&rigs[0], "no-such-host.invalid:1");
     ck_assert(!found.is_answered && found.why.text[0] != '\0');
     rig_stop(&rigs[2]);
     rig_stop(&rigs[0]);
+}
+END_TEST
+
+/* Also without a limit of its own, a probe ends. */
+START_TEST(a_probe_of_a_silent_address_ends)
+{
+    static struct rig rig;
+    char address[64];
+    int fd = raw_listen(address, 0);
+    rig_init(&rig, 1);
+    rig.options.handshake_ms = 100;
+    rig_start(&rig);
+    struct probing found = probe(&rig, address);
+    ck_assert(!found.is_answered && found.why.err == ERR_TIMEOUT);
+    close(fd);
+    rig_stop(&rig);
+}
+END_TEST
+
+/* Node 1 listens on all interfaces, so it may see an IPv4 address inside an IPv6 address. */
+START_TEST(a_peer_whose_name_fails_is_called_back)
+{
+    static struct rig rigs[2];
+    char address[64];
+    rig_init(&rigs[0], 1);
+    rig_init(&rigs[1], 2);
+    rigs[0].options.listen = "[::]:0";
+    rig_start(&rigs[0]);
+    rig_start(&rigs[1]);
+    (void)snprintf(address, sizeof(address), "no..such.host:%u", net_port(rigs[1].net));
+    rig_member(&rigs[0], 2, address);
+    (void)snprintf(address, sizeof(address), "127.0.0.1:%u", net_port(rigs[0].net));
+    rig_member(&rigs[1], 1, address);
+    rig_wait_up(&rigs[0], 2, true);
+    rig_wait_up(&rigs[1], 1, true);
+    rig_stop_all(rigs, 2);
+}
+END_TEST
+
+/* As with an old answer of a name server. */
+START_TEST(a_member_at_the_address_of_another_is_no_replacement)
+{
+    static struct rig rigs[3];
+    struct raw raw;
+    struct hello hello;
+    struct hello_reply reply;
+    for (node_id id = 1; id <= 3; id++) {
+        rig_init(&rigs[id - 1], id);
+        rigs[id - 1].options.peer_address = id == 1 ? "one:11110" : "other:11110";
+        rig_start(&rigs[id - 1]);
+    }
+    rig_join(rigs, 3);
+    rig_identity(&rigs[0], &(struct cluster_identity){0});
+    raw_connect(&raw, net_port(rigs[0].net));
+    raw_hello_fill(&hello, 2, 3);
+    raw_hello(&raw, &hello);
+    raw_reply(&raw, &reply);
+    struct why why;
+    (void)why_set(&why, reply.err, "%.*s", (int)reply.text.len, (const char *)reply.text.data);
+    ck_assert_msg(strstr(why.text, "node 1 is at the address of node 3: correct") != NULL, "%s", why.text);
+    raw_close(&raw);
+    rig_stop_all(rigs, 3);
 }
 END_TEST
 
@@ -687,5 +748,6 @@ Suite *suite_handshake(void)
         a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked, an_old_copy_with_more_starts_is_refused,
         the_connecting_side_checks_the_reply, a_node_does_not_connect_to_itself, a_restarted_node_connects_again,
         a_copied_data_directory_is_refused, removed_members_are_disconnected, a_newer_member_is_accepted,
-        start_reports_invalid_options, a_probe_finds_out_who_listens);
+        start_reports_invalid_options, a_probe_finds_out_who_listens, a_probe_of_a_silent_address_ends,
+        a_peer_whose_name_fails_is_called_back, a_member_at_the_address_of_another_is_no_replacement);
 }
