@@ -4687,10 +4687,11 @@ components:
                 description: >-
                   purged: no data file of the node has the messages any more; backups can have them. applied: the node has confirmed that it has
                   applied the delete. pending: it has not confirmed it yet. unknown: the node does not answer, and was
-                  already down when the current leader was elected.
+                  already down when the current leader was elected; or it is no replica now, but may return.
               blocked_by:
                 description: >-
-                  What the node waits for: node_down, no_answer or installing; retry, if its Raft log may have got a deleted
+                  What the node waits for: node_down, no_answer or installing; may_return, if its removal or replacement
+                  is not done or was cancelled, so that it can get the slot back with what it has; retry, if its Raft log may have got a deleted
                   message once more since the purge (the node then purges again); or, while it purges: snapshot, iterator, manifest,
                   compaction, write_ahead_log, transfer, replica_behind, not_durably_applied, raft_log, disk, damaged_table or
                   error. An operator may have to act on node_down and the last three. Empty if the node waits for nothing.

@@ -25,6 +25,7 @@ static const char *const delete_not_claimed[] = {
     "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
     "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",
     "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
+    "Backups of removed nodes, except those that a member with the same name has found in its backup directory.",
     "Nodes that had the channel before it moved to the members below, except for their backups.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
@@ -51,6 +52,7 @@ static const char *const job_not_claimed[] = {
     "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
     "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",
     "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
+    "Backups of removed nodes, except those that a member with the same name has found in its backup directory.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
     "Memory, and replies that were read before the delete: a slow client can still receive one.",

@@ -12,16 +12,20 @@
 #include "net/inner.h"
 #include "sys/log.h"
 
-static void refuse(struct net_link *link, enum err err, const struct why *why)
+static void reply_and_close(struct net_link *link, struct hello_reply reply)
 {
-    log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection", "address=%s error=%s detail=%s", link->remote,
-              err_slug(err), LOG_QUOTED(why->text));
-    struct hello_reply reply = {.err = err, .text = bytes_of_string(why->text)};
     net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write_last(link, buf_bytes(&buf));
     buf_done(&buf);
+}
+
+static void refuse(struct net_link *link, enum err err, const struct why *why)
+{
+    log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection", "address=%s error=%s detail=%s", link->remote,
+              err_slug(err), LOG_QUOTED(why->text));
+    reply_and_close(link, (struct hello_reply){.err = err, .text = bytes_of_string(why->text)});
 }
 
 static enum err take_hello(struct net_link *link, const struct frame *frame, struct why *why)
@@ -39,6 +43,8 @@ static enum err take_hello(struct net_link *link, const struct frame *frame, str
         if (peer != NULL)
             net_report_refused(link->net, peer->id, false, err, own.text);
         refuse(link, err, &own);
+    } else if (hello.to == 0 && !MUTANT(probe_replaces_link)) { /* a probe: its sender may have a link already */
+        reply_and_close(link, (struct hello_reply){.err = OK, .version = hello_common_version(&hello)});
     } else {
         net_peer_take_in(peer, link, &hello, hello_common_version(&hello));
     }

@@ -287,6 +287,21 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
+/* Adds the members that are no replicas now, but can return with what they have of the slot. */
+static void add_returning(const struct group *group, struct node_admin *admin)
+{
+    for (uint32_t i = 0; i < group->node->peers_count && admin->items_count < ARRAY_LEN(admin->items); i++) {
+        node_id id = group->node->peers[i].member.id;
+        bool is_listed = false;
+        for (uint32_t k = 0; k < admin->items_count; k++)
+            is_listed |= admin->items[k].node == id;
+        if (!is_listed && members_may_return(group, id)) {
+            admin->items[admin->items_count++] =
+                (struct node_admin_item){.node = id, .unheard = true, .skipped_reason = "may_return"};
+        }
+    }
+}
+
 /* For a member that did not answer, the leader knows what it last reported. */
 static void replicas_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
@@ -300,6 +315,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
             item->applied = peer->applied;
         }
     }
+    add_returning(group, admin);
     call->admin = admin;
     waiter_finish(group->node, call, OK, NULL);
 }

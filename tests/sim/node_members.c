@@ -127,6 +127,11 @@ enum step verb_member(struct world *world, const struct words *words)
     const struct members *table = world_table(world);
     if (change.what == NODE_MEMBER_CANCEL && table != NULL)
         change.revision = table->operation.revision;
+    /* The cluster itself must refuse to return to a lost volume. */
+    node_id replaced = table == NULL ? 0 : table->operation.replaced;
+    if (change.what == NODE_MEMBER_CANCEL && replaced != 0 && world->machines[replaced].is_away &&
+        world->machines[replaced].name == world->machines[table->operation.node].name)
+        takes_away = false;
     if (takes_away && world->sim->wiped_us != 0 && world->now_us - world->sim->wiped_us < APART_US)
         return STEP_NOTHING;
     if (change.what == NODE_MEMBER_ADD && (knows_nobody_left(world, change.id) || world_is_spare(world, change.id)))

@@ -112,8 +112,8 @@ void world_return_needed(struct world *world)
 bool world_heals_itself(struct world *world, const struct members *table, const struct members_row *row)
 {
     const struct machine *now = world_at(world, world->machines[row->id].name);
-    const struct members_operation *operation = &table->operation;
-    bool is_back = operation->state == MEMBERS_OPERATION_RUNNING && operation->replaced == now->id;
+    const struct members_row *present = members_find(table, now->id);
+    bool is_back = present != NULL && present->state == MEMBERS_LEAVING;
     return world->machines[row->id].is_away && (row->state == MEMBERS_LEAVING || is_blank(now) || is_back);
 }
 

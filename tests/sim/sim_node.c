@@ -860,9 +860,15 @@ static void draw_volume(struct rng *rng, struct buf *line, void *state)
     buf_printf(line, "%slose %u\n", one_in(rng, 2) ? "heal\nrun 10000\n" : "", node);
     buf_printf(line, "delete %u %c tail:2 clamp=1 erase=1\n", other, any_channel(rng));
     buf_printf(line, "run %u\n", pauses[rng_below(rng, ARRAY_LEN(pauses))]);
-    switch (rng_below(rng, 6)) {
+    switch (rng_below(rng, 8)) {
     case 0 ... 1:
         buf_printf(line, "return %u\n", node);
+        break;
+    case 4:
+        buf_printf(line, "lose %u\nrun %u\nreturn %u\n", node, pauses[rng_below(rng, ARRAY_LEN(pauses))], node);
+        break;
+    case 5:
+        buf_printf(line, "member %u cancel\nrun 1000\n", other);
         break;
     case 2:
         buf_printf(line, "lose %u\n", node);

@@ -44,9 +44,10 @@ bool checked_allows(struct group *group, struct node_call *call)
     return false;
 }
 
+/* Rows that were read may have left the cache again. Then they are read again, until the deadline of the call. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
-    if (call->priv.is_checked || MUTANT(call_waits_on_loop))
+    if ((call->priv.is_checked && MUTANT(call_trusts_read)) || MUTANT(call_waits_on_loop))
         return true;
     call->priv.look = reads_fetch(group, read, arg);
     if (call->priv.look == NULL)

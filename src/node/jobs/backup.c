@@ -81,6 +81,15 @@ void backups_follow_id(struct node *node)
         catalog->dir = backup_dir_of(node->options.data_dir, node->options.backup_dir, store_identity(node->store));
 }
 
+void backups_inherit(struct node *node, node_id id, uint64_t incarnation)
+{
+    struct backups *backups = node->backups;
+    if (backups->catalog.dir != NULL && !MUTANT(forerunner_backups_ignored) &&
+        catalog_add_forerunner(&backups->catalog, id, incarnation, node->options.data_dir, node->options.backup_dir)) {
+        atomic_store(&backups->wants_sweep, true);
+    }
+}
+
 void backups_free(struct backups *backups)
 {
     if (backups == NULL)
@@ -379,7 +388,7 @@ static enum err verify_again(struct node *node, struct why *why)
     mutex_unlock(&catalog->lock);
     if (record == NULL)
         return why_set(why, ERR_NOT_FOUND, "backup '%s' was removed", backups->id);
-    enum err err = backup_read_own(record->dir, backups->id, store_identity(node->store), &manifest, why);
+    enum err err = catalog_read_manifest(catalog, record, &manifest, why);
     if (err == OK)
         err = verify(node, &manifest, record->dir, why);
     backup_manifest_done(&manifest);
@@ -714,6 +723,12 @@ enum err backups_with_deletes(struct node *node, struct bytes question, struct a
     struct certificate_span *deletes = arena_alloc(arena, node->groups_count * sizeof(*deletes));
     if (!certificate_read_question(question, node->groups_count, deletes))
         return why_set(why, ERR_BAD_FORMAT, "the question about backups is malformed");
+    struct catalog *catalog = &node->backups->catalog;
+    mutex_lock(&catalog->lock);
+    bool is_complete = catalog->forerunners_searched == catalog->forerunners_count;
+    mutex_unlock(&catalog->lock);
+    if (!is_complete)
+        return why_set(why, ERR_CONFLICT, "it is looking for backups of the node that it has replaced");
     collect(node, deletes, arena, ret);
     return OK;
 }

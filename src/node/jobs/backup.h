@@ -14,6 +14,8 @@ struct backups *backups_new(const struct node_options *options, struct store *st
 /* Reads the catalog. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err backups_boot(struct node *node, struct why *why);
 void backups_follow_id(struct node *node); /* once: the data directory has got its id, which is in the folder's name */
+/* A removed member had the name of this node. Its backups count as those of this node from now on. May be repeated. */
+void backups_inherit(struct node *node, node_id id, uint64_t incarnation);
 void backups_free(struct backups *backups);
 void backups_run(struct node *node);    /* each turn: starts a queued job */
 void backups_second(struct node *node); /* each second: removes expired backups when that is due */

@@ -25,6 +25,9 @@ void catalog_done(struct catalog *catalog)
     while (catalog->count > 0)
         catalog_drop(catalog, catalog->count - 1);
     free(catalog->records);
+    for (uint32_t i = 0; i < catalog->forerunners_count; i++)
+        free(catalog->forerunners[i].dir);
+    free(catalog->forerunners);
     free(catalog->default_dir);
     free(catalog->dir);
     free(catalog->blank_dir);
@@ -61,6 +64,39 @@ struct catalog_record *catalog_find(struct catalog *catalog, struct bytes id)
         if (catalog_is_listed(&catalog->records[i]) && bytes_is_equal(id, bytes_of_string(catalog->records[i].id)))
             return &catalog->records[i];
     return NULL;
+}
+
+bool catalog_add_forerunner(struct catalog *catalog, uint64_t id, uint64_t incarnation, const char *data_dir,
+                            const char *backup_dir)
+{
+    const struct store_identity owner = {.node_id = id, .incarnation = incarnation};
+    bool is_new = true;
+    mutex_lock(&catalog->lock);
+    for (uint32_t i = 0; i < catalog->forerunners_count; i++)
+        is_new &= catalog->forerunners[i].id != id;
+    if (is_new) {
+        catalog->forerunners = alloc_grow(catalog->forerunners, catalog->forerunners_count,
+                                          &catalog->forerunners_capacity, sizeof(*catalog->forerunners));
+        catalog->forerunners[catalog->forerunners_count++] =
+            (struct catalog_forerunner){id, incarnation, backup_dir_of(data_dir, backup_dir, &owner)};
+    }
+    mutex_unlock(&catalog->lock);
+    return is_new;
+}
+
+/* at 0: this node; then its forerunners. Returns the directory of its backups; NULL: there are no more. */
+static const char *get_owner(struct catalog *catalog, uint32_t at, struct store_identity *ret)
+{
+    const char *dir = at == 0 ? catalog->dir : NULL;
+    *ret = *store_identity(catalog->store);
+    mutex_lock(&catalog->lock);
+    if (at > 0 && at <= catalog->forerunners_count) {
+        ret->node_id = catalog->forerunners[at - 1].id;
+        ret->incarnation = catalog->forerunners[at - 1].incarnation;
+        dir = catalog->forerunners[at - 1].dir;
+    }
+    mutex_unlock(&catalog->lock);
+    return dir;
 }
 
 /* ---- in the store ---------------------------------------------------------------------------- */
@@ -152,11 +188,22 @@ static void take_manifest(struct catalog_record *record, const struct backup_man
     record->is_missing = record->is_unreadable = false;
 }
 
-/* Errors: ERR_NOT_FOUND, also if a later backup has the name; and as backup_manifest_decode */
-static enum err read_manifest(const struct catalog *catalog, const struct catalog_record *record,
-                              struct backup_manifest *ret, struct why *why)
+enum err catalog_read_manifest(struct catalog *catalog, const struct catalog_record *record,
+                               struct backup_manifest *ret, struct why *why)
 {
+    struct store_identity owner;
     enum err err = backup_read_own(record->dir, record->id, store_identity(catalog->store), ret, why);
+    for (uint32_t i = 1; err == ERR_NOT_FOUND && get_owner(catalog, i, &owner) != NULL; i++)
+        if (backup_read_own(record->dir, record->id, &owner, ret, NULL) == OK)
+            err = OK;
+    return err;
+}
+
+/* Errors: ERR_NOT_FOUND, also if a later backup has the name; and as backup_manifest_decode */
+static enum err read_manifest(struct catalog *catalog, const struct catalog_record *record, struct backup_manifest *ret,
+                              struct why *why)
+{
+    enum err err = catalog_read_manifest(catalog, record, ret, why);
     return err == OK && record->created_ms != 0 && ret->created_ms != record->created_ms ? ERR_NOT_FOUND : err;
 }
 
@@ -221,17 +268,22 @@ static void adopt(struct catalog *catalog, const char *dir, const struct backup_
 void catalog_look(struct catalog *catalog, uint64_t now_ms)
 {
     struct backup_list list;
+    struct store_identity owner;
+    const char *dir;
     struct why why = {0};
     for (uint32_t i = 0; i < catalog->count; i++)
         if (state_of(catalog, &catalog->records[i]) <= CATALOG_KEPT)
             look_at(catalog, &catalog->records[i], now_ms);
-    if (backup_list(catalog->dir, store_identity(catalog->store), &list, &why) != OK)
-        log_warn("node", "cannot list the backups", "detail=%s", LOG_QUOTED(why.text));
-    mutex_lock(&catalog->lock);
-    for (uint32_t i = 0; i < list.count; i++)
-        adopt(catalog, catalog->dir, &list.items[i]);
-    mutex_unlock(&catalog->lock);
-    backup_list_done(&list);
+    for (uint32_t at = 0; (dir = get_owner(catalog, at, &owner)) != NULL; at++) {
+        if (backup_list(dir, &owner, &list, &why) != OK)
+            log_warn("node", "cannot list the backups", "detail=%s", LOG_QUOTED(why.text));
+        mutex_lock(&catalog->lock);
+        for (uint32_t i = 0; i < list.count; i++)
+            adopt(catalog, dir, &list.items[i]);
+        catalog->forerunners_searched = MAX(catalog->forerunners_searched, at);
+        mutex_unlock(&catalog->lock);
+        backup_list_done(&list);
+    }
 }
 
 static void delete_files(struct catalog *catalog, struct catalog_record *record)
@@ -242,8 +294,10 @@ static void delete_files(struct catalog *catalog, struct catalog_record *record)
     bool was_complete = record->bytes != 0;
     bool is_missing = was_complete ? !backup_has_files(record->dir, record->id) : !file_is_there(record->dir);
     enum err err = OK;
-    if (read_manifest(catalog, record, &manifest, &why) != ERR_NOT_FOUND)
-        err = backup_remove(record->dir, record->id, store_identity(catalog->store), &why);
+    enum err found = read_manifest(catalog, record, &manifest, &why);
+    const struct store_identity *owner = found == OK ? &manifest.identity : store_identity(catalog->store);
+    if (found != ERR_NOT_FOUND)
+        err = backup_remove(record->dir, record->id, owner, &why);
     backup_manifest_done(&manifest);
     if (err == OK)
         err = backup_sweep_one(record->dir, record->id, &why);
@@ -262,6 +316,10 @@ void catalog_sweep(struct catalog *catalog)
     for (uint32_t i = 0; i < catalog->count; i++)
         if (state_of(catalog, &catalog->records[i]) == CATALOG_REMOVED)
             delete_files(catalog, &catalog->records[i]);
-    if (backup_sweep(catalog->dir, &why) != OK) /* a data directory that was put back from a copy lacks records */
-        log_warn("node", "cannot remove the files of old backups", "detail=%s", LOG_QUOTED(why.text));
+    /* A data directory that was put back from a copy lacks records, and those of a forerunner are lost. */
+    struct store_identity owner;
+    const char *dir;
+    for (uint32_t at = 0; (dir = get_owner(catalog, at, &owner)) != NULL; at++)
+        if (backup_sweep(dir, &why) != OK)
+            log_warn("node", "cannot remove the files of old backups", "detail=%s", LOG_QUOTED(why.text));
 }

@@ -6,6 +6,8 @@
  * removed a backup whose folder is missing. The record of a downloaded backup also stays until its date of expiry,
  * and so does that of a backup from before a restore.
  *
+ * A node that has replaced another one with its name takes over the backups of that one, if it finds them.
+ *
  * Private to backup.c. Thread: any holds `lock` to use the records. Only the backup thread adds, moves and drops
  * records, and changes id, dir and created_ms; it may read these without the lock. */
 #ifndef NODE_CATALOG_H
@@ -14,6 +16,12 @@
 #include "store/catalog_record.h"
 #include "sys/thread.h"
 
+/* A removed member with the name of this node. */
+struct catalog_forerunner {
+    uint64_t id, incarnation;
+    char *dir; /* owned; where it has made backups, if it had the options of this node */
+};
+
 struct catalog {
     struct store *store;
     char *default_dir, *_Atomic dir; /* owned; new backups go to dir */
@@ -21,8 +29,11 @@ struct catalog {
     struct mutex lock;               /* never held while a disk is used */
     struct catalog_record *records;  /* owned; oldest first */
     uint32_t count, capacity;
-    struct mutex saving; /* before lock */
-    struct buf saved;    /* under saving: what the store has */
+    struct catalog_forerunner *forerunners; /* owned; under lock; none is ever removed */
+    uint32_t forerunners_count, forerunners_capacity;
+    uint32_t forerunners_searched; /* under lock: the backups of so many have records */
+    struct mutex saving;           /* before lock */
+    struct buf saved;              /* under saving: what the store has */
 };
 
 /* data_dir NULL: the store is in memory, and both directories are NULL. */
@@ -45,8 +56,15 @@ bool catalog_is_listed(const struct catalog_record *record);
 /* The caller holds the lock. Returns the newest listed backup with this id, or NULL. */
 struct catalog_record *catalog_find(struct catalog *catalog, struct bytes id);
 
+/* Adds a forerunner. Returns false if it is known already. The caller does not hold the lock. */
+bool catalog_add_forerunner(struct catalog *catalog, uint64_t id, uint64_t incarnation, const char *data_dir,
+                            const char *backup_dir);
+/* As backup_read_own, for this node or a forerunner. The caller does not hold the lock. Thread: backup. */
+MUST_USE enum err catalog_read_manifest(struct catalog *catalog, const struct catalog_record *record,
+                                        struct backup_manifest *ret, struct why *why);
+
 /* These two use the backup volume. They log what fails, and continue. Thread: backup, while it makes no copy. */
-/* Compares the records with the folders, and adds backups of this node that have no record. */
+/* Compares the records with the folders, and adds backups of this node and its forerunners that have no record. */
 void catalog_look(struct catalog *catalog, uint64_t now_ms);
 /* Deletes the files of removed and interrupted backups. */
 void catalog_sweep(struct catalog *catalog);

@@ -11,7 +11,7 @@
  *     present table from it (announce.c). It finds its id there by its name.
  *
  * So members that lost their disks cannot begin a second cluster: the member with the data is connected and not blank, or
- * it is missing. An interrupted start can continue, because any node of the cluster can send the
+ * it is missing, or it calls (grow.c). An interrupted start can continue, because any node of the cluster can send the
  * identity to the others. */
 #include <stdio.h>
 #include <string.h>
@@ -211,6 +211,11 @@ static void explain(struct node *node, node_id missing, bool has_data)
     const struct peer *peer = node_find_peer(node, missing);
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
+    } else if (node->membership->growth.caller[0] != 0 && !has_data) {
+        (void)snprintf(text, sizeof(text),
+                       "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
+                       "begins. To give up that data, stop its nodes and restart this one",
+                       node->membership->growth.caller);
     } else if (peer == NULL) {
         (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
     } else if (has_data) {
@@ -247,7 +252,8 @@ void bootstrap_tick(struct node *node)
     }
     bool has_data = false;
     node_id missing = find_missing(node, &has_data);
-    if (missing == 0 && is_first(node) && node_rejection(node) == OK)
+    bool was_called = node->membership->growth.caller[0] != 0 && !MUTANT(founds_while_called);
+    if (missing == 0 && is_first(node) && !was_called && node_rejection(node) == OK)
         begin_with_all(node);
     else
         explain(node, missing, has_data);

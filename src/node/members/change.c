@@ -358,6 +358,23 @@ static enum err refuse_earlier(const struct members *table, uint64_t revision, s
                          operation->state == MEMBERS_OPERATION_DONE ? "done" : "cancelled");
 }
 
+/* Two members with one name have one address. So a cancel must not exchange the one that runs for one that does not. */
+static enum err check_returns(const struct node *node, const struct members *next, struct why *why)
+{
+    const struct members *table = &node->membership->table;
+    for (uint32_t i = 0; i < table->rows_count && !MUTANT(cancels_to_lost_disk); i++) {
+        const struct members_row *row = &table->rows[i], *successor = table_find_successor(table, row);
+        if (successor == NULL || members_find(next, row->id)->state == MEMBERS_LEAVING)
+            continue;
+        if (!node_peer_is_up(node, row->id) || members_find(next, successor->id)->state != MEMBERS_LEAVING) {
+            return why_set(why, ERR_CONFLICT,
+                           "node %s has the id %u now: to return to the id %u, start it with that data directory",
+                           row->name, (unsigned)successor->id, (unsigned)row->id);
+        }
+    }
+    return OK;
+}
+
 /* Changes the rows of next, without placing slots. */
 static enum err change_rows(const struct node *node, struct node_member_change *change, struct members *next,
                             struct why *why)
@@ -382,7 +399,9 @@ static enum err change_rows(const struct node *node, struct node_member_change *
         break;
     case NODE_MEMBER_CANCEL:
         err = refuse_earlier(next, change->revision, why);
-        return err != OK ? err : operation_cancel(next, change->revision, node_time_ms(node), why);
+        if (err == OK)
+            err = operation_cancel(next, change->revision, node_time_ms(node), why);
+        return err == OK ? check_returns(node, next, why) : err;
     case NODE_MEMBER_FINALIZE:
         return finalize(next, why);
     case NODE_MEMBER_PLAN:
@@ -487,6 +506,18 @@ void member_placement(struct group *group, struct node_call *call)
 }
 
 /* ---- changes without a request --------------------------------------------------------------- */
+
+/* No slot loses a member that is up, so there is no majority to check. */
+void change_make_return(const struct node *node, const struct members_row *row, struct members *next)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_row *successor = table_find_successor(table, row);
+    members_copy(table, next);
+    next->revision++;
+    succeed(successor, next, row->id);
+    members_find(next, successor->id)->state = MEMBERS_LEAVING;
+    operation_cancel_additions(next, row->name, node_time_ms(node));
+}
 
 enum err change_add_configured(struct node *node, struct why *why)
 {

@@ -11,9 +11,12 @@
  *   - If a node has data of another cluster, this node cannot know which data is the right one. It serves reads, so that its
  *     messages can be exported, and refuses writes. The alarm other_cluster stores that. It ends when the other data
  *     directory is empty, or when an operator clears it.
+ *   - A node with the identity and the id of this one has a copy of its data directory. That counts as another cluster.
  *   - Nodes of the cluster from which this one was restored or recovered stop nothing: the operator has chosen the data.
  *
- * A cluster of several nodes does not ask, so a node of another cluster cannot stop it. */
+ * A cluster of several nodes does not ask, so a node of another cluster cannot stop it. The exception is its first start.
+ * Its nodes may have lost their disks, while members that were added later have data. These call within seconds. A blank
+ * node that was called begins no cluster (bootstrap.c). If the cluster has begun already, the node raises the same alarm. */
 #include <stdio.h>
 #include <string.h>
 
@@ -23,6 +26,7 @@
 
 enum {
     LISTEN_MS = 3000, /* a member that cannot reach this node tries again every 2 s */
+    YOUNG_MS = 10000, /* for calls after a blank start. It delays nothing, so it allows for slow lookups of names */
     LOG_EVERY_MS = 30000
 };
 
@@ -90,6 +94,13 @@ static void end_dispute(struct node *node)
     follow_alarm(node);
 }
 
+static void refuse_writes(struct node *node)
+{
+    follow_alarm(node);
+    log_error("node", "another node has data of its own: this node refuses writes", "detail=%s",
+              LOG_QUOTED(node->notice));
+}
+
 /* The other node has data. Which of both data directories is the right one? */
 static void dispute(struct node *node, node_id id, const char *name, const struct cluster_identity *theirs)
 {
@@ -97,7 +108,8 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
     struct growth *growth = &node->membership->growth;
     if (!is_alone(node))
         return;
-    if (cluster_identity_is_same(theirs, own)) {
+    bool is_copy = cluster_identity_is_same(theirs, own) && id == node->options.id && !MUTANT(copy_ignored);
+    if (cluster_identity_is_same(theirs, own) && !is_copy) {
         if (members_find(&node->membership->table, id) == NULL && !MUTANT(relative_ignored)) {
             growth->relative = id;
             table_update_rejection(node);
@@ -113,20 +125,53 @@ static void dispute(struct node *node, node_id id, const char *name, const struc
     (void)snprintf(growth->stranger, sizeof(growth->stranger), "%s", name);
     if (atomic_load(&node->is_disputed) || MUTANT(stranger_ignored))
         return;
-    alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
-                "node %s has data of the cluster %s, this node of the cluster %s: start one of them "
-                "with its right data directory, or with an empty one",
-                name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
-    follow_alarm(node);
-    log_error("node", "another node has data of its own: this node refuses writes", "detail=%s",
-              LOG_QUOTED(node->notice));
+    if (is_copy) {
+        alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
+                    "node %s and this node have copies of one data directory: keep one, and start the other nodes "
+                    "with empty ones",
+                    name);
+    } else {
+        alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
+                    "node %s has data of the cluster %s, this node of the cluster %s: start one of them "
+                    "with its right data directory, or with an empty one",
+                    name, cluster_identity_text(theirs).text, cluster_identity_text(own).text);
+    }
+    refuse_writes(node);
 }
 
 void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity)
 {
     ASSERT_THREAD(&node->loop);
-    if (!MUTANT(callers_ignored))
-        dispute(node, from, name, identity);
+    struct membership *membership = node->membership;
+    struct growth *growth = &membership->growth;
+    if (MUTANT(callers_ignored))
+        return;
+    bool is_young = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
+    if ((members_is_blank(node) || is_young) && !table_knows_name(&membership->table, name)) {
+        (void)snprintf(growth->caller, sizeof(growth->caller), "%s", name);
+        growth->caller_identity = *identity;
+    }
+    dispute(node, from, name, identity);
+}
+
+static bool began_with_others(const struct node *node)
+{
+    return node->membership->first.rows_count > 1;
+}
+
+/* This node has a cluster now. Has that begun beside the one of the caller? */
+static void judge_caller(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    if (began_with_others(node) && !cluster_identity_is_same(&growth->caller_identity, node_identity(node)) &&
+        !atomic_load(&node->is_disputed) && !MUTANT(late_caller_ignored)) {
+        alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
+                    "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
+                    "a member: bring the data directories back, or see 'lethed recover'",
+                    growth->caller, cluster_identity_text(&growth->caller_identity).text);
+        refuse_writes(node);
+    }
+    growth->caller[0] = 0;
 }
 
 /* Returns whether the node can be added. */
@@ -218,8 +263,11 @@ void grow_tick(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
     follow_alarm(node);
-    if (atomic_load(&node->is_disputed) && (!is_alone(node) || node->options.listen[0] == 0))
+    bool has_grown = !is_alone(node) && !began_with_others(node);
+    if (atomic_load(&node->is_disputed) && (has_grown || node->options.listen[0] == 0))
         end_dispute(node); /* an operator has decided */
+    if (growth->caller[0] != 0 && !members_is_blank(node))
+        judge_caller(node);
     if (growth->relative != 0)
         judge_relative(node);
     if (!growth->is_sure) {

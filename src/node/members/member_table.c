@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/engine/disk.h"
+#include "node/jobs/backup.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 #include "wire/config.h"
@@ -132,6 +133,51 @@ bool table_knows_name(const struct members *table, const char *name)
         if (strcmp(table->rows[i].name, name) == 0)
             return true;
     return false;
+}
+
+bool options_have_name(const struct node *node, const char *name)
+{
+    for (uint32_t i = 0; i < node->options.members_count; i++)
+        if (strcmp(node->options.members[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+const struct members_row *table_find_successor(const struct members *table, const struct members_row *row)
+{
+    if (row == NULL || row->state != MEMBERS_LEAVING)
+        return NULL;
+    const struct members_row *named = members_find_named(table, row->name, 0);
+    return named->state == MEMBERS_LEAVING ? NULL : named;
+}
+
+/* Whether the row is one of several members with one name, of which one has the slot. */
+static bool shares_place(const struct members *table, const struct members_row *row, const struct members_place *place)
+{
+    uint32_t count = 0;
+    bool is_placed = false;
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *one = &table->rows[i];
+        if (members_is_live(one) && strcmp(one->name, row->name) == 0) {
+            count++;
+            is_placed |= one->learner || members_has(place, one->id);
+        }
+    }
+    return count > 1 && is_placed;
+}
+
+bool members_may_return(const struct group *group, node_id id)
+{
+    const struct members *table = &group->node->membership->table;
+    const struct members_operation *operation = &table->operation;
+    const struct members_row *row = members_find(table, id);
+    if (!members_is_live(row) || MUTANT(leaving_counts_as_purged))
+        return false;
+    for (uint32_t i = 0; i < operation->moves_count && row->state == MEMBERS_LEAVING; i++)
+        if (operation->moves[i].slot == group->slot && members_has(&operation->moves[i].from, id))
+            return true;
+    return shares_place(table, row, &group->place) ||
+           (operation->state == MEMBERS_OPERATION_CANCELLED && members_has(&group->place, id));
 }
 
 uint32_t table_count_live(const struct members *table)
@@ -382,11 +428,22 @@ static void update_peers(struct node *node)
     free(peers);
 }
 
+static void inherit_backups(struct node *node)
+{
+    const struct members *table = &node->membership->table;
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        if (!members_is_live(row) && row->id != node->options.id && strcmp(row->name, node->options.name) == 0)
+            backups_inherit(node, row->id, row->incarnation);
+    }
+}
+
 static void follow_table(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     update_peers(node);
+    inherit_backups(node);
     table_update_rejection(node);
     node->world.set_members(node->world.arg, table);
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -514,7 +571,10 @@ static enum err boot_table(struct node *node, struct why *why)
     }
     members_done(&own);
     members_done(&announced);
-    rename_self(node, table);
+    /* If another node of the options has the stored name, this is its data directory, or a copy of it. */
+    const struct members_row *self = members_find(table, node->options.id);
+    if (self != NULL && (!options_have_name(node, self->name) || MUTANT(copy_is_renamed)))
+        rename_self(node, table);
     if (err == OK)
         err = check_name(node, table, why);
     return err == OK ? check_level(node, table, why) : err;
@@ -544,7 +604,9 @@ enum err members_boot(struct node *node, struct why *why)
 void members_start(struct node *node)
 {
     node->membership->started_ms = node->now_ms;
+    node->membership->growth.was_blank = members_is_blank(node);
     update_peers(node);
+    inherit_backups(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
     /* Without an address, no node can call. A node that needs other voters cannot serve beside them. */

@@ -35,6 +35,9 @@ bool members_is_blank(const struct node *node);
 /* The configuration of a slot that this node starts for the first time. */
 void members_first_config(const struct node *node, slot_id slot, struct raft_config *ret);
 bool members_is_single(const struct node *node); /* the cluster has one node */
+/* Whether the member may have rows of the slot, and can get the slot back with them: its removal or replacement is not
+ * done, or was cancelled. */
+bool members_may_return(const struct group *group, node_id id);
 /* Call it at each tick: the result depends on the previous ones. */
 struct node_readiness members_readiness(struct node *node);
 /* The learners of every slot, ascending; at most RAFT_MEMBERS_MAX. */

@@ -93,6 +93,29 @@ bool operation_end(struct members *next, uint64_t wall_ms)
     return did;
 }
 
+bool operation_is_adding(const struct members *table, node_id id)
+{
+    for (uint32_t i = 0; i <= table->earlier_count; i++) {
+        const struct members_operation *operation = i < table->earlier_count ? &table->earlier[i] : &table->operation;
+        if (operation->state == MEMBERS_OPERATION_RUNNING && operation->what == NODE_MEMBER_ADD &&
+            operation->node == id)
+            return true;
+    }
+    return false;
+}
+
+void operation_cancel_additions(struct members *next, const char *name, uint64_t wall_ms)
+{
+    for (uint32_t i = 0; i <= next->earlier_count; i++) {
+        struct members_operation *operation = i < next->earlier_count ? &next->earlier[i] : &next->operation;
+        const struct members_row *row = members_find(next, operation->node);
+        if (operation->what == NODE_MEMBER_ADD && row != NULL && row->state == MEMBERS_LEAVING &&
+            strcmp(row->name, name) == 0 && end_one(operation, wall_ms)) {
+            operation->state = MEMBERS_OPERATION_CANCELLED;
+        }
+    }
+}
+
 const struct members_operation *operation_find_earlier(const struct members *table, uint64_t revision)
 {
     for (uint32_t i = 0; i < table->earlier_count; i++)

@@ -32,6 +32,10 @@ void operation_start(const struct members *from, struct members *next, const str
                      uint64_t wall_ms);
 /* Marks all running operations as done. Returns false if none was running. */
 bool operation_end(struct members *next, uint64_t wall_ms);
+/* Whether a running operation adds this member. */
+bool operation_is_adding(const struct members *table, node_id id);
+/* Marks the running operations as cancelled that have added a member with this name, which is leaving now. */
+void operation_cancel_additions(struct members *next, const char *name, uint64_t wall_ms);
 /* Restores rows and places as they were before the operation that began with that revision.
  * Errors: ERR_NOT_FOUND, ERR_CONFLICT  it cannot be cancelled; next is invalid then */
 enum err operation_cancel(struct members *next, uint64_t revision, uint64_t wall_ms, struct why *why);

@@ -5,25 +5,39 @@
  * The measure is the age of a replica: the time since it had applied everything that was committed. Unlike a number of
  * entries, it does not grow with the load. It does grow without a leader, because this node cannot tell whether the
  * others have stopped or continue without it. */
+#include <stdio.h>
+
 #include "node/members/state.h"
 #include "wire/config.h"
 
 /* A node is up to date from the first age on, and behind from the second, which is longer than several elections. */
 enum { FRESH_TICKS = 30, STALE_TICKS = 150 };
 
-static bool is_adding(const struct members_operation *operation, node_id id)
-{
-    return operation->state == MEMBERS_OPERATION_RUNNING && operation->what == NODE_MEMBER_ADD && operation->node == id;
-}
-
 static bool is_joining(const struct node *node)
 {
     const struct members *table = &node->membership->table;
     bool ret = members_is_blank(node) || !members_is_live(members_find(table, node->options.id)) ||
-               is_adding(&table->operation, node->options.id);
-    for (uint32_t i = 0; i < table->earlier_count; i++)
-        ret |= is_adding(&table->earlier[i], node->options.id);
+               operation_is_adding(table, node->options.id);
     return ret && !MUTANT(ready_while_joining);
+}
+
+/* Whether the slots of this node's name belong to another data directory. They lack a replica while this one runs. */
+static bool follow_successor(struct node *node)
+{
+    const struct members *table = &node->membership->table;
+    const struct members_row *successor = table_find_successor(table, members_find(table, node->options.id));
+    bool is_superseded = successor != NULL && !MUTANT(ready_while_replaced);
+    char text[NODE_NOTICE_MAX_BYTES] = "";
+    if (is_superseded) {
+        (void)snprintf(text, sizeof(text),
+                       "this data directory is being replaced by that of node %u, which has the same name: start "
+                       "this node with that one, or cancel the job",
+                       (unsigned)successor->id);
+    }
+    if (is_superseded || node->membership->is_superseded)
+        members_notice(node, text);
+    node->membership->is_superseded = is_superseded;
+    return is_superseded;
 }
 
 /* Whether most voters of the slot are down, while this node reaches most of the cluster. Then it is not cut off, and
@@ -66,7 +80,7 @@ struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
     uint64_t max_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
-    struct node_readiness ret = {.is_joining = is_joining(node)};
+    struct node_readiness ret = {.is_joining = follow_successor(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         if (is_behind(&node->groups[slot], max_ticks) && ret.slots_behind++ == 0)
             ret.first_behind = slot;

@@ -4,8 +4,8 @@
  * is that blank node, the leader does what 'lethectl node replace' does: the name gets a new member with a new id, which
  * takes the slots of the old one. So the node never votes with what it has forgotten.
  *
- * If the old data directory returns before the replacement is done, and the new one is gone, the leader cancels the
- * replacement. The old member has forgotten nothing. */
+ * If an old data directory returns while its member is still leaving, and the newest one is gone, the two members change
+ * places again, whatever has happened since. The old member has forgotten nothing. */
 #include <stdio.h>
 #include <string.h>
 
@@ -85,7 +85,8 @@ static enum err plan(const struct node *node, const struct members_row *row, nod
         return why_set(why, ERR_CONFLICT, "'cluster.auto_replace' is off: run 'lethectl node replace %u %s@%.60s'",
                        (unsigned)row->id, row->name, node_address_of(node, row));
     }
-    if (count_recent(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
+    if (count_recent(node, row->name) >= PER_HOUR_MAX + (uint32_t)MUTANT(replaces_too_often) ||
+        table->rows_count >= ROWS_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
     enum err err = MUTANT(replaces_without_majority) ? OK : check_leaders(node, why);
     if (err != OK)
@@ -146,23 +147,38 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     return true;
 }
 
-static void cancel_if_back(struct node *node)
+static bool is_back(const struct node *node, const struct members_row *row)
+{
+    const struct members_row *successor = table_find_successor(&node->membership->table, row);
+    if (successor == NULL || node_peer_is_up(node, successor->id) || !node_peer_is_up(node, row->id))
+        return false;
+    return row->id == node->options.id || node->world.heard_ms(node->world.arg, row->id) != 0;
+}
+
+static void keep_if_back(struct node *node)
 {
     const struct members *table = &node->membership->table;
-    const struct members_operation *operation = &table->operation;
-    if (running_name(table) == NULL || !node->options.auto_replace || MUTANT(old_disk_waits) ||
-        node_peer_is_up(node, operation->node)) {
+    for (uint32_t i = 0; i < table->rows_count && node->options.auto_replace && !MUTANT(old_disk_waits); i++) {
+        const struct members_row *row = &table->rows[i];
+        if (!is_back(node, row) || (MUTANT(only_last_disk_returns) && table->operation.replaced != row->id))
+            continue;
+        struct members next = {0};
+        change_make_return(node, row, &next);
+        if (change_propose(node, &next) == OK) {
+            log_warn("node", "a node has its old data again, cancelling its replacement", "name=%s node=%u", row->name,
+                     (unsigned)row->id);
+        }
+        members_done(&next);
         return;
     }
-    if (operation->replaced != node->options.id && node->world.heard_ms(node->world.arg, operation->replaced) == 0)
-        return;
-    struct node_member_change change = {.what = NODE_MEMBER_CANCEL, .revision = operation->revision};
-    struct members next = {0};
-    if (change_make_table(node, &change, &next, NULL) == OK && change_propose(node, &next) == OK) {
-        log_warn("node", "a node has its old data again, cancelling its replacement", "name=%s node=%u",
-                 running_name(table), (unsigned)operation->replaced);
-    }
-    members_done(&next);
+}
+
+static bool is_name_up(const struct node *node, const char *name)
+{
+    for (uint32_t i = 0; i < node->peers_count; i++)
+        if (strcmp(node->peers[i].member.name, name) == 0 && node_peer_is_up(node, node->peers[i].member.id))
+            return true;
+    return false;
 }
 
 void replace_second(struct node *node)
@@ -170,12 +186,13 @@ void replace_second(struct node *node)
     struct membership *membership = node->membership;
     if (change_must_wait(node))
         return;
-    cancel_if_back(node);
+    table_look(node);
+    keep_if_back(node);
     /* In turns, so that a node that must wait does not keep another one waiting. */
     for (uint32_t i = 0; i < node->peers_count && membership->suspect_probe == 0; i++) {
         const struct peer *peer = &node->peers[membership->suspect_turn++ % node->peers_count];
         struct peer_notes *notes = notes_of(node, peer);
-        if (!notes->was_refused || peer->state == MEMBERS_LEAVING || node_peer_is_up(node, peer->member.id))
+        if (!notes->was_refused || peer->state == MEMBERS_LEAVING || is_name_up(node, peer->member.name))
             continue;
         notes->was_refused = false;
         uint64_t number = ++membership->probes;
@@ -190,7 +207,8 @@ void replace_raise_alarm(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
-    if (self == NULL || self->state == MEMBERS_LEAVING || table->operation.state != MEMBERS_OPERATION_RUNNING)
+    /* A member that has returned was not added by a running operation. */
+    if (self == NULL || self->state == MEMBERS_LEAVING || !operation_is_adding(table, self->id))
         return;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];

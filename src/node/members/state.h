@@ -64,6 +64,10 @@ struct growth {
     bool is_sure;             /* the wait after the start is over */
     char stranger[NAME_SIZE]; /* has data of another cluster; "": none, or not met since the start */
     node_id relative;         /* belongs to this cluster, but is not in the table; 0: none */
+    /* Has called while the data directory was blank, or soon after, and is not in the table; "": none */
+    char caller[NAME_SIZE];
+    struct cluster_identity caller_identity;
+    bool was_blank; /* at the start */
 };
 
 struct membership {
@@ -84,6 +88,7 @@ struct membership {
     char rejected_for[NODE_NOTICE_MAX_BYTES]; /* what the last peer with rejects_folder has said */
 
     bool is_up_to_date, has_arrived; /* readiness.c: at the last tick; at some tick since the start */
+    bool is_superseded;              /* readiness.c: the notice says that another member has this node's name */
 
     struct peer_notes notes[NODE_MEMBERS_MAX]; /* notes[i] is of node->peers[i] */
     struct slot_membership *slots;             /* owned */
@@ -128,6 +133,10 @@ void table_is_outdated(struct node *node, const char *detail);
 void members_notice(struct node *node, const char *text);
 /* Whether a member has or had this name. */
 bool table_knows_name(const struct members *table, const char *name);
+/* Whether 'cluster.members' has this name. */
+bool options_have_name(const struct node *node, const char *name);
+/* The member that stays in place of a leaving one with the same name; NULL: there is none. row may be NULL. */
+const struct members_row *table_find_successor(const struct members *table, const struct members_row *row);
 uint32_t table_count_live(const struct members *table);
 bool table_may_lead(const struct node *node, node_id id);
 /* The slot, which this node leads, is as the table wants it. */
@@ -155,6 +164,9 @@ node_id change_choose_id(const struct members *table, node_id wanted);
 /* Makes the next table, and sets change->id of a new node. The caller frees *next, also after an error. */
 enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
                            struct why *why);
+/* Makes the table in which a leaving member has the places of its successor again, and that one leaves. The caller frees
+ * *next. */
+void change_make_return(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes the next table, unless change_must_wait. */
 enum err change_propose(struct node *node, const struct members *next);
 /* Adds all nodes of 'cluster.members' that the table does not have, in one step. */

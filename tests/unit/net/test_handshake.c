@@ -739,6 +739,19 @@ START_TEST(a_member_at_the_address_of_another_is_no_replacement)
 }
 END_TEST
 
+START_TEST(a_probe_leaves_the_link_of_its_sender_alone)
+{
+    static struct rig rigs[2];
+    rig_cluster(rigs, 2);
+    unsigned downs = rig_seen(&rigs[1], 1).downs;
+    struct probing found = probe(&rigs[0], rigs[1].address);
+    ck_assert(found.is_answered && found.answer.refusal == OK);
+    (void)rig_status(&rigs[1]); /* its loop has finished with the probe */
+    ck_assert_uint_eq(rig_seen(&rigs[1], 1).downs, downs);
+    rig_stop_all(rigs, 2);
+}
+END_TEST
+
 Suite *suite_handshake(void)
 {
     return UNIT_SUITE(
@@ -748,6 +761,7 @@ Suite *suite_handshake(void)
         a_peer_that_replies_is_stored_too, a_stored_nonce_is_checked, an_old_copy_with_more_starts_is_refused,
         the_connecting_side_checks_the_reply, a_node_does_not_connect_to_itself, a_restarted_node_connects_again,
         a_copied_data_directory_is_refused, removed_members_are_disconnected, a_newer_member_is_accepted,
-        start_reports_invalid_options, a_probe_finds_out_who_listens, a_probe_of_a_silent_address_ends,
-        a_peer_whose_name_fails_is_called_back, a_member_at_the_address_of_another_is_no_replacement);
+        start_reports_invalid_options, a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens,
+        a_probe_of_a_silent_address_ends, a_peer_whose_name_fails_is_called_back,
+        a_member_at_the_address_of_another_is_no_replacement);
 }

@@ -116,6 +116,11 @@ static struct node_member_change doing(enum node_member_what what, node_id id)
     return (struct node_member_change){.what = what, .id = id};
 }
 
+static struct node_member_change cancelling(uint64_t revision)
+{
+    return (struct node_member_change){.what = NODE_MEMBER_CANCEL, .id = 1, .revision = revision};
+}
+
 static uint64_t send_to(struct world *world, node_id id, slot_id slot, const char *text)
 {
     /* Name of a channel in this slot. */
@@ -342,6 +347,146 @@ START_TEST(a_member_that_is_up_keeps_its_name)
 }
 END_TEST
 
+/* All founders start again with empty disks. Node 4 was added later, and has data. */
+static struct world *world_without_founders(bool is_cut)
+{
+    struct world *world = member_world(4, 3, 3);
+    test_start(world, 4);
+    (void)change(world, 1, adding(4, 0), NULL);
+    wait_through(world);
+    for (node_id id = 1; id <= 3; id++) {
+        world_crash(world, id, MEMDISK_KEEP_ALL);
+        world_wipe(world, id);
+        world_cut(world, 4, id, is_cut);
+    }
+    test_start(world, 1);
+    test_start(world, 2);
+    world_run(world, 1000);
+    test_start(world, 3);
+    return world;
+}
+
+static void expect_notice(struct world *world, node_id id, const char *text)
+{
+    struct node_cluster cluster;
+    node_get_cluster(world_node(world, id), &cluster);
+    ck_assert_msg(strstr(cluster.notice, text) != NULL && !cluster.serving, "node %u: %s", (unsigned)id,
+                  cluster.notice);
+}
+
+static void expect_dispute(struct world *world, node_id id, const char *text)
+{
+    struct node_alarm alarm;
+    struct test_call call;
+    ck_assert(test_alarm(world, id, NODE_ALARM_OTHER_CLUSTER, &alarm));
+    expect_notice(world, id, text);
+    ck_assert_int_eq(test_call_command(world, id, &call, 0, test_append("c", "x", NULL), 5000), ERR_UNREADY);
+}
+
+START_TEST(empty_nodes_that_a_member_calls_begin_no_cluster)
+{
+    struct world *world = world_without_founders(false);
+    world_run(world, 5000);
+    world_crash(world, 4, MEMDISK_KEEP_ALL);
+    world_run(world, 20000);
+    for (node_id id = 1; id <= 3; id++) {
+        ck_assert(cluster_identity_is_none(node_identity(world_node(world, id))));
+        expect_notice(world, id, "node 4 has data");
+    }
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_cluster_that_is_called_when_it_has_just_begun_refuses_writes)
+{
+    struct world *world = world_without_founders(true);
+    world_run(world, 2000);
+    ck_assert(!cluster_identity_is_none(node_identity(world_node(world, 1))));
+    world_cut(world, 0, 0, false);
+    for (node_id id = 1; id <= 3; id++)
+        node_called(world_node(world, id), 4, "4", node_identity(world_node(world, 4)));
+    world_run(world, 20000);
+    world_stop(world, 2);
+    test_start(world, 2);
+    world_run(world, 5000);
+    for (node_id id = 1; id <= 3; id++)
+        expect_dispute(world, id, "node 4 has data");
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_single_node_that_meets_its_copy_refuses_writes)
+{
+    struct world *world = member_world(1, 1, 1);
+    node_called(world_node(world, 1), 1, "b", node_identity(world_node(world, 1)));
+    world_run(world, 5000);
+    expect_dispute(world, 1, "copies of one data directory");
+    world_free(world);
+}
+END_TEST
+
+/* Returns whether the status of a delete in the slot waits for the node because it may return. */
+static bool may_return(struct world *world, slot_id slot, node_id id)
+{
+    struct test_call call;
+    bool ret = false;
+    ck_assert_int_eq(test_call_admin(world, 1, &call, slot, NODE_CALL_REPLICAS, 0, false, 9000), OK);
+    test_wait(world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    for (const struct node_admin_item *item = call.call.admin->items;
+         item < call.call.admin->items + call.call.admin->items_count; item++) {
+        ret |= item->node == id && item->unheard && strcmp(item->skipped_reason, "may_return") == 0;
+    }
+    test_call_done(&call);
+    return ret;
+}
+
+START_TEST(a_leaving_member_counts_for_deletes_until_it_is_removed)
+{
+    struct world *world = member_world(4, 3, 3);
+    struct node_member_change namesake = adding(4, 3);
+    uint32_t seen = 0;
+    world_crash(world, 3, MEMDISK_KEEP_ALL);
+    world_run(world, 10000);
+    if (_i == 1) {
+        world->machines[3].is_away = true;
+        world_rename(world, 4, 3);
+        strcpy(namesake.name, "3");
+    }
+    (void)change(world, 1, namesake, NULL);
+    test_start(world, 4);
+    for (int i = 0; i < 1000 && members_is_live(members_find(world_table(world), 3)); i++) {
+        world_run(world, 50);
+        seen += may_return(world, 0, 3);
+    }
+    ck_assert_uint_gt(seen, 0);
+    wait_through(world);
+    ck_assert(!may_return(world, 0, 3));
+    world_free(world);
+}
+END_TEST
+
+/* The operator has replaced node 3 under its name, but the old data directory runs. */
+START_TEST(a_leaving_node_is_not_ready_while_another_member_has_its_name)
+{
+    struct world *world = member_world(4, 3, 3);
+    struct node_member_change namesake = adding(4, 3);
+    strcpy(namesake.name, "3");
+    world_crash(world, 3, MEMDISK_KEEP_ALL);
+    world_run(world, 10000);
+    (void)change(world, 1, namesake, NULL);
+    test_start(world, 3);
+    world_run(world, 10000);
+    expect_notice(world, 3, "is being replaced by that of node 4");
+    (void)change(world, 1, cancelling(world_table(world)->operation.revision), NULL);
+    wait_through(world);
+    struct node_cluster cluster;
+    node_get_cluster(world_node(world, 3), &cluster);
+    ck_assert(cluster.serving && !cluster.readiness.is_joining);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(impossible_changes_are_refused)
 {
     struct world *world = member_world(5, 3, 5);
@@ -480,11 +625,6 @@ START_TEST(a_member_that_is_down_keeps_delete_records_until_it_is_removed)
 END_TEST
 
 /* ---- changes as jobs ----------------------------------------------------------------------------- */
-
-static struct node_member_change cancelling(uint64_t revision)
-{
-    return (struct node_member_change){.what = NODE_MEMBER_CANCEL, .id = 1, .revision = revision};
-}
 
 static struct node_operation order_of(struct world *world)
 {
@@ -1003,6 +1143,11 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_new_node_forwards_no_read_before_it_knows_its_cluster);
     tcase_add_test(tcase, a_removed_node_cannot_return);
     tcase_add_test(tcase, a_member_that_is_up_keeps_its_name);
+    tcase_add_test(tcase, empty_nodes_that_a_member_calls_begin_no_cluster);
+    tcase_add_test(tcase, a_cluster_that_is_called_when_it_has_just_begun_refuses_writes);
+    tcase_add_test(tcase, a_single_node_that_meets_its_copy_refuses_writes);
+    tcase_add_loop_test(tcase, a_leaving_member_counts_for_deletes_until_it_is_removed, 0, 2);
+    tcase_add_test(tcase, a_leaving_node_is_not_ready_while_another_member_has_its_name);
     tcase_add_test(tcase, impossible_changes_are_refused);
     tcase_add_test(tcase, a_learner_holds_all_slots_and_votes_after_its_promotion);
     tcase_add_test(tcase, a_draining_node_leads_nothing);
