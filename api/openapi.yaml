@@ -5132,6 +5132,10 @@ components:
           type: integer
           format: int64
           description: log index of the last delete with `erase`, which also purges all earlier ones; 0 if there is none
+        clock_jumps_ms:
+          type: integer
+          format: int64
+          description: by how much jumps of the clocks have moved the time ahead in total, if they have; a restore does not count this towards ages
         rules:
           type: string
           description: the retention rules, in a form for `lethed restore`; only for slot 0, and only if there ever was one
@@ -7597,7 +7601,7 @@ components:
         idle_channels:
           type: integer
           format: int64
-          description: 'dry run: the channels that `max_idle` would remove now, also empty ones'
+          description: 'dry run: the channels that `max_idle` would remove, also empty ones, and those that were just imported'
       required:
       - name
       - channel_type

@@ -13,6 +13,12 @@ struct msg;
 
 #define MSG_NEVER UINT64_MAX
 
+enum {
+    MSG_AGAIN_MS = 1000, /* from a command or a change until the next look, so that one delete serves many sends */
+    MSG_IMPORT_MS =
+        86400000 /* a new channel is not idle for this long, or for max_idle: its later messages may follow */
+};
+
 /* A channel, and when to look at it. Times are those of struct ages. */
 struct msg_due {
     struct channel channel;
@@ -37,7 +43,7 @@ struct msg_expired_query {
 };
 
 struct msg_expired_channel {
-    struct msg_due due;
+    struct msg_due due;       /* a time that has passed: the commands may leave something that is due since then */
     struct command *commands; /* to propose; due has the time for a look at their result */
     uint32_t commands_count;
     bool awaits_forget; /* it is idle and empty */

@@ -432,6 +432,8 @@ uint64_t node_time_ms(const struct node *node);
 /* Returns the time of age_ms ago: everything with an earlier timestamp is older than age_ms. 0: nothing is. Use it for
  * everything that expires: if a clock jumps, nothing becomes older. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
+/* Returns by how much jumps of the clocks have moved the time ahead in total. Thread: any */
+uint64_t node_skipped_ms(const struct node *node);
 uint32_t node_feature_level(const struct node *node); /* of this build */
 /* False: there is no such slot. digest and digest_index belong together. It can wait for a table. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);

@@ -862,7 +862,8 @@ static enum err put_table(struct build *build, struct why *why)
 
 /* Stores the latest time of the sources. The first start compares its clock with it, because with a wrong clock
  * retention could delete the restored messages. A long time since then does not count towards ages, so the time is raised
- * to the last delete of the journal, if this machine's clock agrees that it has passed. */
+ * to the last delete of the journal, if this machine's clock agrees that it has passed. Jumps of the clocks since the
+ * source was written are no time that has passed. */
 static enum err put_time(const struct build *build, struct store_batch *batch, struct why *why)
 {
     enum { RAISE_TIME_MIN_MS = 3600000 };
@@ -876,13 +877,18 @@ static enum err put_time(const struct build *build, struct store_batch *batch, s
         uint64_t time_ms = reader_le64(&reader);
         if (err == OK && time_ms > last_ms) {
             last_ms = time_ms;
+            enum { BOOT_MS, BOOT_ID, STEPS, STEP_MS, SKIPPED_MS, FIELDS }; /* node/engine/cluster_time.c */
+            uint64_t fields[FIELDS];
+            for (int field = 0; field < FIELDS; field++)
+                fields[field] = reader_le64(&reader);
+            fields[BOOT_ID] = 0; /* of no start of a machine */
+            uint64_t jumped_ms = build->journal->skipped_ms - MIN(build->journal->skipped_ms, fields[SKIPPED_MS]);
+            uint64_t raised_ms = passed_ms - (MUTANT(restore_counts_jumps) ? 0 : MIN(passed_ms, jumped_ms));
             struct buf raised = BUF_INIT;
-            buf_put_le64(&raised, passed_ms);
-            buf_put_le64(&raised, reader_le64(&reader));
-            (void)reader_le64(&reader);
-            buf_put_le64(&raised, 0); /* of no start of a machine */
-            buf_append(&raised, reader.at, reader_left(&reader));
-            bool is_raised = passed_ms > time_ms + RAISE_TIME_MIN_MS && !reader.failed;
+            buf_put_le64(&raised, raised_ms);
+            for (int field = 0; field < FIELDS; field++)
+                buf_put_le64(&raised, fields[field]);
+            bool is_raised = raised_ms > time_ms + RAISE_TIME_MIN_MS && !reader.failed;
             store_put_slot_value(batch, 0, STORE_SLOT_TIME, is_raised ? buf_bytes(&raised) : bytes);
             buf_done(&raised);
         }

@@ -391,6 +391,10 @@ static enum err read_record(struct journal *journal, const struct jvalue *object
             err = read_mark(object, slot_count, ret, why);
         if (err == OK)
             err = read_rules(journal, object, why);
+        uint64_t skipped_ms = 0;
+        if (err == OK && !read_optional(object, "clock_jumps_ms", INT64_MAX, &skipped_ms))
+            err = bad(why, "'clock_jumps_ms' of a mark is invalid");
+        journal->skipped_ms = MAX(journal->skipped_ms, skipped_ms);
         return err == OK ? take_state(journal, object, ret, why) : err;
     }
     if (!read_u64(object, "slot", UINT32_MAX, &slot) || !read_u64(object, "channel_type", UINT8_MAX, &type) ||

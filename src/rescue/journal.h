@@ -65,6 +65,7 @@ struct journal {
     struct journal_catalog *catalogs; /* in arena */
     uint32_t catalogs_count, catalogs_capacity;
     struct retention_rules rules; /* the newest ones of all marks; in arena */
+    uint64_t skipped_ms;          /* the highest node_skipped_ms of all marks */
     struct journal_state pending; /* lines that wait for their mark */
     const char *
         *cut_files; /* owned, by slot: a file without the mark of the slot; NULL: none. NULL: no file was read */

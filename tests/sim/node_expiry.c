@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "msg/msg.h"
+#include "msg/retention.h"
 #include "node_clients.h"
 #include "node_expect.h"
 #include "node_witness.h"
@@ -144,7 +145,8 @@ static const char *late_by(struct world *world, slot_id slot, const struct witne
     if (count == 0 && (own->max_age_ms != 0 || own->max_messages != 0 || own->max_bytes != 0))
         since_ms = MAX(since_ms, channel->created_ms);
     if (channel->row_index != 0 && (count > 0 || !world_lacks_member(world, slot)) &&
-        is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms))
+        is_overdue(world, slot, since_ms, limits.max_idle_ms, waited_ms) &&
+        is_overdue(world, slot, channel->created_ms, MIN(limits.max_idle_ms, MSG_IMPORT_MS), waited_ms))
         return "max_idle";
     return max != 0 && count > max + max / SLACK ? "max_messages" : NULL;
 }

@@ -412,8 +412,10 @@ static void write_job(struct buf *out, const struct msg_user_deletion *job)
 
 /* Written after the other lines of a slot. It states that the slot has no other records up to
  * through_index, so that a reader who stores the log elsewhere can detect gaps. */
-static void write_mark(struct buf *out, const struct list_state *state, const struct msg_deletes *found)
+static void write_mark(struct request *req, const struct list_state *state, const struct msg_deletes *found)
 {
+    struct buf *out = &req->out;
+    uint64_t skipped_ms = node_skipped_ms(http_node(req->http));
     buf_put_u8(out, '{');
     jwrite_member_text(out, "cluster", state->cluster);
     jwrite_member_u64(out, "slot", state->scan.at);
@@ -422,6 +424,8 @@ static void write_mark(struct buf *out, const struct list_state *state, const st
     jwrite_member_u64(out, "through_term", found->applied_term);
     jwrite_member_u64(out, "erase_index", found->erase);
     jwrite_member_u64(out, "limits_index", state->limits_index);
+    if (skipped_ms != 0)
+        jwrite_member_u64(out, "clock_jumps_ms", skipped_ms);
     if (state->scan.at == 0 && found->rules.revision != 0) {
         struct buf rules = BUF_INIT;
         retention_rules_encode(&found->rules, &rules);
@@ -447,7 +451,7 @@ static void write_state(struct request *req, struct list_state *state, const str
     for (uint32_t i = 0; i < found->jobs_count; i++)
         write_job(out, &found->jobs[i]);
     if (!found->more)
-        write_mark(out, state, found);
+        write_mark(req, state, found);
     state->query.next = found->more ? found->next : (struct channel){0};
     state->query.next.id = arena_copy(&req->arena, state->query.next.id);
     state->query.retries_at = found->retries_at;

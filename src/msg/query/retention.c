@@ -14,7 +14,9 @@ enum {
     SCAN_ROWS = 2048,       /* one call scans at most this many channels, */
     SCAN_CHANNELS = 256,    /* and this many that have limits or ttls */
     TTLS_OF_CHANNEL = 1000, /* rows that one look deletes or drops */
-    AGAIN_MS = 1000         /* from a command until the next look at its channel */
+    TTLS_RESERVED = 8,      /* for each channel of a query, so that those with a backlog do not take all */
+    WHOLE_RANGES = 500,     /* a delete of at most this many ranges without holes is applied completely, */
+    WHOLE_SEQS = 4000       /* and so is one of a range of this length (apply/delete.c) */
 };
 
 /* ---- limits ------------------------------------------------------------------------------------ */
@@ -23,6 +25,7 @@ struct plan {
     const struct ages *ages;
     struct retention limits;
     uint64_t restored_ms;
+    bool spares_imports;
 
     uint64_t through_seq; /* delete messages up to this seq; 0: none */
     const char *reason;
@@ -223,6 +226,9 @@ static enum err make_plan(struct plan *plan, struct why *why)
                                                 .max_idle_ms = limits->max_idle_ms};
     plan->is_idle =
         limits->max_idle_ms != 0 && is_ripe(plan->ages, idle_since_ms(plan), limits->max_idle_ms, &plan->due_ms);
+    if (plan->is_idle && plan->spares_imports)
+        plan->is_idle =
+            is_ripe(plan->ages, view->row.created_ms, MIN(limits->max_idle_ms, MSG_IMPORT_MS), &plan->due_ms);
     if (view->first_seq == 0)
         return OK;
     if (plan->is_idle) {
@@ -244,7 +250,7 @@ struct looks {
     struct msg_expired *ret;
     struct command_ttl *drops; /* in arena */
     uint32_t capacity, drops_capacity;
-    uint32_t ttls; /* rows that all looks have deleted or dropped */
+    uint32_t ttls, ttls_max; /* rows that all looks have deleted or dropped; the limit for the present look */
 };
 
 static struct command *add_command(struct looks *looks, struct msg_expired_channel *item, struct command command)
@@ -253,7 +259,6 @@ static struct command *add_command(struct looks *looks, struct msg_expired_chann
     if (item->commands == NULL)
         item->commands = arena_alloc(looks->arena, COMMANDS_MAX * sizeof(command));
     assert(item->commands_count < COMMANDS_MAX);
-    item->due.due_ms = MIN(item->due.due_ms, looks->query->ages.now_ms + AGAIN_MS);
     item->commands[item->commands_count] = command;
     return &item->commands[item->commands_count++];
 }
@@ -277,8 +282,11 @@ static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *
                                struct why *why)
 {
     struct view *view = &looks->view;
-    struct plan plan = {
-        .view = view, .ages = &looks->query->ages, .limits = limits, .restored_ms = looks->ret->rules.restored_ms};
+    struct plan plan = {.view = view,
+                        .ages = &looks->query->ages,
+                        .limits = limits,
+                        .restored_ms = looks->ret->rules.restored_ms,
+                        .spares_imports = !MUTANT(import_is_idle)};
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
@@ -290,6 +298,8 @@ static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *
             add_delete(looks, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
         command->flags = COMMAND_PLANNED;
         command->delete_.planned_for = plan.planned_for;
+        if (plan.through_seq - view->first_seq >= WHOLE_SEQS && !MUTANT(expiry_takes_part_for_all))
+            item->due.due_ms = 0;
     } else if (plan.is_idle && looks->query->forgets) {
         struct command_forget forget = {.channel = item->due.channel,
                                         .planned_at = view->applied.index,
@@ -341,9 +351,9 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
         due->due_ms = MIN(due->due_ms, ages_due_ms(ages, timestamp_ms, ttl_ms) + retention_grace_ms(ttl_ms) + 1);
         return true;
     }
-    if (walk->taken == TTLS_OF_CHANNEL || looks->ttls == DROP_TTLS_MAX) {
+    if (walk->taken == TTLS_OF_CHANNEL || looks->ttls >= looks->ttls_max) {
         walk->is_ripe = true;
-        due->due_ms = ages->now_ms;
+        due->due_ms = MIN(due->due_ms, row->expires_ms);
         return false;
     }
     walk->taken++;
@@ -375,6 +385,8 @@ static enum err look_at_ttls(struct looks *looks, struct msg_expired_channel *it
         item->due.ttl_from_ms = from_ms;
     if (walk.is_ripe && walk.seqs.count > 0)
         add_delete(looks, item, walk.seqs.items, walk.seqs.count, "ttl");
+    if (walk.is_ripe && walk.seqs.count > WHOLE_RANGES)
+        item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);
     return err;
 }
@@ -394,9 +406,11 @@ static enum err look(struct looks *looks, struct msg_expired_channel *item, stru
     if (view->exists && !retention_is_none(&limits))
         err = note_damage(item, look_at_limits(looks, item, limits, why));
     bool is_forgotten = item->commands_count > 0 && item->commands[0].kind == COMMAND_FORGET; /* with its ttls */
-    if (is_forgotten || item->awaits_forget)
-        return err;
-    return err == OK ? note_damage(item, look_at_ttls(looks, item, why)) : err;
+    if (err == OK && !is_forgotten && !item->awaits_forget)
+        err = note_damage(item, look_at_ttls(looks, item, why));
+    if (item->commands_count > 0 && item->due.due_ms > looks->query->ages.now_ms)
+        item->due.due_ms = looks->query->ages.now_ms + MSG_AGAIN_MS;
+    return err;
 }
 
 static struct msg_expired_channel *add_item(struct looks *looks, struct channel channel, uint64_t ttl_from_ms)
@@ -456,7 +470,7 @@ static enum err add_users(struct looks *looks, struct why *why)
 enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                           struct msg_expired *ret, struct why *why)
 {
-    struct looks looks = {.query = query, .arena = arena, .ret = ret};
+    struct looks looks = {.query = query, .arena = arena, .ret = ret, .ttls_max = DROP_TTLS_MAX};
     struct view *view = &looks.view;
     *ret = (struct msg_expired){.count = 0};
     enum err err = view_open_slot(msg, query->slot, view, why);
@@ -465,6 +479,7 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
     err = rules_read(view->store, view->snapshot, view->slot, arena, &ret->rules, why);
     for (uint32_t i = 0; err == OK && i < query->count; i++) {
         struct msg_expired_channel *item = add_item(&looks, query->channels[i].channel, query->channels[i].ttl_from_ms);
+        looks.ttls_max = DROP_TTLS_MAX - MIN((query->count - 1 - i) * TTLS_RESERVED, DROP_TTLS_MAX / 2);
         err = view_move(view, item->due.channel, why);
         err = err == OK ? look(&looks, item, why) : note_damage(item, err);
     }
@@ -477,6 +492,7 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 }
 
 /* ---- rules, and their dry run ------------------------------------------------------------------ */
+/* It also counts the channels that were just imported: they would go without another question. */
 static enum err count_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                               struct why *why)
 {

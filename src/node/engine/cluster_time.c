@@ -117,6 +117,11 @@ uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
     return ages_ago_ms(&ages, age_ms);
 }
 
+uint64_t node_skipped_ms(const struct node *node)
+{
+    return time_ages(node).skipped_ms;
+}
+
 /* ---- the members' clocks --------------------------------------------------------------------- */
 
 static void send_clock(struct node *node, struct peer *peer, uint64_t answered_ms, bool asks)

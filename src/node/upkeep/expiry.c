@@ -10,7 +10,8 @@
  * Otherwise nothing is read.
  *
  * The slots take turns. A slot continues when its commands are applied, so the speed of the cluster sets the pace. One
- * that does not apply them holds up the others for at most a second.
+ * that does not apply them holds up the others for at most a second. A channel has one look a second, however busy it is,
+ * unless a look leaves work. Then it keeps its time, which tells how late it is.
  *
  * Idle channels are forgotten in groups, after their messages are deleted: each plan reads all rows of users in the
  * slot, so plans get a tenth of the time. No delta reaches back before a FORGET, so they also wait, up to
@@ -59,6 +60,7 @@ struct schedule {
 
     uint64_t scan_ms;     /* from this time on, channels that are not in the schedule can be due */
     uint64_t scanning_ms; /* scan_ms of the scan that is under way; MSG_NEVER: none is */
+    uint64_t scanned_ms;  /* when the last one ended */
     struct channel after; /* where it continues; id owned */
 
     struct raft_pos proposed;      /* the last command */
@@ -117,16 +119,18 @@ static void item_leave(struct item *item)
     item->heap = NULL;
 }
 
-/* Makes the channel due in this heap at the given time, unless it is due earlier. A look comes before a FORGET. */
-static void schedule_add(struct schedule *schedule, struct heap *heap, const struct msg_due *due, uint64_t now_ms)
+/* Makes the channel due in this heap at the given time, but not before from_ms, unless it is due earlier already. A look
+ * comes before a FORGET. */
+static void schedule_add(struct schedule *schedule, struct heap *heap, const struct msg_due *due, uint64_t from_ms,
+                         uint64_t now_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
     struct item *item = map_find(schedule->items, key);
-    uint64_t due_ms = MAX(due->due_ms, now_ms);
+    uint64_t due_ms = MAX(due->due_ms, from_ms);
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
-    if (due_ms - now_ms > AHEAD_MS) {
+    if (due_ms > now_ms + AHEAD_MS) {
         if (!MUTANT(expiry_forgets_far))
             schedule->scan_ms = MIN(schedule->scan_ms, due_ms);
         return;
@@ -163,12 +167,13 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
 {
     struct expiry *expiry = arg;
     struct schedule *schedule = &expiry->slots[slot];
+    uint64_t now_ms = expiry->ages.now_ms;
     if (schedule->term == 0)
         return;
     if (due->channel.id.len > 0)
-        schedule_add(schedule, &schedule->due, due, expiry->ages.now_ms);
+        schedule_add(schedule, &schedule->due, due, now_ms + MSG_AGAIN_MS, now_ms);
     else if (!MUTANT(expiry_misses_rules))
-        schedule->scan_ms = MIN(schedule->scan_ms, expiry->ages.now_ms);
+        schedule->scan_ms = MIN(schedule->scan_ms, now_ms);
 }
 
 /* ---- background thread ----------------------------------------------------------------------- */
@@ -235,7 +240,9 @@ static void meet_damage(struct group *group)
         damage_found(group->node, group->slot);
 }
 
-static void take_channel(struct group *group, const struct msg_expired_channel *item, uint64_t now_ms)
+/* since_ms: the time at which its look was due. */
+static void take_channel(struct group *group, const struct msg_expired_channel *item, uint64_t since_ms,
+                         uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct msg_due due = item->due;
@@ -245,10 +252,10 @@ static void take_channel(struct group *group, const struct msg_expired_channel *
     }
     for (uint32_t i = 0; i < item->commands_count; i++)
         if (!propose(group, &item->commands[i]))
-            due.due_ms = now_ms;
+            due.due_ms = since_ms;
     if (item->awaits_forget)
         due.due_ms = now_ms;
-    schedule_add(schedule, item->awaits_forget ? &schedule->idle : &schedule->due, &due, now_ms);
+    schedule_add(schedule, item->awaits_forget ? &schedule->idle : &schedule->due, &due, since_ms, now_ms);
     schedule_release(schedule, due.channel);
 }
 
@@ -266,6 +273,7 @@ static void take_scan(struct group *group, const struct msg_expired *found, uint
         schedule->after = (struct channel){found->next.type, bytes_of(alloc_copy(id.data, id.len), id.len)};
     else
         schedule->scanning_ms = MSG_NEVER;
+    schedule->scanned_ms = now_ms;
 }
 
 static void take_found(struct group *group)
@@ -279,10 +287,12 @@ static void take_found(struct group *group)
         rule_copies_set(node, &found->rules);
     bool has_dropped = found->drops.count == 0 ||
                        propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
-    for (uint32_t i = 0; i < found->count; i++)
-        take_channel(group, &found->channels[i], now_ms);
+    for (uint32_t i = 0; i < found->count; i++) {
+        bool was_due = i < expiry->query.count && !expiry->query.forgets;
+        take_channel(group, &found->channels[i], was_due ? expiry->query.channels[i].due_ms : now_ms, now_ms);
+    }
     for (uint32_t i = 0; !has_dropped && i < found->drops.count; i++)
-        schedule_add(schedule, &schedule->due, &(struct msg_due){found->drops.rows[i].channel, now_ms, 0}, now_ms);
+        schedule_add(schedule, &schedule->due, &(struct msg_due){found->drops.rows[i].channel, 0, 0}, now_ms, now_ms);
     if (expiry->query.scans)
         take_scan(group, found, now_ms);
     if (expiry->query.forgets) {
@@ -390,11 +400,12 @@ static bool begin_step(struct group *group)
         schedule->scan_ms = MSG_NEVER;
     }
     bool scans = schedule->scanning_ms != MSG_NEVER, forgets = may_forget(group, expiry);
-    if (!scans && !forgets && first_ms(&schedule->due) > now_ms) {
-        if (group->applied >= group->last_at_start)
-            end_restore(group);
+    /* What sends have made due since the scan does not count: there may always be some of it. */
+    uint64_t restored_ms = MUTANT(restore_waits_for_quiet) ? now_ms : schedule->scanned_ms;
+    if (!scans && !forgets && first_ms(&schedule->due) > restored_ms && group->applied >= group->last_at_start)
+        end_restore(group);
+    if (!scans && !forgets && first_ms(&schedule->due) > now_ms)
         return false;
-    }
     expiry->query = (struct msg_expired_query){
         .slot = group->slot, .ages = expiry->ages, .forgets = forgets, .scans = scans && !forgets};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
@@ -473,7 +484,8 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct node *node = group->node;
     int32_t slot = (int32_t)group->slot;
     const struct expiry *expiry = node->upkeep->expiry;
-    uint64_t now_ms = expiry->ages.now_ms, idle_ms = first_ms(&schedule->idle);
+    /* The time of ages stands still while the clocks of a majority are unknown. */
+    uint64_t now_ms = node_time_ms(node), idle_ms = first_ms(&schedule->idle);
     uint64_t due_ms = MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
     if (expiry->is_busy && !expiry->query.forgets && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
@@ -485,7 +497,9 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     }
     if (due_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
-                      is_waiting(group) ? "not_applied" : NULL);
+                      is_waiting(group)              ? "not_applied"
+                      : due_ms > expiry->ages.now_ms ? "clocks_missing"
+                                                     : NULL);
     if (idle_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - idle_ms) - FORGET_WAIT_MS, NULL);
 }

@@ -195,13 +195,87 @@ START_TEST(an_old_timestamp_does_not_remove_the_limits_of_a_new_channel)
                                       .messages = &message,
                                       .originals = &(struct command_original){.timestamp_ms = 1},
                                       .messages_count = 1};
-    set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, 0);
+    rig.time_ms = 100ull * DAY_MS;
+    set_rule(&rig, 1, (struct retention){.max_idle_ms = 30ull * DAY_MS}, 0);
     msg_result_free(rig_apply(&rig, room_slot(), &limits));
     msg_result_free(rig_apply(&rig, room_slot(), &(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}}));
-    ck_assert(carry_out(&rig, look(&rig, START_MS + 500, true)));
-    struct msg_expired_channel empty = look(&rig, START_MS + 500, true);
+    ck_assert(carry_out(&rig, look(&rig, 102ull * DAY_MS, true)));
+    struct msg_expired_channel empty = look(&rig, 102ull * DAY_MS, true);
     ck_assert_uint_eq(empty.commands_count, 0);
     ck_assert(carry_out(&rig, look(&rig, empty.due.due_ms, true)));
+    rig_close(&rig);
+}
+END_TEST
+
+static void send_many(struct rig *rig, const char *name, uint32_t count, uint32_t ttl_s, uint64_t timestamp_ms)
+{
+    struct message_body message = message_from("x", "ann", NULL);
+    message.expire_s = ttl_s;
+    const struct command_part part = {.channel = channel_of(name),
+                                      .messages = &message,
+                                      .originals = &(struct command_original){.timestamp_ms = timestamp_ms},
+                                      .messages_count = 1};
+    for (uint32_t i = 0; i < count; i++)
+        ck_assert_ok(rig_append_part(rig, &part).err);
+}
+
+START_TEST(a_channel_is_not_idle_during_its_import)
+{
+    struct rig rig;
+    begin(&rig);
+    set_rule(&rig, 1, (struct retention){.max_idle_ms = 30ull * DAY_MS}, 0);
+    rig.time_ms = 1000ull * DAY_MS;
+    send_many(&rig, "room", 1, 0, START_MS);
+    struct msg_expired_channel early = look(&rig, rig.time_ms + DAY_MS, false);
+    ck_assert_uint_eq(early.commands_count, 0);
+    ck_assert_uint_lt(early.due.due_ms, rig.time_ms + DAY_MS + 3000);
+    ck_assert(carry_out(&rig, look(&rig, early.due.due_ms, false)));
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_look_that_leaves_work_says_so)
+{
+    enum { HOLES = 11000, NOW_MS = START_MS + 5000 };
+    struct rig rig;
+    begin(&rig);
+    set_rule(&rig, 1, (struct retention){.max_age_ms = 1000}, 0);
+    rig_fill(&rig, "room", 2 * HOLES);
+    for (uint64_t seq = 1; seq < 2 * HOLES;) {
+        struct range holes[500];
+        for (size_t i = 0; i < ARRAY_LEN(holes); i++, seq += 2)
+            holes[i] = (struct range){seq, seq};
+        rig_delete_ranges(&rig, "room", holes, ARRAY_LEN(holes), 0);
+    }
+    struct msg_expired_channel first = look(&rig, NOW_MS, false);
+    ck_assert_uint_le(first.due.due_ms, NOW_MS);
+    ck_assert(carry_out(&rig, first));
+    struct msg_expired_channel rest = look(&rig, NOW_MS, false);
+    ck_assert_uint_eq(rest.due.due_ms, NOW_MS + MSG_AGAIN_MS);
+    ck_assert(carry_out(&rig, rest));
+    ck_assert_uint_eq(look(&rig, NOW_MS, false).commands_count, 0);
+    rig_close(&rig);
+}
+END_TEST
+
+/* The same channel stands for several ones. */
+START_TEST(a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others)
+{
+    struct rig rig;
+    struct msg_due channels[8];
+    struct msg_expired found;
+    begin(&rig);
+    send_many(&rig, "room", 1100, 1, 0);
+    rig_flush(&rig);
+    for (size_t i = 0; i < ARRAY_LEN(channels); i++)
+        channels[i] = (struct msg_due){.channel = channel_of("room")};
+    const struct msg_expired_query query = {
+        .slot = room_slot(), .ages.now_ms = DAY_MS, .channels = channels, .count = ARRAY_LEN(channels)};
+    ck_assert_ok(msg_find_expired(rig.msg, &query, &rig.arena, &found, NULL));
+    for (size_t i = 0; i < ARRAY_LEN(channels); i++) {
+        ck_assert_uint_eq(found.channels[i].commands_count, 1);
+        ck_assert_uint_eq(found.channels[i].due.due_ms, START_MS + 1000);
+    }
     rig_close(&rig);
 }
 END_TEST
@@ -210,6 +284,7 @@ Suite *suite_expiry(void)
 {
     return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_step_of_the_clocks_ends_no_ttl,
                       an_idle_channel_loses_against_a_send, a_rule_that_has_changed_does_nothing_by_an_old_plan,
-                      a_restored_channel_is_idle_from_the_restore_on,
+                      a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
+                      a_look_that_leaves_work_says_so, a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
                       an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
 }

@@ -406,13 +406,9 @@ START_TEST(an_idle_channel_keeps_its_name_while_a_member_is_down)
 }
 END_TEST
 
-START_TEST(a_restored_slot_is_read_when_nothing_is_due)
+/* Its background jobs do not run. */
+static void start_as_restored(struct world *world)
 {
-    struct world *world = test_world(1, NULL);
-    world->machines[1].is_background_stalled = true;
-    set_rule(world, 1, (struct retention){.max_age_ms = 1000});
-    (void)test_send(world, 1, "x");
-    world_run(world, 3000);
     struct store_batch *batch = store_batch_new(world->machines[1].store);
     store_put_slot_value(batch, 0, STORE_SLOT_RESTORED, bytes_of_string("1"));
     ck_assert_int_eq(store_write(world->machines[1].store, batch, true, NULL), OK);
@@ -420,6 +416,16 @@ START_TEST(a_restored_slot_is_read_when_nothing_is_due)
     world_stop(world, 1);
     test_start(world, 1);
     world->machines[1].is_background_stalled = true;
+}
+
+START_TEST(a_restored_slot_is_read_when_nothing_is_due)
+{
+    struct world *world = test_world(1, NULL);
+    world->machines[1].is_background_stalled = true;
+    set_rule(world, 1, (struct retention){.max_age_ms = 1000});
+    (void)test_send(world, 1, "x");
+    world_run(world, 3000);
+    start_as_restored(world);
     struct test_call call;
     ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 20000), OK);
     world_run(world, 5000);
@@ -430,6 +436,109 @@ START_TEST(a_restored_slot_is_read_when_nothing_is_due)
     ck_assert(call.is_done && call.call.err == OK);
     ck_assert_uint_eq(test_count(world, 1), 0);
     test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(sends_do_not_keep_a_restored_slot_from_being_read)
+{
+    struct world *world = test_world(1, NULL);
+    set_rule(world, 1, (struct retention){.max_messages = 1});
+    start_as_restored(world);
+    ck_assert_uint_eq(world_elect(world, 0), 1);
+    struct test_call call;
+    ck_assert_int_eq(test_call_read(world, 1, &call, 0, NODE_LOCAL, 0, 60000), OK);
+    for (int i = 0; i < 10 && !call.is_done; i++) { /* after each step, the channel is due again */
+        send_to(world, 1, "c", 2);
+        world_run(world, 2000);
+        (void)machine_background(&world->machines[1]);
+    }
+    ck_assert(call.is_done && call.call.err == OK);
+    test_call_done(&call);
+    world->machines[1].is_background_stalled = false;
+    world_free(world);
+}
+END_TEST
+
+static void send_with_ttl(struct world *world, uint32_t count, uint32_t ttl_s)
+{
+    static struct message_body messages[2000];
+    for (uint32_t i = 0; i < count; i++)
+        messages[i] = (struct message_body){.payload = bytes_of_string("x"), .expire_s = ttl_s};
+    const struct command_part part = {.channel = test_channel("c"), .messages = messages, .messages_count = count};
+    const struct command command = {.kind = COMMAND_APPEND, .append = {&part, 1}};
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command_encode(&command), 1000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+}
+
+/* The world has no delays, so the sends are made while a delete is under way. */
+START_TEST(a_busy_channel_has_one_delete_a_second)
+{
+    for (uint32_t ttl_s = 0; ttl_s <= 1; ttl_s++) {
+        struct world *world = test_world(1, NULL);
+        set_limits(world, 1, 0, ttl_s == 0 ? 5 : 0, 0);
+        world->machines[1].is_background_stalled = true;
+        uint64_t began_ms = world_true_ms(world);
+        while (world_true_ms(world) < began_ms + 10000) {
+            send_with_ttl(world, 1, ttl_s);
+            world_run(world, 50);
+            (void)machine_background(&world->machines[1]);
+        }
+        ck_assert_uint_ge(test_state(world, 1).delete_log_count, 3);
+        ck_assert_uint_le(test_state(world, 1).delete_log_count, 10);
+        world->machines[1].is_background_stalled = false;
+        world_free(world);
+    }
+}
+END_TEST
+
+/* Each step comes in time, but does only a part. */
+START_TEST(a_backlog_in_one_channel_is_overdue)
+{
+    struct world *world = test_world(1, NULL);
+    struct node_metrics metrics;
+    for (int i = 0; i < 3; i++)
+        send_with_ttl(world, 2000, 5);
+    world_run(world, 2000);
+    world->machines[1].is_background_stalled = true;
+    for (int i = 0; i < 5; i++) {
+        world_run(world, 20000);
+        (void)machine_background(&world->machines[1]);
+    }
+    world_run(world, 2000);
+    node_get_metrics(world_node(world, 1), &metrics);
+    ck_assert_uint_gt(test_count(world, 1), 0);
+    ck_assert_int_gt(metrics.overdue[NODE_WORK_EXPIRY].ms, 0);
+    world->machines[1].is_background_stalled = false;
+    world_free(world);
+}
+END_TEST
+
+/* The slot has a majority, but the cluster has none. */
+START_TEST(expiry_without_the_clocks_of_a_majority_is_overdue)
+{
+    struct world_options options;
+    struct node_metrics metrics;
+    node_id leader;
+    world_options_init(&options, 5, 7);
+    options.node.replica_count = 3;
+    struct world *world = test_world_of(&options, &leader);
+    set_limits(world, leader, MINUTE_MS, 0, 0);
+    (void)test_send(world, leader, "x");
+    for (node_id id = 3; id <= 5; id++)
+        world_stop(world, id);
+    world_run(world, 3 * MINUTE_MS);
+    ck_assert_uint_ne(leader = world_elect(world, 0), 0);
+    ck_assert_uint_eq(test_count(world, leader), 1);
+    node_get_metrics(world_node(world, leader), &metrics);
+    ck_assert_uint_gt(metrics.overdue[NODE_WORK_EXPIRY].ms, 0);
+    ck_assert_str_eq(metrics.overdue[NODE_WORK_EXPIRY].blocked_by, "clocks_missing");
+    test_start(world, 4);
+    world_run(world, 10000);
+    ck_assert_uint_eq(test_count(world, leader), 0);
     world_free(world);
 }
 END_TEST
@@ -461,5 +570,7 @@ Suite *suite_retention(void)
                       other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
                       a_damaged_channel_row_does_not_stop_the_expiry_of_others,
                       channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name_while_a_member_is_down,
-                      a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue);
+                      a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
+                      sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
+                      a_backlog_in_one_channel_is_overdue, expiry_without_the_clocks_of_a_majority_is_overdue);
 }
