@@ -62,5 +62,5 @@ def run(context):
     for new_id in (6, 7, 8):
         wait_id(lose_store(first), new_id)
     lose_store(first)
-    wait_until(lambda: "that happened too often" in first.ask("GET", "/readyz").json.get("detail", ""), PATIENCE,
+    wait_until(lambda: b"that happened too often" in first.get("/readyz")[2], PATIENCE,
                "/readyz says why the node waits", ignore=NO_REPLY)
