@@ -1372,7 +1372,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: '#/components/schemas/Rule'
+                $ref: '#/components/schemas/RetentionRule'
         default:
           $ref: '#/components/responses/Error'
     get:
@@ -1394,7 +1394,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: '#/components/schemas/Rule'
+                $ref: '#/components/schemas/RetentionRule'
         default:
           $ref: '#/components/responses/Error'
     delete:
@@ -1416,7 +1416,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: '#/components/schemas/Rule'
+                $ref: '#/components/schemas/RetentionRule'
         default:
           $ref: '#/components/responses/Error'
   /v1/consumers:
@@ -7556,7 +7556,7 @@ components:
           - 'null'
           format: int64
           description: maximum size of the payloads of visible messages, in bytes
-    Rule:
+    RetentionRule:
       type: object
       description: null means all types, all ids, or no limit.
       properties:
@@ -7616,7 +7616,7 @@ components:
         rules:
           type: array
           items:
-            $ref: '#/components/schemas/Rule'
+            $ref: '#/components/schemas/RetentionRule'
       required:
       - rules
     RuleRequest:
