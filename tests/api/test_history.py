@@ -425,7 +425,8 @@ def test_import_of_its_own_export(daemon):
 
 def test_import_continues_after_bad_lines(daemon):
     good = """'{"channel_type":2,"channel_id":"bad-lines","payload":""}'"""
-    code, out, err = lethectl(daemon, f"printf '%s\\n' {good} '{{' '[]' '{{}}' {good} | lethectl import -q")
+    second = good.replace("}", ',"message_seq":2}')
+    code, out, err = lethectl(daemon, f"printf '%s\\n' {good} '{{' '[]' '{{}}' {second} | lethectl import -q")
     check(code != 0 and "stored 2 messages" in out and "3 failed" in out, code, out, err)
     equal(re.findall(r"line (\d+):", err), ["2", "3", "4"])
 

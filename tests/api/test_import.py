@@ -102,14 +102,33 @@ def test_seqs_need_roles(_daemon):
 def test_failed_lines_are_named(daemon):
     """A failed line stops its channel and nothing else, so the corrected file can be imported."""
     lines = [line_of(f"named-{n % 2}", str(n), timestamp=OLD + n) for n in range(12)]
-    broken = ["\ufeff" + json.dumps(lines[0]), "{", *lines[1:5], lines[5] | {"timestamp": OLD}, *lines[6:], "",
+    broken = ["\ufeff" + json.dumps(lines[0]), "", *lines[1:5], lines[5] | {"timestamp": OLD}, *lines[6:], "{",
               line_of("named-2", "cut \ud83d"), line_of("named-2", "x" * 8388500), line_of("", "x"),
               {"channel_type": 2, "channel_id": "named-1", "retention": {"max_messages": 1}},
               {"block": {"from_uid": "named"}}]
     counts, failed, _ = load(daemon, text_of(broken), "--batch", "4", "-c", "1", expect=5)
-    equal((counts["stored"], failed), (8, [2, 7, 9, 11, 13, 15, 16, 17, 18, 19]))
+    equal((counts["stored"], failed), (8, [7, 9, 11, 13, 14, 15, 16, 17, 18, 19]))
     equal(load(daemon, text_of(lines))[0], {"stored": 4, "duplicates": 8})
     equal([one["payload"] for one in Client(daemon).page((2, "named-1"))["messages"]], ["1", "3", "5", "7", "9", "11"])
+
+
+def test_a_bad_line_moves_no_seq(daemon):
+    """Otherwise the corrected file would store a message again under the next seq, also after its delete."""
+    for name, bad in {"cut": {"payload": "cut \ud83d"}, "type": {"channel_type": "2"}, "member": {"rule": 1}}.items():
+        lines = [line_of(name, text) for text in "abcd"] + [line_of(f"{name}-seqs", "a", message_seq=1), line_of(f"{name}-seqs", "b")]
+        broken = [lines[0], lines[1] | bad, *lines[2:]]
+        code = 1 if name == "member" else 5
+        equal(load(daemon, text_of(broken), expect=code)[:2], ({"stored": 3, "failed": 3}, [2, 3, 4]))
+        equal(load(daemon, text_of(broken), "--from-line", "3", expect=1)[:2], ({"duplicates": 2, "failed": 2}, [3, 4]))
+        equal(load(daemon, text_of(lines))[0], {"stored": 3, "duplicates": 3})
+
+
+def test_a_number_can_return_after_a_delete(daemon):
+    first = line_of("twice", "a", timestamp=OLD, client_msg_no="1")
+    load(daemon, text_of([first]))
+    Client(daemon).delete(path_of((2, "twice")), expect=200)
+    equal(load(daemon, text_of([first | {"message_seq": 2}]), expect=1)[0], {"deleted": 1})
+    equal(load(daemon, text_of([first, first | {"timestamp": OLD + 1}]), expect=1)[0], {"deleted": 1, "stored": 1})
 
 
 def test_other_messages_are_not_known(daemon):
@@ -334,6 +353,10 @@ def test_telegram(daemon):
                                             "links": ["https://example.org/"]})],
         (1, "5"): [("1", 1477788600000, "1", 1, {"text": "a"}), ("1", 1477789800000, "2", 1, {"text": "a"})] * has_zone},
         {"poll": 1, "formats": 1})
+    folder, _ = write_files(daemon, "escapes", {"result.json": r"""{"id": 78, "messages": [{"id": 1, "date_unixtime": "1460000000",
+        "text": "\x1B \\x41 \\\x00", "photo": "(File not included. Change data exporting settings to download.)"}]}"""})
+    check_conversion(daemon, convert("telegram", f"{folder}/result.json"),
+                     {(2, "78"): [("", OLD, "1", 1, {"text": "\x1b \\x41 \\\x00"})]}, {"contents of files": 1})
 
 
 def test_mattermost(daemon):

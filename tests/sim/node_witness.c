@@ -203,6 +203,8 @@ static void apply_message(struct witness *witness, slot_id slot, struct witness_
 {
     const struct witness_dedup *dedup = find_dedup(&witness->slots[slot], channel, message);
     bool is_first_of_name = dedup == NULL;
+    if (dedup != NULL && original->seq != 0 && original->timestamp_ms > dedup->timestamp_ms)
+        dedup = NULL;
     if (dedup != NULL && original->seq != 0 && channel->messages[dedup->seq - 1].delete_index == 0 &&
         channel->messages[dedup->seq - 1].edits_count == 0)
         dedup = NULL;

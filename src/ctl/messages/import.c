@@ -8,6 +8,9 @@
  * With --append, no line has a seq. A request of unknown outcome is then sent again only if each of its messages has a
  * client_msg_no, which --number adds; otherwise the import stops.
  *
+ * A line that fails without a channel may have had a seq of any channel. So the reader holds back the lines whose seqs
+ * depend on it: the corrected input would store them again.
+ *
  * Settings come last, because they could delete or refuse messages of the input. */
 #include "base/alloc.h"
 #include "client/json.h"
@@ -41,6 +44,8 @@ struct target {
     struct ctl_channel channel;
     struct lane *lane;
     uint64_t last_seq;    /* of its lines so far. Thread: the reader's */
+    uint64_t anchor_line; /* its last one that names a seq. Thread: the reader's */
+    uint64_t held_by;     /* the line because of which no more are sent; 0: none. Thread: the reader's */
     uint64_t failed_line; /* its first one; 0: none. Thread: the lane's */
     char id[];
 };
@@ -100,6 +105,9 @@ struct import {
     struct map *targets;             /* owned; type and id -> struct target */
     const struct ctl_channel *fixed; /* of --channel, or NULL */
     struct deferreds settings;
+    uint64_t stray_line; /* the last one that has failed without a channel; 0: none */
+    struct range held;   /* lines that were held back because of held_by, and are not named yet; start 0: none */
+    uint64_t held_by;
     struct buf text;
     struct arena arena;
 
@@ -334,7 +342,7 @@ static void make_settings(struct import *import, struct client *client, const st
         setting.line = one->json;
         setting.channel = one->target == NULL ? NULL : &one->target->channel;
         setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
-        setting.is_held = is_held || (one->target != NULL && one->target->failed_line != 0);
+        setting.is_held = is_held || (one->target != NULL && one->target->failed_line + one->target->held_by != 0);
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
             pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
@@ -459,6 +467,25 @@ static bool write_members(struct import *import, const struct jvalue *line, stru
     return true;
 }
 
+static void name_held(struct import *import)
+{
+    char text[128];
+    if (import->held.start == 0)
+        return;
+    snprintf(text, sizeof(text), "not stored, because line %llu has failed, and may be of the same channel",
+             (unsigned long long)import->held_by);
+    fail_lines(import, import->held.start, import->held.end, CTL_REFUSED, text);
+    import->held.start = 0;
+}
+
+static void hold(struct import *import, const struct target *target)
+{
+    if (import->held.end + 1 != import->line || import->held_by != target->held_by)
+        name_held(import);
+    import->held = (struct range){import->held.start != 0 ? import->held.start : import->line, import->line};
+    import->held_by = target->held_by;
+}
+
 /* Returns false if the import has stopped before it took the line. */
 static bool take_message(struct import *import, const struct jvalue *line, struct target *target)
 {
@@ -470,8 +497,16 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
         target->last_seq = client_json_u64(hole, "end_seq", target->last_seq);
     else
         target->last_seq = client_json_u64(line, "message_seq", target->last_seq + 1);
+    if (is_hole || flags->is_appending || jvalue_find(line, "message_seq") != NULL)
+        target->anchor_line = import->line;
+    if (target->held_by == 0 && target->anchor_line < import->stray_line)
+        target->held_by = import->stray_line;
     if (import->line < flags->from_line || (is_hole && flags->is_appending))
         return true;
+    if (target->held_by != 0) {
+        hold(import, target);
+        return true;
+    }
     buf_clear(&import->text);
     bool is_named = write_members(import, line, &import->text);
     if (!flags->is_appending && !is_hole && jvalue_find(line, "message_seq") == NULL)
@@ -504,6 +539,12 @@ static enum err defer(struct import *import, struct bytes text, struct target *t
     return err;
 }
 
+/* A message with such a member is wrong, but keeps its seq. */
+static bool is_setting(const struct jvalue *line, const char *member)
+{
+    return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;
+}
+
 /* Returns as take_message. */
 static bool take_line(struct import *import, struct bytes text)
 {
@@ -517,12 +558,14 @@ static bool take_line(struct import *import, struct bytes text)
         why_wrap(&why, "not JSON");
     else if (line->kind != JVALUE_OBJECT)
         why_set(&why, ERR_BAD_JSON, "not a JSON object");
-    else if (jvalue_find(line, "block") != NULL || jvalue_find(line, "rule") != NULL)
+    else if (is_setting(line, "block") || is_setting(line, "rule"))
         defer(import, text, NULL, &why);
-    else if ((target = target_of(import, line, &why)) != NULL && jvalue_find(line, "retention") != NULL)
+    else if ((target = target_of(import, line, &why)) != NULL && is_setting(line, "retention"))
         defer(import, text, target, &why);
     else if (target != NULL)
         return take_message(import, line, target);
+    if (why.err != OK && target == NULL)
+        import->stray_line = import->line;
     if (why.err != OK && import->line >= import->ctl->flags.from_line)
         fail_lines(import, import->line, import->line, CTL_LOCAL, why.text);
     return true;
@@ -556,6 +599,7 @@ static void read_all(struct import *import)
     }
     if (len < 0 && !feof(import->in))
         stop_all(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
+    name_held(import);
     hand_over_all(import);
     free(raw);
 }

@@ -11,7 +11,7 @@
  * A message that names a used seq has the result that original.c gives it. Otherwise its result is, in this order:
  *   1. If its client_msg_no is known: the first result again, or CLIENT_MSG_NO_REUSED if the stored message has another payload.
  *      This comes first so that a retry has the same result, whatever condition it carries. If it names a new seq,
- *      this applies only if the first message is deleted or edited: a history can have a client_msg_no twice.
+ *      this applies only if the first message is deleted or edited, and not older: a history can have a client_msg_no twice.
  *   2. USER_BLOCKED if its user may not send (users.c).
  *   3. SEQ_MISMATCH if the last seq before its part is not the expected one, or the channel had another number
  *      of deletes, or the message names a seq that is not the next one.
@@ -227,7 +227,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
     if (hit != NULL && !(part->mismatch && MUTANT(condition_first))) {
         if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
-        if (hit->found && !hit->deleted && !hit->edited && original->seq != 0) {
+        if (hit->found && original_is_new(original, hit)) {
             hit = NULL; /* the dedup row stays that of the first message */
         } else if (hit->reused) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;

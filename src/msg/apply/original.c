@@ -31,6 +31,11 @@ enum err original_check_time(const struct command_original *original, uint64_t l
     return ret->err;
 }
 
+bool original_is_new(const struct command_original *original, const struct dedup_hit *hit)
+{
+    return original->seq != 0 && (original->timestamp_ms > hit->row.timestamp_ms || (!hit->deleted && !hit->edited));
+}
+
 /* ret->end is below seq if no interval has it. */
 static enum err read_interval(struct msg *msg, const struct head *head, uint64_t seq, struct row_deleted *ret,
                               struct why *why)

@@ -13,12 +13,13 @@
 
 /* As settle_message. *ret stays zero if the message might be stored. A new message needs only the filters of the tables. */
 static enum err foresee(const struct msg *msg, struct msg *reader, struct slot *slot, struct channel channel,
-                        const struct message_body *message, bool has_seq, struct msg_append_result *ret)
+                        const struct message_body *message, const struct command_original *original,
+                        struct msg_append_result *ret)
 {
     struct head any = {.slot = slot->id, .channel = channel, .exists = true, .row.deleted_count = 1};
     struct dedup_hit hit = {0};
     enum err err = message->client_msg_no.len == 0 ? OK : dedup_find(reader, slot, &any, message, &hit, NULL);
-    if (has_seq && !hit.deleted && !hit.edited)
+    if (original_is_new(original, &hit))
         hit = (struct dedup_hit){0};
     if (hit.reused)
         ret->err = ERR_CLIENT_MSG_NO_REUSED;
@@ -49,7 +50,7 @@ static enum err foresee_part(const struct msg *msg, struct msg *reader, struct s
             err = original_look_up(reader, head, seq_base, &part->messages[m], original, &found, NULL);
         if (err != OK || original_is_settled(original, &found, &refusal, &ret[m]))
             continue;
-        err = foresee(msg, reader, slot, part->channel, &part->messages[m], original->seq != 0, &ret[m]);
+        err = foresee(msg, reader, slot, part->channel, &part->messages[m], original, &ret[m]);
         if (may_be_stored(&ret[m]))
             ret[m] = found.result;
     }

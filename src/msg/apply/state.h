@@ -192,6 +192,8 @@ struct dedup_hit {
     bool reused;  /* its message has another payload. Never with `deleted`: nothing is left to compare with */
     bool edited;  /* its message was edited. Likewise never with `reused` */
 };
+/* Whether an imported message is another one than the first with its client_msg_no. In original.c. */
+bool original_is_new(const struct command_original *original, const struct dedup_hit *hit);
 /* Searches the open batch, then the store. May write the open batch. */
 MUST_USE enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const struct message_body *message,
                              struct dedup_hit *ret, struct why *why);
