@@ -4333,8 +4333,9 @@ components:
           type: integer
           description: >-
             200, or the status of an error of this channel alone. 400 `bad_position`: the position is damaged or of
-            another channel. 410 `unknown_history`: it is of another cluster. After both, drop your copy of the channel
-            and sync without a position. 403: the token does not allow the channel. 503: try again later.
+            another channel. 410 `unknown_history`: it is of another cluster, or after an edit that a restore has lost.
+            After both, drop your copy of the channel and sync without a position. 403: the token does not allow the
+            channel. 503: try again later.
         position:
           type: string
           description: Store it together with the changes.

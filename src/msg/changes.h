@@ -10,7 +10,7 @@
  * (node_history). Log indexes and seqs of different histories cannot be compared. A restore records in each slot the
  * histories that it descends from, and up to which log index it shares each one. A position of such a history is moved
  * back to that index: each later seq of the reader is dropped, or sent again. A position of any other history is an
- * error.
+ * error. So is that of a reader with an edit that the restore may have lost: nothing tells which message it was.
  *
  * Plain values. Slices and arrays of answers are in the arena that the caller passes. Thread: any. */
 #ifndef MSG_CHANGES_H
@@ -28,8 +28,8 @@ struct msg_position {
     /* After a restore: what it holds above seq and up to this seq may be wrong. 0: nothing */
     uint64_t doubted_seq;
     /* The delete log lacks records after index, so the reader gets all deleted intervals and edits. It has those up to
-     * scan_seq, as they were at scan_index or later. scan_seq 0: no scan has begun, and scan_index only keeps the reader
-     * from a replica that lacks an edit which it has */
+     * scan_seq, as they were at scan_index or later. scan_seq 0: no scan has begun. In both cases the reader has no
+     * edit after scan_index, which shows whether a replica or a restore lacks one of its edits */
     uint64_t scan_seq, scan_index;
 };
 
@@ -75,7 +75,7 @@ struct msg_message;
 struct msg_delete_record;
 
 struct msg_change {
-    /* OK, or ERR_UNKNOWN_HISTORY: the position is of another cluster. All other fields are then 0 */
+    /* OK, or ERR_UNKNOWN_HISTORY: another cluster, or a lost edit. All other fields are then 0 */
     enum err err;
     /* This replica has not applied the position's index yet, so it could return a message that the reader has dropped.
      * Nothing is returned. After a linearizable read, it means that the position is false */
@@ -127,6 +127,7 @@ static inline struct msg_position msg_change_after(const struct msg_change *chan
 struct msg_ancestor {
     uint64_t history;
     uint64_t shared_index;   /* both have the same entries up to here */
+    uint64_t known_index;    /* the restore had all its deletes and edits up to here; at least shared_index */
     uint64_t restored_index; /* the restore that ended it has written its channels below this index */
 };
 

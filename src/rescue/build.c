@@ -793,7 +793,10 @@ static enum err put_ancestors(struct build *build, struct why *why)
     if (all.count == MSG_HISTORIES_MAX)
         memmove(all.items, all.items + 1, --all.count * sizeof(*all.items));
     all.count = MUTANT(restore_one_ancestor) ? 0 : all.count;
-    all.items[all.count++] = (struct msg_ancestor){history, UINT64_MAX, build->index + 1};
+    uint64_t known = slots[build->slot].applied;
+    if (build->mark != NULL && slots[build->slot].unknown_max == 0)
+        known = MAX(known, build->mark->log_index);
+    all.items[all.count++] = (struct msg_ancestor){history, UINT64_MAX, known, build->index + 1};
     for (uint32_t i = 0; i < all.count; i++)
         all.items[i].shared_index = MIN(all.items[i].shared_index, slots[build->slot].applied);
     return msg_set_ancestors(build->msg, build->slot, ++build->index, build->term, &all, why);

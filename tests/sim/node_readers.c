@@ -51,6 +51,7 @@ struct asked {
 struct worker {
     uint8_t cursor[FEED_CURSOR_MAX_BYTES]; /* encoded */
     size_t cursor_len;                     /* 0: it has not begun */
+    uint64_t index, seen_index;            /* before a restore: of its cursor, and the highest applied one of a step */
 };
 
 struct readers {
@@ -244,7 +245,16 @@ static void check_counts(const struct answered *it)
     free(all.items);
 }
 
-/* A restore that lacks a delete or an edit may bring its text back, but no reader needs it. */
+/* A restore cannot know which edits a feed has got ahead of its cursor. */
+static bool knows_edits(const struct answered *it)
+{
+    const struct worker *worker =
+        &it->readers->workers[channel_slot(it->copy->reader.channel, it->readers->world->slots)];
+    return it->readers->restored != NULL &&
+           (it->kind == WORKER ? worker->seen_index <= worker->index : it->kind != FEED);
+}
+
+/* A restore that lacks a delete may bring its message back, but no reader needs it. */
 static void check_copy(const struct answered *it)
 {
     const struct copy *copy = it->copy;
@@ -257,6 +267,8 @@ static void check_copy(const struct answered *it)
         bool is_last = now != NULL && messages_has(&needed, *now); /* otherwise its last change is still to come */
         if (is_last && held.version < now->version)
             fail(it, "I73: after a complete sync, a reader has a replaced text of seq", held.seq);
+        else if (now != NULL && held.version > now->version && knows_edits(it))
+            fail(it, "I73: after a complete sync, a reader has a lost edit of seq", held.seq);
         else if (now == NULL || (held.version == now->version && held.hash != now->hash))
             fail(it, "I61: after a complete sync, a reader has the deleted or lost seq", held.seq);
     }
@@ -341,8 +353,13 @@ static void take(const struct answered *it, uint64_t events)
     const struct msg_change *change = it->change;
     struct msg_reader *reader = &it->copy->reader;
     count_events(it);
-    if (change->err != OK)
+    if (change->err != OK && (it->readers->restored == NULL || reader->position.scan_index == 0))
         fail(it, "I62: a position is refused: history", reader->position.history);
+    if (change->err != OK) {
+        tally_add(&it->readers->world->sim->events, "READER_LOST_EDIT", 1);
+        *reader = (struct msg_reader){.channel = reader->channel};
+        it->copy->held.count = 0;
+    }
     if (change->err != OK || change->is_behind)
         return;
     if (change->more && !reader->is_by_index && memcmp(&reader->position, &change->next, sizeof(change->next)) == 0)
@@ -377,7 +394,7 @@ static bool take_all(struct readers *readers, enum reader_kind kind, const struc
         it.copy = asked->copies[i];
         it.change = &changes->items[i];
         take(&it, asked->events);
-        is_complete &= !it.change->more;
+        is_complete &= !it.change->more && it.change->err == OK;
     }
     return is_complete;
 }
@@ -489,6 +506,10 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
                          : node_ask(node, &query, &arena, &answer, NULL) != OK)
             break; /* such as a replica that is behind the cursor */
         take_step(readers, slot, &answer.feed);
+        if (readers->restored == NULL) {
+            worker->index = answer.feed.next.index;
+            worker->seen_index = MAX(worker->seen_index, answer.feed.applied_index);
+        }
         more = answer.feed.more;
         query.feed.place = answer.feed.next;
         feed_cursor_set(&cursor, slot, &answer.feed.next);

@@ -496,6 +496,9 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     else if (state->position.history == node_history(http_node(req->http)))
         state->position.index = MIN(state->position.index, page->applied_index); /* another replica may be behind */
     state->position.seq = MAX(state->position.seq, covered_seq(state, page));
+    for (uint32_t i = 0; i < page->messages_count; i++)
+        if (page->messages[i].body.edits != 0 && state->position.history == node_history(http_node(req->http)))
+            state->position.scan_index = MAX(state->position.scan_index, page->applied_index);
     state->must_answer |= page->last_seq >= state->query.from_seq;
     return OK;
 }

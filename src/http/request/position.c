@@ -83,7 +83,7 @@ enum err position_check(const struct msg_change *change, struct why *why)
 {
     if (change->err != OK)
         return why_set(why, change->err,
-                       "the position is of another cluster, or of a restore that was replaced: drop the copy of this "
-                       "channel, and read it without a position");
+                       "the position is of another cluster, of a restore that was replaced, or after an edit that a "
+                       "restore has lost: drop the copy of this channel, and read it without a position");
     return change->is_behind ? why_set(why, ERR_BAD_POSITION, "the position is ahead of the channel's slot") : OK;
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The histories that a slot descends from (msg/changes.h). Only a restore changes them.
- * Format of the value ANCESTORS: for each one, oldest first, le64 history, shared index and restored index. */
+ * Format of the value ANCESTORS: for each one, oldest first, le64 history, and the shared, known and restored index. */
 #include "msg/apply/state.h"
 
-enum { ANCESTOR_BYTES = 24 };
+enum { ANCESTOR_BYTES = 32 };
 
 /* *ret is empty if the slot was never restored. */
 static enum err read_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -31,6 +31,7 @@ static enum err read_all(struct store *store, const struct store_snapshot *snaps
     for (uint32_t i = 0; i < ret->count; i++) {
         ret->items[i].history = reader_le64(&reader);
         ret->items[i].shared_index = reader_le64(&reader);
+        ret->items[i].known_index = reader_le64(&reader);
         ret->items[i].restored_index = reader_le64(&reader);
     }
     store_value_done(&value);
@@ -43,13 +44,13 @@ enum err msg_get_ancestors(struct msg *msg, uint32_t slot, struct msg_ancestors 
 }
 
 enum err ancestor_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, uint64_t history,
-                       uint64_t *ret_shared_index, struct why *why)
+                       struct msg_ancestor *ret, struct why *why)
 {
     struct msg_ancestors all;
     enum err err = read_all(store, snapshot, slot, &all, why);
     for (uint32_t i = 0; i < all.count; i++) {
         if (all.items[i].history == history) {
-            *ret_shared_index = all.items[i].shared_index;
+            *ret = all.items[i];
             return OK;
         }
     }
@@ -59,7 +60,9 @@ enum err ancestor_find(struct store *store, const struct store_snapshot *snapsho
 enum err msg_find_ancestor(struct msg *msg, uint32_t slot, uint64_t history, uint64_t *ret_shared_index,
                            struct why *why)
 {
-    enum err err = ancestor_find(msg->store, NULL, slot, history, ret_shared_index, why);
+    struct msg_ancestor found = {0};
+    enum err err = ancestor_find(msg->store, NULL, slot, history, &found, why);
+    *ret_shared_index = found.shared_index;
     return err == ERR_UNKNOWN_HISTORY ? why_set(why, err, "%s", err_sentence(err)) : err;
 }
 
@@ -73,6 +76,7 @@ enum err ancestors_put(struct msg *msg, struct slot *slot, const struct msg_ance
     for (uint32_t i = 0; i < ancestors->count; i++) {
         buf_put_le64(&buf, ancestors->items[i].history);
         buf_put_le64(&buf, ancestors->items[i].shared_index);
+        buf_put_le64(&buf, ancestors->items[i].known_index);
         buf_put_le64(&buf, ancestors->items[i].restored_index);
     }
     slot_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_ANCESTORS, old));

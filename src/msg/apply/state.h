@@ -160,7 +160,7 @@ MUST_USE enum err ancestors_put(struct msg *msg, struct slot *slot, const struct
                                 struct why *why);
 /* Errors: ERR_UNKNOWN_HISTORY, which does not set why */
 MUST_USE enum err ancestor_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                uint64_t history, uint64_t *ret_shared_index, struct why *why);
+                                uint64_t history, struct msg_ancestor *ret, struct why *why);
 
 /* head.c */
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,

@@ -276,7 +276,7 @@ static enum err scan_intervals(struct asking *asking, struct why *why)
     }
     if (!asking->change->more) {
         at->index = at->scan_index;
-        at->scan_seq = at->scan_index = 0;
+        at->scan_seq = 0;
     }
     enum err of_intervals = store_iter_done(iter), of_edits = store_iter_done(edits);
     if (err == OK)
@@ -357,8 +357,8 @@ static enum err read_deletes(struct asking *asking, struct why *why)
 {
     struct msg_position *at = &asking->at;
     enum err err = drop_unrecorded(asking, why);
-    if (!asking->change->more && at->scan_seq != 0)
-        at->scan_seq = at->scan_index = 0;
+    if (!asking->change->more)
+        at->scan_seq = 0;
     asking->change->start = *at;
     if (err == OK && !asking->change->more && has_deletes(asking))
         err = read_records(asking, why);
@@ -470,6 +470,19 @@ static void drop_edits_of_messages(struct asking *asking)
     change->edited_count = kept;
 }
 
+/* The reader has no edit after this log index, once it has applied the answer. */
+static uint64_t last_edit_held(const struct asking *asking)
+{
+    const struct msg_change *change = asking->change;
+    if (asking->view.row.edited_count == 0 && !change->more)
+        return 0;
+    uint64_t ret = MAX(asking->at.scan_index, change->edited_index);
+    for (uint32_t i = 0; i < change->messages_count; i++)
+        if (change->messages[i].body.edits != 0) /* each edit writes the channel row */
+            return MAX(ret, MIN(asking->view.row.log_index, asking->through_index));
+    return ret;
+}
+
 static enum err finish(struct asking *asking, const struct msg_reader *reader, struct why *why)
 {
     struct msg_change *change = asking->change;
@@ -479,9 +492,9 @@ static enum err finish(struct asking *asking, const struct msg_reader *reader, s
     if (asking->recorded.count > 0)
         asking->deleted = pile_without(&asking->deleted, &asking->recorded, asking->arena);
     at->doubted_seq = at->doubted_seq > at->seq ? at->doubted_seq : 0;
-    if (at->scan_seq == 0 && at->scan_index <= at->index)
-        at->scan_index = 0;
-    if (change->start.scan_seq == 0 && change->edited_index > change->start.index)
+    if (at->scan_seq == 0)
+        at->scan_index = last_edit_held(asking);
+    if (change->start.scan_seq == 0)
         change->start = msg_change_during(change, change->start);
     drop_edits_of_messages(asking);
     change->next = *at;
@@ -517,7 +530,8 @@ static enum err answer_reader(struct asking *asking, const struct msg_reader *re
 {
     struct view *view = &asking->view;
     const struct msg_position *given = &reader->position;
-    uint64_t history = asking->query->history, shared_index = 0;
+    uint64_t history = asking->query->history;
+    struct msg_ancestor ancestor = {0};
     if (channel_slot(reader->channel, asking->msg->slot_count) != view->slot)
         return why_set(why, ERR_BAD_PARAMETER, "a channel is not in slot %u", view->slot);
     *ret = (struct msg_change){.start = *given, .next = *given};
@@ -534,7 +548,9 @@ static enum err answer_reader(struct asking *asking, const struct msg_reader *re
     ret->is_behind = false;
     enum err err = OK;
     if (asking->is_restored)
-        err = ancestor_find(view->store, view->snapshot, view->slot, given->history, &shared_index, why);
+        err = ancestor_find(view->store, view->snapshot, view->slot, given->history, &ancestor, why);
+    if (err == OK && asking->is_restored && given->scan_index > ancestor.known_index && !MUTANT(changes_keep_lost_edit))
+        err = ERR_UNKNOWN_HISTORY;
     if (err == ERR_UNKNOWN_HISTORY) {
         *ret = (struct msg_change){.err = err};
         return OK;
@@ -545,11 +561,11 @@ static enum err answer_reader(struct asking *asking, const struct msg_reader *re
     if (err == OK && given->history == history && !reader->is_by_index)
         err = is_unchanged(asking, &is_same, why);
     if (is_same) {
-        ret->start = ret->next =
-            (struct msg_position){history, MAX(given->index, asking->through_index), .seq = given->seq};
+        ret->start = ret->next = (struct msg_position){history, MAX(given->index, asking->through_index),
+                                                       .seq = given->seq, .scan_index = given->scan_index};
         return OK;
     }
-    return err == OK ? read_changes(asking, reader, shared_index, why) : err;
+    return err == OK ? read_changes(asking, reader, ancestor.shared_index, why) : err;
 }
 
 enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,

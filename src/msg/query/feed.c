@@ -387,17 +387,20 @@ static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
-/* A reader at index 0 is sent all messages, so it drops all that it has, from whichever history they are. */
+/* A reader at index 0 is sent all messages, so it drops all that it has, from whichever history they are.
+ * So does one that is further than the restore knows: any of its messages may have an edit that was lost. */
 static enum err go_back(struct walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
-    uint64_t shared = 0;
+    struct msg_ancestor ancestor = {0};
     enum err err = OK;
     if (walk->at.index > 0 || walk->at.ancestor != walk->query->history)
-        err = ancestor_find(view->store, view->snapshot, view->slot, walk->at.ancestor, &shared, why);
+        err = ancestor_find(view->store, view->snapshot, view->slot, walk->at.ancestor, &ancestor, why);
     if (err != OK || walk->query->max_items == 0)
         return err;
-    if (walk->at.index == 0 && !MUTANT(feed_start_keeps_copy))
+    uint64_t shared = ancestor.shared_index;
+    if ((walk->at.index == 0 && !MUTANT(feed_start_keeps_copy)) ||
+        (walk->at.index > ancestor.known_index && !MUTANT(feed_keeps_lost_edit)))
         shared = 0;
     if (!MUTANT(feed_keeps_lost))
         add_event(walk, (struct feed_event){.kind = FEED_LOST,

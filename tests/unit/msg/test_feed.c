@@ -141,7 +141,7 @@ static void open_rig(struct scene *scene)
 static void restore(struct scene *scene)
 {
     uint64_t end = scene->rig.index[0], shared = end - rng_below(&scene->rng, end / 2);
-    struct msg_ancestors ancestors = {.items = {{scene->history++, shared, end}}, .count = 1};
+    struct msg_ancestors ancestors = {.items = {{scene->history++, shared, end, end}}, .count = 1};
     rig_flush(&scene->rig);
     rig_close(&scene->rig);
     open_rig(scene);
@@ -403,7 +403,7 @@ START_TEST(a_reader_at_the_start_drops_all)
     enum { EARLIER = 1, PRESENT, FOREIGN };
     struct rig rig = {0};
     struct feed_step step;
-    const struct msg_ancestors ancestors = {.items = {{EARLIER, 5, 9}}, .count = 1};
+    const struct msg_ancestors ancestors = {.items = {{EARLIER, 5, 5, 9}}, .count = 1};
     struct feed_query query = {.history = PRESENT, .filter.type = -1, .max_items = 1, .max_bytes = 1};
     rig_open_memory(&rig);
     ck_assert_ok(msg_set_ancestors(rig.msg, 0, rig.index[0] = 10, 1, &ancestors, why));
