@@ -203,16 +203,15 @@ static enum err by_bytes(struct plan *plan, struct why *why)
     return err;
 }
 
-/* A restore can have lost the last messages of a channel. It skips seqs after those that it has. A sender can choose a
- * timestamp, and must not remove the limits of a new channel with it. */
+/* A restore can have lost the last messages of a channel. A sender can choose a timestamp, so a message after the restore
+ * does not say when those were sent, and must not remove the limits of a new channel. */
 static uint64_t idle_since_ms(const struct plan *plan)
 {
     const struct view *view = plan->view;
     uint64_t since_ms = view->last_timestamp_ms != 0 ? view->last_timestamp_ms : view->row.created_ms;
     if (view->first_seq == 0 && view->row.retention.len > 0 && !MUTANT(old_time_lifts_limits))
         since_ms = MAX(since_ms, view->row.created_ms);
-    bool is_restored = skipped_in(view->row.skipped, (struct range){view->last_seq, view->last_seq}) > 0;
-    return is_restored && !MUTANT(restored_is_idle) ? MAX(since_ms, plan->restored_ms) : since_ms;
+    return MUTANT(restored_is_idle) ? since_ms : MAX(since_ms, plan->restored_ms);
 }
 
 static enum err make_plan(struct plan *plan, struct why *why)

@@ -179,6 +179,8 @@ START_TEST(a_restored_channel_is_idle_from_the_restore_on)
     set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, START_MS + DAY_MS);
     ck_assert_ok(msg_skip_seqs(rig.msg, room_slot(), ++rig.index[room_slot()], 1, channel_of("room"), 100, 1, NULL));
     ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);
+    send_with_ttl(&rig, 0); /* with a time before the restore, as a sender can give it */
+    ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);
     ck_assert(carry_out(&rig, look(&rig, START_MS + DAY_MS + 2000, false)));
     rig_close(&rig);
 }
