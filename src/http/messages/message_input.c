@@ -248,8 +248,8 @@ static enum err read_hole(struct request *req, struct message_input *item, const
         err = why_set(why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
                       (unsigned long long)original->seq, (unsigned long long)original->end_seq);
     /* Other channels can begin above the last seq of a forgotten one. They must stay far below ORIGINAL_SEQ_MAX. */
-    if (err == OK && original->end_seq > UINT32_MAX && !access_is_unlimited(req))
-        err = why_set(why, ERR_FORBIDDEN, "a hole above seq %u needs a token for all channels", UINT32_MAX);
+    if (err == OK && original->end_seq > UINT32_MAX && !access_has_role_everywhere(req, ROLE_DELETE))
+        err = why_set(why, ERR_FORBIDDEN, "a hole above seq %u needs the role delete for all channels", UINT32_MAX);
     if (err == OK)
         err = read_time_member(object, "timestamp", &original->timestamp_ms, why);
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;

@@ -205,6 +205,11 @@ void access_set_operator(const struct request *req, struct delete_origin *origin
         origin->operator_name = bytes_of_string(req->caller.name);
 }
 
+bool access_has_role_everywhere(const struct request *req, unsigned role)
+{
+    return covers(req, role, -1, BYTES_NONE);
+}
+
 bool access_is_unlimited(const struct request *req)
 {
     return covers(req, req->route->access, -1, BYTES_NONE);

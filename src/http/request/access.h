@@ -56,7 +56,9 @@ MUST_USE enum err access_check_member(struct request *req, struct channel channe
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
 /* With tokens, the operator is the token's name: a name in the request cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);
-/* Returns whether the caller has a role of the route for all channels. */
+/* Returns whether the caller has this role for all channels. */
+bool access_has_role_everywhere(const struct request *req, unsigned role);
+/* The same for any role of the route. */
 bool access_is_unlimited(const struct request *req);
 /* Checks a long poll or stream again if the tokens were replaced since. Errors: as access_check */
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
