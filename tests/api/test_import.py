@@ -316,7 +316,11 @@ def test_slack(daemon):
                  {"subtype": "message_deleted", "ts": "1460090003.000000", "original_ts": "1460000001.000000"},
                  {"subtype": "tombstone", "ts": "1460090004.000000"}, {"text": "no time"}, first],
              "küche/2016-04-07.json": [first, {"user": "U1", "ts": "1460000001.000000", "text": "deleted"}],
-             "D1/2016-04-07.json": [{"user": "U2", "ts": "1460000002.000000", "text": "direct"}]}
+             "D1/2016-04-07.json": [
+                 {"subtype": "file_comment", "comment": {"user": "U2"}, "ts": "1460000002.000000", "text": "direct"},
+                 {"user": "U1", "ts": "1460000003.000000", "text": "deleted"},
+                 {"subtype": "message_deleted", "ts": "1460000004.000000", "original": {"ts": "1460000003.000000"}},
+                 {"subtype": "message_changed", "ts": "1460000005.000000", "original_ts": "1.0", "text": "alone"}]}
     folder, archive = write_files(daemon, "slack", files)
     done = convert("slack", archive, "--prefix", "s-")
     equal(convert("slack", folder, "--prefix", "s-").stdout, done.stdout)
@@ -325,8 +329,9 @@ def test_slack(daemon):
                       ("B1", OLD + 90000000, "1460090000.000000", 2, {"text": "new", "kind": "bot_message"}),
                       ("U2", OLD + 90001000, "1460090001.000000", 2,
                        {"text": "reply", "reply_to": first["ts"], "files": ["a.png"]})],
-        (1, "s-D1"): [("U2", OLD + 2000, "1460000002.000000", 1, {"text": "direct"})]},
-        {"reactions": 2, "profiles": 2, "repetitions": 1, "without a valid time": 1, "contents of files": 1, "deletes": 1})
+        (1, "s-D1"): [("U2", OLD + 2000, "1460000002.000000", 1, {"text": "direct", "kind": "file_comment"})]},
+        {"reactions": 2, "profiles": 2, "repetitions": 1, "without a valid time": 1, "contents of files": 1, "deletes": 2,
+         "export lacks": 1})
     broken = write_files(daemon, "broken", files | {"D1/2016-04-09.json": "[{"})[1]
     check("D1/2016-04-09.json" in convert("slack", broken, expect=1).stderr, "the file is named")
 
