@@ -3909,7 +3909,8 @@ components:
             if this is the next seq (else 412). If the seq has the same message or a later version, or is deleted,
             the result is a
             duplicate, however long ago that was; for a deleted one, `message_id`, `timestamp` and `log_index` are 0. If
-            it has another message or is skipped, this message and the later ones of its channel get 409.
+            it has another message or is skipped, this message and the later ones of its channel get 409. So do they
+            if it is deleted, and `timestamp` is after that of every message that the channel has had.
         version:
           type: integer
           format: int64

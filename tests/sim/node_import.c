@@ -60,6 +60,8 @@ static struct msg_append_result result_of_used(const struct witness_channel *cha
         return (struct msg_append_result){.err = ERR_SEQ_SKIPPED};
     if (original->end_seq != 0)
         return result_of_hole(channel, original);
+    if (first->delete_index != 0 && original->timestamp_ms > channel->last_timestamp_ms)
+        return (struct msg_append_result){.err = ERR_SEQ_TAKEN};
     if (first->delete_index != 0)
         return (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
     if ((first->edits_count == 0 && !bytes_is_equal(first->payload, message->payload)) ||

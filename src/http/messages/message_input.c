@@ -350,7 +350,7 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
         why_set(ret_why, result->err, "'timestamp' is %llu, but it is now %llu milliseconds since 1970", given_ms,
                 bound_ms);
     else if (result->err == ERR_SEQ_TAKEN)
-        why_set(ret_why, result->err, "the channel has another message at seq %llu", seq);
+        why_set(ret_why, result->err, "the channel has or had another message at seq %llu", seq);
     else if (result->err == ERR_SEQ_SKIPPED)
         why_set(ret_why, result->err, "seq %llu cannot be used: a restore skipped it, or a forgotten channel had it",
                 seq);

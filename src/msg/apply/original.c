@@ -7,7 +7,7 @@
  *   it has the same message   a duplicate
  *   it has a later version    a duplicate that is edited
  *   it is deleted             a duplicate that is deleted
- *   it has another message    SEQ_TAKEN
+ *   it has another message    SEQ_TAKEN. So does a deleted seq, if the new message is later than all that the channel had
  *   it is skipped             SEQ_SKIPPED. A forgotten channel or a lost history may have used it, but need not have.
  *                             So the message is neither stored nor called known.
  *
@@ -79,6 +79,8 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
     if (original->seq <= interval.end) {
         *ret = (struct msg_append_result){
             .seq = original->seq, .duplicate = true, .deleted = !MUTANT(import_leaves_no_mark)};
+        if (original->timestamp_ms > head->last_timestamp_ms && !MUTANT(new_message_is_deleted))
+            *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq};
         return OK;
     }
     if (err != OK)

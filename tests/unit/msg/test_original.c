@@ -194,6 +194,7 @@ START_TEST(an_import_does_not_join_other_messages)
     assert_import(&rig, "seq_taken", LINES(HOLE(2, 5)));
     (void)rig_delete(&rig, "room", 2, 2);
     assert_import(&rig, "seq_taken", LINES(HOLE(1, 2)));
+    assert_import(&rig, "known seq_taken seq_taken", LINES(TEXT("a", 1, 50), TEXT("c", 2, 51), TEXT("d", 3, 52)));
     assert_import(&rig, "stored seq_mismatch", LINES(HOLE(2, 5), HOLE(7, 8)));
     assert_import(&rig, "stored", LINES({NULL, NULL, {70, 6, 1000, true}}));
     struct msg_channel room = room_of(&rig);
