@@ -14,9 +14,8 @@ struct msg;
 #define MSG_NEVER UINT64_MAX
 
 enum {
-    MSG_AGAIN_MS = 1000, /* from a command or a change until the next look, so that one delete serves many sends */
-    MSG_IMPORT_MS =
-        86400000 /* a new channel is not idle for this long, or for max_idle: its later messages may follow */
+    MSG_AGAIN_MS = 1000,     /* from a command or a change until the next look, so that one delete serves many sends */
+    MSG_IMPORT_MS = 86400000 /* a channel is not idle for this long after an import, or for max_idle: more may follow */
 };
 
 /* A channel, and when to look at it. Times are those of struct ages. */

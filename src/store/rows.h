@@ -32,10 +32,10 @@ struct row_message {
     struct row_edit edit;
 };
 
-/* Written when a channel is created, at each delete and edit, and when its settings change, but not at appends. */
+/* Written when a channel is created, at each delete and edit, and when its settings change, but not at sends. */
 struct row_channel {
-    uint64_t log_index; /* of the last write of this row */
-    uint64_t created_ms;
+    uint64_t log_index;                   /* of the last write of this row */
+    uint64_t created_ms;                  /* under max_idle, an import raises it (msg/apply/append.c) */
     uint64_t last_seq, last_timestamp_ms; /* at that time */
     struct totals totals_at_last;         /* at last_seq */
     uint64_t deleted_count;

@@ -163,6 +163,8 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
         room_for_one(channel->messages, channel->last_seq, &channel->capacity, sizeof(*channel->messages));
     channel->created_ms = channel->row_index == 0 ? time_ms : channel->created_ms;
     channel->row_index = channel->row_index == 0 ? index : channel->row_index;
+    if (original->timestamp_ms != 0 && witness_limits(&witness->slots[slot], channel).max_idle_ms != 0)
+        channel->created_ms = MAX(channel->created_ms, time_ms);
     if (original->timestamp_ms != 0)
         channel->last_timestamp_ms = original->timestamp_ms;
     else if (original->end_seq == 0)

@@ -32,6 +32,7 @@
 
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
+#include "msg/retention.h"
 
 struct plan_part {
     struct head *head;
@@ -141,6 +142,20 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
         head_put_row(msg, slot, head, entry->index);
 }
 
+/* max_idle spares a channel for some time after created_ms. An original time that would keep it for less restarts this
+ * time, because later messages may follow. Returns whether the row has changed. */
+static bool spare_import(const struct slot *slot, struct head *head, const struct command_original *original,
+                         uint64_t time_ms)
+{
+    if (original->timestamp_ms == 0 || time_ms <= head->row.created_ms || MUTANT(long_import_is_idle))
+        return false;
+    uint64_t idle_ms = limits_in_force(slot, head).max_idle_ms;
+    if (idle_ms == 0 || time_ms - original->timestamp_ms <= idle_ms - MIN(idle_ms, MSG_IMPORT_MS))
+        return false;
+    head->row.created_ms = time_ms;
+    return true;
+}
+
 static void store_hole(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                        const struct plan *plan, const struct command_original *hole, uint32_t position)
 {
@@ -152,6 +167,7 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     begin_channel(msg, slot, part, entry, tail);
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
+    (void)spare_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     expiry_add_channel(msg, slot, head); /* its time may be before that of its creation */
     plan->results[position].seq = hole->end_seq;
@@ -164,6 +180,8 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     struct head *head = part->head;
     if (head->last_seq == 0)
         begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
+    if (spare_import(slot, head, original, entry->command->time_ms))
+        head_put_row(msg, slot, head, entry->index);
     struct row_message row = {
         .message_id = message_id_of(slot->id, entry->index, position),
         .timestamp_ms = timestamp_for(head, head->last_timestamp_ms, original, entry->command->time_ms),

@@ -228,6 +228,11 @@ START_TEST(a_channel_is_not_idle_during_its_import)
     set_rule(&rig, 1, (struct retention){.max_idle_ms = 30ull * DAY_MS}, 0);
     rig.time_ms = 1000ull * DAY_MS;
     send_many(&rig, "room", 1, 0, START_MS);
+    for (int i = 0; i < 3; i++) { /* it takes more than a day */
+        rig.time_ms += DAY_MS * 3 / 4;
+        ck_assert_uint_eq(look(&rig, rig.time_ms, false).commands_count, 0);
+        send_many(&rig, "room", 1, 0, START_MS);
+    }
     struct msg_expired_channel early = look(&rig, rig.time_ms + DAY_MS, false);
     ck_assert_uint_eq(early.commands_count, 0);
     ck_assert_uint_lt(early.due.due_ms, rig.time_ms + DAY_MS + 3000);
