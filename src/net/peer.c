@@ -191,7 +191,8 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     COUNT(link->net->refused_there, 1);
     log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node", "peer=%llu address=%s error=%s detail=%s",
               id_of(outlet), link->remote, err_slug(reply->err), LOG_QUOTED(why.text));
-    outlet->is_refused = true;
+    /* Another node may have got the old address of the peer. */
+    outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_add_caller(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     /* Only a node of this cluster can report that this node was removed. An empty data directory may have lost its
      * identity. */

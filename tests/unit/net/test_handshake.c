@@ -3,9 +3,11 @@
  * and what a node stores about a peer. A node that restarts is accepted again. */
 #include "suites.h"
 
+#include <netinet/in.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "rig.h"
@@ -713,6 +715,46 @@ START_TEST(a_peer_whose_name_fails_is_called_back)
 }
 END_TEST
 
+/* A socket at 127.0.0.2. */
+static int bound_elsewhere(uint16_t port)
+{
+    struct sockaddr_in own = {
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1)};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ck_assert_int_eq(bind(fd, (struct sockaddr *)&own, sizeof(own)), 0);
+    return fd;
+}
+
+/* The name of node 2 still leads to an address that node 3 has now. */
+START_TEST(a_peer_whose_old_address_is_taken_is_called_back)
+{
+    static struct rig rigs[2];
+    struct raw in = {.is_ours = true}, out;
+    struct hello hello;
+    char address[64];
+    rig_init(&rigs[0], 1);
+    rig_init(&rigs[1], 3);
+    rig_start(&rigs[0]);
+    rig_start(&rigs[1]);
+    int fd = bound_elsewhere(net_port(rigs[1].net));
+    ck_assert_int_eq(listen(fd, 16), 0);
+    (void)snprintf(address, sizeof(address), "localhost:%u", net_port(rigs[1].net));
+    rig_member(&rigs[0], 2, address);
+    struct sockaddr_in to = {
+        .sin_family = AF_INET, .sin_port = htons(net_port(rigs[0].net)), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    in.fd = bound_elsewhere(0);
+    ck_assert_int_eq(connect(in.fd, (struct sockaddr *)&to, sizeof(to)), 0);
+    frame_reader_init(&in.reader);
+    raw_hello_fill(&hello, 2, 1);
+    raw_hello(&in, &hello);
+    raw_accept(fd, &out);
+    raw_close(&out);
+    raw_close(&in);
+    close(fd);
+    rig_stop_all(rigs, 2);
+}
+END_TEST
+
 /* As with an old answer of a name server. */
 START_TEST(a_member_at_the_address_of_another_is_no_replacement)
 {
@@ -763,5 +805,5 @@ Suite *suite_handshake(void)
         a_copied_data_directory_is_refused, removed_members_are_disconnected, a_newer_member_is_accepted,
         start_reports_invalid_options, a_probe_leaves_the_link_of_its_sender_alone, a_probe_finds_out_who_listens,
         a_probe_of_a_silent_address_ends, a_peer_whose_name_fails_is_called_back,
-        a_member_at_the_address_of_another_is_no_replacement);
+        a_peer_whose_old_address_is_taken_is_called_back, a_member_at_the_address_of_another_is_no_replacement);
 }
