@@ -188,8 +188,13 @@ def test_local_remote(cluster):
         with site.broken("rclone", "*copyto*journal*", 'real "$@"; exit 1'):
             site.run("journal", error="cannot send the journal")
         check(old.exists(), "a failed run has removed a journal")
+        left, in_work = (old.with_name(time.strftime("journal-%Y%m%dT%H%M%SZ-1.age.part", time.gmtime(time.time() - age)))
+                         for age in (7200, 5))
+        left.touch()
+        in_work.touch()
         site.run("journal")
-        check(not old.exists(), "the old journal stays")
+        check(not old.exists() and not left.exists(), "the old journal stays")
+        check(in_work.exists(), "the journal that another run sends is removed")
 
         with site.broken("rclone", "*delete*/keys", "exit 1"):
             site.run("remove", names[1], error="the backup can still be read")
