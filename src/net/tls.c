@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "base/alloc.h"
+#include "sys/clock.h"
 #include "sys/log.h"
 #include "sys/thread.h"
 
@@ -22,8 +23,8 @@ struct net_tls {
     char *revoked;                                    /* owned; NULL: no revocation lists */
     char self[NAME_SIZE];
     struct mutex lock;
-    SSL_CTX *context; /* owned, under lock; sessions have references */
-    uint64_t expiry_s;
+    SSL_CTX *context;  /* owned, under lock; sessions have references */
+    uint64_t expiry_s; /* 0 before the first load; only the thread that loads writes it, under lock */
 };
 
 /* The text of an OpenSSL error. */
@@ -81,7 +82,7 @@ static uint64_t expiry_of(X509 *certificate)
 }
 
 /* Checks this node's certificate, as its peers will. An expired one is only logged, because the node can still serve
- * clients. */
+ * clients. But it does not replace one that is valid. */
 static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509 *own = SSL_CTX_get0_certificate(context);
@@ -100,7 +101,7 @@ static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct wh
     int fault = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
     X509_STORE_CTX_free(check);
     ERR_clear_error();
-    if (!is_good && fault == X509_V_ERR_CERT_HAS_EXPIRED) {
+    if (!is_good && fault == X509_V_ERR_CERT_HAS_EXPIRED && tls->expiry_s <= clock_wall_ms() / 1000) {
         log_error("net", "the certificate for peers has expired, other nodes refuse connections", "file=%s",
                   LOG_QUOTED(tls->certificate));
         return OK;

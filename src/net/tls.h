@@ -19,7 +19,8 @@ struct net_tls;
 MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *self,
                                struct net_tls **ret_tls, struct why *why);
 void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls may be NULL */
-/* Reads the files again, for new sessions. An error changes nothing. */
+/* Reads the files again, for new sessions. An error changes nothing. An expired certificate is an error
+ * while the one in use is valid. One thread at a time. */
 MUST_USE enum err net_tls_reload(struct net_tls *tls, struct why *why);
 uint64_t net_tls_expiry_s(struct net_tls *tls); /* of this node's certificate, since 1970 */
 

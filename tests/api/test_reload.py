@@ -10,6 +10,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import time
 
 from ..cluster.lib import LETHED, ROOT, Daemon, Failure, check, equal, free_port, run, wait_until
 from .lib import Client
@@ -204,6 +205,8 @@ def test_files_are_read_when_they_change(_daemon):
         return re.findall(r"expiry_timestamp_seconds{.*", daemon.ask("GET", "/metrics", expect=200).body.decode())
 
     old, new = make("old", "10"), make("new", "20")
+    make("expired", "0")
+    shutil.copy(folder / "new/tokens", folder / "expired")
     swap("old")
     for option, name in (("auth-tokens-file", "tokens"), ("http-tls-certificate", "node-1.crt"),
                          ("http-tls-key", "node-1.key"), ("cluster-tls-certificate", "node-1.crt"),
@@ -237,4 +240,10 @@ def test_files_are_read_when_they_change(_daemon):
         for count, name in enumerate(("ca.crt", "revoked.crl"), 2):
             os.utime(folder / "new" / name)
             wait_logged("reloaded the certificate for peers", count)
+
+        before = expiries()
+        wait_until(lambda: time.time() > (folder / "expired/node-1.crt").stat().st_mtime + 1, 60, "it has expired")
+        swap("expired")
+        wait_logged("certificate has expired", 2)
+        equal(expiries(), before)
         check("configuration" not in daemon.log_text().partition("serving")[2], daemon.log_text())

@@ -121,8 +121,11 @@ static enum err parse_pair(struct pair *pair, const char *certificate, const cha
     return err == OK ? read_expiry(pair, certificate, why) : err;
 }
 
-static enum err load_pair(const char *certificate, const char *key, struct pair **ret_pair, struct why *why)
+/* in_use: NULL at the start. */
+static enum err load_pair(const char *certificate, const char *key, const struct pair *in_use, struct pair **ret_pair,
+                          struct why *why)
 {
+    uint64_t now_s = clock_wall_ms() / 1000;
     struct pair *pair = alloc_zero(sizeof(*pair));
     list_init(&pair->item);
     enum err err = file_read(certificate, FILE_MAX_BYTES, &pair->certificate_pem, why);
@@ -130,11 +133,13 @@ static enum err load_pair(const char *certificate, const char *key, struct pair 
         err = file_read(key, FILE_MAX_BYTES, &pair->key_pem, why);
     if (err == OK)
         err = parse_pair(pair, certificate, key, why);
+    if (err == OK && pair->expiry_s < now_s && in_use != NULL && in_use->expiry_s >= now_s)
+        err = why_set(why, ERR_BAD_CONFIG, "%s: the certificate has expired", certificate);
     if (err != OK) {
         pair_free(pair);
         return err;
     }
-    if (pair->expiry_s < clock_wall_ms() / 1000)
+    if (pair->expiry_s < now_s)
         log_warn("http", "the certificate has expired, clients may refuse to connect", "file=%s",
                  LOG_QUOTED(certificate));
     *ret_pair = pair;
@@ -144,7 +149,7 @@ static enum err load_pair(const char *certificate, const char *key, struct pair 
 enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls, struct why *why)
 {
     struct pair *pair = NULL;
-    enum err err = load_pair(certificate, key, &pair, why);
+    enum err err = load_pair(certificate, key, NULL, &pair, why);
     if (err != OK)
         return err;
     struct tls *tls = alloc_zero(sizeof(*tls));
@@ -190,7 +195,7 @@ static bool is_same(const struct pair *a, const struct pair *b)
 enum err tls_reload(struct tls *tls, struct why *why)
 {
     struct pair *fresh = NULL;
-    enum err err = load_pair(tls->certificate, tls->key, &fresh, why);
+    enum err err = load_pair(tls->certificate, tls->key, tls->current, &fresh, why);
     if (err != OK)
         return err;
     if (is_same(tls->current, fresh)) {

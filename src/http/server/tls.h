@@ -22,7 +22,8 @@ struct tls;
 MUST_USE enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls, struct why *why);
 /* Call this after all loops have ended. tls may be NULL. */
 void tls_close(struct tls *tls);
-/* Reads both files again, for new handshakes. After an error, the old certificate stays in use. */
+/* Reads both files again, for new handshakes. After an error, the old certificate stays in use.
+ * An expired certificate is an error while the old one is valid. */
 MUST_USE enum err tls_reload(struct tls *tls, struct why *why);
 /* Returns when the certificate expires, in seconds since 1970. Thread: any */
 uint64_t tls_expiry_s(struct tls *tls);
