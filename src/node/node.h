@@ -237,6 +237,7 @@ struct node_call_private {
     uint64_t started_us;
     uint64_t wait_until_ms; /* for a leader; 0: it has not waited yet */
     struct look *look;      /* owned; its rows are being read */
+    uint8_t fetches;        /* how often a read thread has read them (checked_has_rows) */
     bool is_checked;        /* they were read */
     bool is_admitted;       /* counts for submit_max_commands */
     bool is_remote;         /* from another node */

@@ -85,7 +85,7 @@ void waiter_end_list(struct node *node, struct list *list); /* the node stops */
 
 /* ---- checked.c ------------------------------------------------------------------------------- */
 /* Whether the loop can carry out the call without waiting for what `read` reads. Otherwise a read thread reads it, and
- * the call is then started again. */
+ * the call is then started again. After NODE_LOOK_ROUNDS such reads, it returns true in any case. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
  *
  * Other calls for which the loop reads rows wait here until these are in memory. They have no order. */
 #include "node/calls/state.h"
+#include "node/engine/limits.h"
 #include "node/engine/reads.h"
 
 static void refuse(struct group *group, struct node_call *call, enum err err, const struct why *found)
@@ -44,14 +45,17 @@ bool checked_allows(struct group *group, struct node_call *call)
     return false;
 }
 
-/* Rows that were read may have left the cache again. Then they are read again, until the deadline of the call. */
+/* Rows that were read may have left the cache again. Then they are read again, but not without end: they may never be
+ * in it together, because they are too many or one is damaged. With very slow reads, the deadline comes first. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
-    if ((call->priv.is_checked && MUTANT(call_trusts_read)) || MUTANT(call_waits_on_loop))
+    uint32_t fetches_max = MUTANT(call_waits_on_loop) ? 0 : MUTANT(call_trusts_read) ? 1 : NODE_LOOK_ROUNDS;
+    if (call->priv.fetches >= fetches_max && !MUTANT(call_reads_for_ever))
         return true;
     call->priv.look = reads_fetch(group, read, arg);
     if (call->priv.look == NULL)
         return true;
+    call->priv.fetches++;
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&group->node->calls->fetching, &call->priv.link);
     return false;

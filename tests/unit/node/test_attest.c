@@ -339,6 +339,31 @@ START_TEST(the_rows_of_the_certificate_of_a_job_are_read_again)
 }
 END_TEST
 
+START_TEST(a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache)
+{
+    struct rig rig = rig_with_erased_message();
+    node_id follower = rig.leader % NODES + 1;
+    struct machine *machine = &rig.world->machines[follower];
+    struct test_call call;
+    machine_slow_reads(machine, 0, UINT32_MAX);
+    machine->are_reads_stalled = true;
+    ck_assert_int_eq(test_call_job(rig.world, rig.leader, &call, follower, NODE_JOB_ASK_ATTEST, rig.job, 5000), OK);
+    for (int round = 0; round < 2 * NODE_LOOK_ROUNDS; round++) {
+        world_run(rig.world, 10);
+        machine->are_reads_stalled = false;
+        while (machine_background(machine))
+            continue;
+        machine_slow_reads(machine, 0, UINT32_MAX); /* the rows leave the cache before the loop's next turn */
+        machine->are_reads_stalled = true;
+    }
+    test_wait(rig.world, &call, 9000);
+    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
+    machine->are_reads_stalled = false;
+    test_call_done(&call);
+    rig_free(&rig);
+}
+END_TEST
+
 /* As for the status of a delete. */
 START_TEST(the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came)
 {
@@ -557,6 +582,7 @@ Suite *suite_attest(void)
                       the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
                       the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
                       the_rows_of_the_certificate_of_a_job_are_read_again,
+                      a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
                       the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
                       constant_retries_do_not_prevent_a_certificate,
                       retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
