@@ -49,6 +49,20 @@ enum err access_check_channel(struct request *req, struct channel channel, struc
     return channel.id.data[0] == 'x' ? why_set(why, ERR_FORBIDDEN, "not allowed with this token") : OK;
 }
 
+/* It has every role for the other channels. */
+enum err access_check_member(struct request *req, struct channel channel, const char *member, unsigned role,
+                             struct why *why)
+{
+    (void)member, (void)role;
+    return access_check_channel(req, channel, why);
+}
+
+bool access_has_role_everywhere(const struct request *req, unsigned role)
+{
+    (void)req, (void)role;
+    return false;
+}
+
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command)
 {
     (void)req;
