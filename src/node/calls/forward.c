@@ -226,12 +226,15 @@ static void remote_done(struct node_call *call, void *arg)
 }
 
 /* Fills the call from the request. False: malformed. A command is decoded in full, as one that
- * cannot be decoded would stop the slot on every replica once it is in the log. */
+ * cannot be decoded would stop the slot on every replica once it is in the log. No node forwards a member table: the
+ * leader makes and checks it, and a wrong one could stop all nodes. */
 static bool remote_read(struct node *node, const struct call_request *request, struct node_call *call)
 {
     if (request->kind == CALL_COMMAND) {
         struct command command;
         enum err err = command_decode(request->body, &node->scratch, &command, NULL);
+        if (err == OK && command.kind == COMMAND_MEMBERS)
+            return false;
         if (MUTANT(any_command))
             err = OK;
         if (err != OK)
