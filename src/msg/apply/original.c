@@ -80,7 +80,7 @@ static enum err compare(struct msg *msg, const struct head *head, const struct m
         *ret = (struct msg_append_result){
             .seq = original->seq, .duplicate = true, .deleted = !MUTANT(import_leaves_no_mark)};
         if (original->timestamp_ms > head->last_timestamp_ms && !MUTANT(new_message_is_deleted))
-            *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq};
+            *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .deleted = ret->deleted};
         return OK;
     }
     if (err != OK)
