@@ -171,6 +171,8 @@ START_TEST(a_repeated_import_revives_nothing)
     ck_assert(has_retry(&rig, LINES(TEXT("b", 4, 900)))); /* the deleted text, with a corrected time */
     assert_import(&rig, "seq_taken", LINES(TEXT("b", 4, 900)));
     ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
+    assert_import(&rig, "seq_mismatch", LINES(TEXT("b", 20, 50))); /* and with another seq */
+    ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
     (void)rig_delete(&rig, "room", 3, 3);
     const struct bytes user = message_of("a", NULL).from_uid;
     const struct command forget = {
