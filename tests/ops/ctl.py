@@ -140,7 +140,7 @@ def test_commands_in_documents(cluster):
     for path in ("docs/operations.md", "conf/compose/README.md"):
         with open(os.path.join(ROOT, path), encoding="utf-8") as file:
             text = re.sub(r"\s+", " ", file.read())
-        for words in re.findall(r"\blethectl ([a-z][^`]*)", text):
+        for words in re.findall(r"\blethectl ([a-z][^`;]*)", text):
             usage = good(cluster, "help", *re.match(r"[a-z-]+( [a-z-]+)?", words)[0].split())
             check(usage.startswith("usage: "), f"{path}: lethectl {words[:60]}: no such command")
             for flag in re.findall(r" (--[a-z-]+)", words[:60]):

@@ -67,8 +67,9 @@ static void flip(struct version *version, uint64_t bit)
     version->data[bit / 8] ^= (uint8_t)(1u << bit % 8);
 }
 
-/* The row with the flipped bit, or NULL if it was written again or removed since. */
-static struct version *find_flipped(const struct machine *machine)
+/* The row with the flipped bit, or NULL if it was written again or removed since. A crash can undo that, and
+ * `also_hidden` finds the row until then. */
+static struct version *find_flipped(const struct machine *machine, bool also_hidden)
 {
     const struct damage *damage = machine->history->damage;
     if (damage == NULL)
@@ -76,15 +77,16 @@ static struct version *find_flipped(const struct machine *machine)
     struct bytes key = buf_bytes(&damage->key);
     struct memtable_node *node = memtable_find(&machine->disk->tables[damage->family], key);
     struct version *version = node != NULL && bytes_is_equal(memtable_key(node), key) ? node->newest : NULL;
-    bool is_flipped = version != NULL && !version->is_delete &&
-                      bytes_is_equal(bytes_of(version->data, version->len), buf_bytes(&damage->value));
-    return is_flipped ? version : NULL;
+    for (; version != NULL; version = also_hidden ? version->older : NULL)
+        if (!version->is_delete && bytes_is_equal(bytes_of(version->data, version->len), buf_bytes(&damage->value)))
+            return version;
+    return NULL;
 }
 
 bool machine_has_damage(const struct machine *machine, bool only_known)
 {
     const struct bad_block *bad = &machine->disk->bad;
-    return only_known ? bad->is_there && bad->is_known : bad->is_there || find_flipped(machine) != NULL;
+    return only_known ? bad->is_there && bad->is_known : bad->is_there || find_flipped(machine, false) != NULL;
 }
 
 /* Where members change, a slot may have lost its other replicas since. */
@@ -97,7 +99,7 @@ bool machine_can_repair(const struct machine *machine)
 /* Undoes the flipped bit, as if the disk had been replaced. */
 void machine_mend(struct machine *machine)
 {
-    struct version *version = find_flipped(machine);
+    struct version *version = find_flipped(machine, true);
     if (version != NULL)
         flip(version, machine->history->damage->bit);
     machine_free_damage(machine);
@@ -140,7 +142,7 @@ static uint32_t slots_with_bad_rows(const struct machine *machine)
     if (bad->is_there)
         return 2 * bit_of_key(&bad->last) - bit_of_key(&bad->first);
     const struct damage *damage = machine->history->damage;
-    return find_flipped(machine) != NULL && damage->family >= STORE_SLOTS ? bit_of_key(&damage->key) : 0;
+    return find_flipped(machine, false) != NULL && damage->family >= STORE_SLOTS ? bit_of_key(&damage->key) : 0;
 }
 
 /* One bit for each slot in which its damaged log lacks what it has promised. */
