@@ -274,7 +274,10 @@ static struct command *add_delete(struct looks *looks, struct msg_expired_channe
     const void *kept = arena_copy(looks->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
     return add_command(looks, item,
                        (struct command){.kind = COMMAND_DELETE,
-                                        .delete_ = {item->due.channel, kept, (uint32_t)count, origin_for(reason)}});
+                                        .delete_ = {.channel = item->due.channel,
+                                                    .ranges = kept,
+                                                    .ranges_count = (uint32_t)count,
+                                                    .origin = origin_for(reason)}});
 }
 
 static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *item, struct retention limits,
