@@ -13,7 +13,7 @@ info:
     route does not. A flag in a query is true, false, 1 or 0. A flag without a value is true. A duration needs a unit
     (250ms, 2s, 10m, 1h, 30d). A time is an RFC 3339 string, a number of milliseconds since 1970, or a duration before now (-1h). The
     `before` of a delete can be at most a day in the future. A tail with `Accept: text/event-stream` gets an empty stream
-    with `retry:` instead of 429, 503 or 504, so that a browser connects again. Errors are returned
+    with `retry:` instead of 503 or 504, so that a browser connects again. Errors are returned
     as application/problem+json, except for malformed HTTP and for headers above 24 KiB. Every request may have
     an `X-Request-Id` and a `traceparent` (W3C Trace Context); both appear in the server's log. An invalid
     `traceparent` is ignored.
@@ -3792,7 +3792,6 @@ components:
       - too_stale
       - proven_lost
       - unready
-      - too_many_requests
       - disk_full
       - outcome_unknown
       - internal
@@ -3847,7 +3846,6 @@ components:
         too_stale: '503: this node has not applied the requested log index yet'
         proven_lost: '503: another leader replaced the command before it was committed'
         unready: '503: this replica is not ready to serve requests'
-        too_many_requests: '429: a limit on requests was reached'
         disk_full: '507: the disk is nearly full: appends are refused'
         outcome_unknown: '504: the write may or may not have happened'
         internal: '500: an internal error of the server'
@@ -7439,7 +7437,7 @@ components:
           type: integer
       description: >-
         An error of WuKongIM's routes. Invalid requests and conflicts have status 400, as WuKongIM's clients
-        expect. Errors that allow a retry (429, 503) and unknown outcomes (504) keep their status.
+        expect. Errors that allow a retry (503) and unknown outcomes (504) keep their status.
     WukongMessage:
       type: object
       properties:
@@ -7679,7 +7677,7 @@ components:
   responses:
     Error:
       description: >-
-        The request failed; `code` tells why. 429 and 503: the request was not applied; it can be repeated after
+        The request failed; `code` tells why. 503: the request was not applied; it can be repeated after
         `Retry-After`. 500 and 504: a write may or may not have been applied. A message can be sent again with the
         same `client_msg_no`. To repeat a delete, delete the `ranges` of this reply: the same request may select newer
         messages by now.
@@ -8232,7 +8230,7 @@ components:
       schema:
         type: string
     RetryAfter:
-      description: 'With status 429 and 503: seconds to wait before a retry.'
+      description: 'With status 503: seconds to wait before a retry.'
       schema:
         type: integer
     Allow:

@@ -136,9 +136,6 @@ MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_quer
 MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
                                struct feed_step *ret, struct why *why);
 MUST_USE enum err msg_get_ancestors(struct msg *msg, uint32_t slot, struct msg_ancestors *ret, struct why *why);
-/* Finds the last log index that the slot shares with an earlier history. Errors: ERR_UNKNOWN_HISTORY */
-MUST_USE enum err msg_find_ancestor(struct msg *msg, uint32_t slot, uint64_t history, uint64_t *ret_shared_index,
-                                    struct why *why);
 /* Errors: ERR_SEQ_NOT_FOUND  seq is above the last seq
  *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if its record was removed */
 MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,

@@ -189,7 +189,6 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
             continue;
         }
         err = job_apply_run(node, &job->apply, run, &value, why);
-        STAT_ADD(node, applied_entries_total, run->count);
         bool is_stopped = run->damage != NULL || run->waiting > 0;
         has_stop |= is_stopped;
         run->wants_state &= run->damage == NULL;

@@ -43,7 +43,6 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     ASSERT_THREAD(&node->loop);
     if (packet->slot >= node->groups_count || node->is_failed)
         return;
-    STAT_ADD(node, packets_received_total, 1);
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
     if (!members_accept(group, packet) || !may_begin(group, packet))

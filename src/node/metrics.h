@@ -10,16 +10,12 @@
 /* Counters that STAT_ADD increases. */
 #define NODE_COUNTERS(X) \
     X(deletes_total, "message_delete_total", "Delete operations applied on this node.") \
-    X(edits_total, "message_edit_total", "Edits of messages applied on this node.") \
     X(range_deletes_total, "message_delete_range_total", \
       "Delete operations applied on this node that covered more than one message.") \
     X(deleted_messages_total, "messages_deleted_total", "Messages deleted on this node.") \
     X(appended_messages_total, "messages_appended_total", "Messages appended by this node as leader.") \
-    X(appended_bytes_total, "appended_bytes_total", \
-      "Size of the messages appended by this node as leader, with metadata.") \
     X(duplicates_total, "duplicates_total", \
       "Sends that were answered with an earlier message, because the client_msg_no was the same.") \
-    X(proposals_total, "proposals_total", "Commands proposed to the log.") \
     X(proposals_refused_total, "proposals_refused_total", "Commands refused before they were written.") \
     X(outcome_unknown_total, "outcome_unknown_total", "Commands that timed out before their outcome was known.") \
     X(reads_total, "reads_total", "Reads started on this node.") \
@@ -29,7 +25,6 @@
     X(batches_total, "write_batches_total", "Synced write batches.") \
     X(loop_batches_total, "write_batches_on_loop_total", \
       "Write batches that the node's event loop synced itself, instead of the disk thread.") \
-    X(applied_entries_total, "applied_entries_total", "Log entries applied.") \
     X(apply_pauses_total, "apply_pauses_total", \
       "Times a slot stopped applying entries until their rows were read from the disk. Other slots continue.") \
     X(apply_stalls_total, "apply_stalls_total", \
@@ -37,7 +32,6 @@
     X(reads_ahead_total, "apply_reads_ahead_total", \
       "Messages and other commands whose rows were read from the disk by a read thread.") \
     X(packets_sent_total, "packets_sent_total", "Packets sent to other nodes.") \
-    X(packets_received_total, "packets_received_total", "Packets received from other nodes.") \
     X(packets_dropped_total, "packets_dropped_total", "Packets dropped because a send queue was full.") \
     X(elections_total, "elections_total", "Elections started by this node.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
@@ -47,21 +41,16 @@
     X(refused_chunks_total, "refused_chunks_total", "Catch-up chunks that were refused.") \
     X(full_syncs_total, "replica_full_sync_total", "Full copies of a slot received by this node.") \
     X(recoveries_total, "replica_recovery_total", "Catch-ups received by this node, in any mode.") \
-    X(replicas_left_total, "replicas_left_total", \
-      "Replicas removed from this node because their slot moved to another one.") \
-    X(check_bytes_total, "check_read_bytes_total", "Bytes read by consistency checks.") \
     X(floor_raises_total, "delete_log_floor_raises_total", \
       "Times this node, as leader, collected old entries of a delete log.") \
     X(purges_total, "erasure_purges_total", \
       "Passes that removed the bytes of deleted messages from the files of this node.") \
-    X(purges_failed_total, "erasure_purge_failures_total", "Such passes that failed. They are tried again.") \
     X(backups_failed_total, "backup_failures_total", "Backups and verifications of backups that failed.")
 
-/* The same, but /metrics shows them with a label or in another unit (http/cluster/metrics.c). */
+/* The same, but /metrics shows them with a label (http/cluster/metrics.c). */
 #define NODE_COUNTER_PARTS(X) \
     X(digests_equal_total) X(digests_different_total) X(digests_unknown_total) \
-    X(checks_ok_total) X(checks_diverged_total) X(checks_unchecked_total) \
-    X(catchup_ms_total)
+    X(checks_ok_total) X(checks_diverged_total) X(checks_unchecked_total)
 
 /* Counters of the connections to other nodes, from struct node_link_stats. */
 #define NODE_LINK_COUNTERS(X) \
@@ -86,15 +75,10 @@
     X(channel_cache_bytes, "channel_cache_bytes", "Memory used by the cache of channels, with the hashes of client_msg_no.") \
     X(channel_cache_limit_bytes, "channel_cache_limit_bytes", \
       "The part of storage.memory_bytes for the cache of channels.") \
-    X(erase_deadline_s, "erasure_deadline_seconds", "The option erasure.deadline.") \
     X(submit_queue_depth, "submit_queue_depth", "Calls waiting for the node's event loop.") \
-    X(submit_queue_bytes, "submit_queue_bytes", "Size of the calls waiting for the node's event loop.") \
     X(open_calls, "open_calls", "Calls in progress.") \
-    X(open_bytes, "open_proposal_bytes", "Size of the proposals in progress.") \
     X(tail_bytes, "raft_tail_bytes", "Size of the log entries kept in memory.") \
     X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
-    X(catchups_running, "catchups_running", "Catch-ups that this node is sending.") \
-    X(catchups_waiting, "catchups_waiting", "Replicas waiting for a catch-up from this node.") \
     X(unapplied_entries, "unapplied_entries", "Committed log entries that are not applied yet.") \
     X(slots_full, "slots_full", \
       "Slots led by this node that refuse appends because its disk, or those of a majority, are full.") \
@@ -128,7 +112,6 @@
     X(immutable_memtables, "rocksdb_immutable_memtables", "Memtables waiting to be flushed.") \
     X(level0_files, "rocksdb_level0_files", "SST files in level 0.") \
     X(running_compactions, "rocksdb_running_compactions", "Running compactions.") \
-    X(running_flushes, "rocksdb_running_flushes", "Running flushes.") \
     X(writes_stopped, "rocksdb_writes_stopped", "1 while RocksDB has stopped all writes.") \
     X(delayed_writes_bytes_per_s, "rocksdb_delayed_write_bytes_per_second", \
       "Rate to which RocksDB slows writes down; 0 if writes are not slowed down.") \

@@ -204,7 +204,6 @@ static void publish_gauges(struct node *node, struct node_metrics *ret)
     }
     calls_get_open(node, ret);
     ret->tail_bytes = node->tail_bytes;
-    catchup_get_metrics(node, ret);
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -582,7 +581,6 @@ static void metrics_store(struct node *node, struct node_metrics *ret)
     ret->channel_cache_bytes = channels.bytes;
     ret->channel_cache_limit_bytes = channels.limit_bytes;
     ret->disk_soft_free_bytes = TUNED(node, disk_soft_free_bytes);
-    ret->erase_deadline_s = TUNED(node, erase_deadline_ms) / 1000;
     if (store.disk_total_bytes == 0)
         ret->disk_total_bytes = ret->disk_free_bytes = ret->disk_soft_free_bytes = NODE_UNKNOWN;
     if (store.oldest_snapshot_s == 0)

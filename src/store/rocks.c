@@ -714,7 +714,6 @@ static void rocks_stats(struct engine *engine, struct store_stats *ret)
     ret->immutable_memtables = rocks_property(rocks, "rocksdb.num-immutable-mem-table");
     ret->level0_files = text_property_of(rocks, "rocksdb.num-files-at-level0");
     ret->running_compactions = rocks_property(rocks, "rocksdb.num-running-compactions");
-    ret->running_flushes = rocks_property(rocks, "rocksdb.num-running-flushes");
     ret->oldest_snapshot_s = rocks_property(rocks, "rocksdb.oldest-snapshot-time");
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");

@@ -376,7 +376,7 @@ struct store_stats {
     uint64_t block_cache_limit_bytes;
     uint64_t block_hits, block_misses; /* of gets and seeks; estimated from a sample */
     uint64_t raft_log_bytes;           /* of its files */
-    uint64_t pending_compaction_bytes, running_compactions, running_flushes, background_errors;
+    uint64_t pending_compaction_bytes, running_compactions, background_errors;
     uint64_t snapshots, estimated_keys, disk_free_bytes, disk_total_bytes;
     uint64_t writes, synced_writes, written_bytes, range_tombstones_in_memtables;
     uint64_t live_versions, oldest_snapshot_s; /* Unix time; 0: none is open */

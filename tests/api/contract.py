@@ -163,7 +163,7 @@ class Contract:
         codes = self.document["components"]["schemas"]["Code"]["x-enumDescriptions"]
         equal(int(codes[problem["code"]].split(":")[0]), reply.status, f"{where}: the status of {problem['code']}")
         equal(problem["request_id"], reply.headers["x-request-id"], where)
-        needed = {401: "www-authenticate", 405: "allow", 429: "retry-after", 503: "retry-after"}.get(reply.status)
+        needed = {401: "www-authenticate", 405: "allow", 503: "retry-after"}.get(reply.status)
         check(needed is None or needed in reply.headers, where, f"lacks the header '{needed}'")
 
 

@@ -75,11 +75,6 @@ static void write_catchups(struct buf *out, const char *prefix, const struct nod
                        node_catchup_mode_slug((enum node_catchup_mode)mode),
                        node_catchup_reason_slug((enum node_catchup_reason)reason),
                        (unsigned long long)metrics->catchups[mode][reason]);
-    metrics_head(out, prefix, "catchup_seconds_total", "counter",
-                 "Total duration of the catch-ups completed by this node as leader.");
-    buf_printf(out, "%scatchup_seconds_total %llu.%03llu\n", prefix,
-               (unsigned long long)(metrics->catchup_ms_total / 1000),
-               (unsigned long long)(metrics->catchup_ms_total % 1000));
 }
 
 /* These have the names that all Prometheus clients use, without a prefix. */

@@ -27,7 +27,7 @@ struct pending {
 };
 
 struct sums {
-    uint64_t led, without_leader, at_risk, installing, amnesia, quarantined, diverged, undecided, leaving;
+    uint64_t led, without_leader, at_risk, amnesia, quarantined, undecided;
     uint64_t lagging, channels;
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1];
     struct pending pending[NODE_MEMBERS_MAX];
@@ -108,11 +108,8 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
 static void add_slot(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
     sums->without_leader += slot->leader == 0 && !slot->in_handover;
-    sums->installing += slot->installing;
-    sums->leaving += slot->leaving;
     sums->amnesia += slot->amnesia;
     sums->quarantined += slot->quarantined;
-    sums->diverged += slot->diverged;
     if (slot->leader == node_self(http_node(req->http)))
         add_led(req, slot, sums);
 }
@@ -178,17 +175,11 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
                 sums->without_leader);
     write_gauge(out, prefix, "slots_at_risk",
                 "Slots led by this node that would lose their majority with one more node down.", sums->at_risk);
-    write_gauge(out, prefix, "slots_installing", "Slots for which this node is receiving a full copy.",
-                sums->installing);
-    write_gauge(out, prefix, "slots_leaving",
-                "Slots that moved to other nodes and whose replica on this node is not removed yet.", sums->leaving);
     write_gauge(out, prefix, "slots_amnesia",
                 "Slots in which this node must not vote, because it has lost part of its log.", sums->amnesia);
     write_gauge(out, prefix, "slots_quarantined",
                 "Slots that this node does not serve, because its replica differs from the majority.",
                 sums->quarantined);
-    write_gauge(out, prefix, "slots_diverged",
-                "Slots whose replica on this node was found to differ from the majority.", sums->diverged);
     write_gauge(out, prefix, "slots_undecided",
                 "Slots led by this node whose replicas differ without a majority. Appends to them "
                 "are refused.",

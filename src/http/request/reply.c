@@ -61,8 +61,6 @@ int reply_status_of(enum err err)
         return 422;
     case ERR_UPGRADE_REQUIRED:
         return 426;
-    case ERR_TOO_MANY_REQUESTS:
-        return 429;
     case ERR_HEADERS_TOO_LARGE:
         return 431;
     case ERR_INTERNAL:
@@ -211,7 +209,7 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
     buf_put_u8(&req->out, '{');
     int status = reply_status_of(err);
     req->err = err;
-    if ((status == 429 || status == 503) && req->retry_after == NULL)
+    if (status == 503 && req->retry_after == NULL)
         req->retry_after = "1";
     if (has_own_form(req)) {
         status = req->route->write_problem(&req->out, err, why);

@@ -230,7 +230,7 @@ static void limit_reply(struct exchange *ex)
 /* A browser's EventSource never connects again after a status other than 200, but does after an empty stream. */
 static void keep_event_source(struct exchange *ex)
 {
-    bool is_passing = ex->req.status == 429 || ex->req.status == 503 || ex->req.status == 504;
+    bool is_passing = ex->req.status == 503 || ex->req.status == 504;
     if (!is_passing || ex->req.accepts != MEDIA_EVENTS || ex->req.headers.accept == NULL ||
         strcasecmp(ex->req.headers.accept, reply_media_type(MEDIA_EVENTS)) != 0)
         return;

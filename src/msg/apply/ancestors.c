@@ -57,15 +57,6 @@ enum err ancestor_find(struct store *store, const struct store_snapshot *snapsho
     return err == OK ? ERR_UNKNOWN_HISTORY : err;
 }
 
-enum err msg_find_ancestor(struct msg *msg, uint32_t slot, uint64_t history, uint64_t *ret_shared_index,
-                           struct why *why)
-{
-    struct msg_ancestor found = {0};
-    enum err err = ancestor_find(msg->store, NULL, slot, history, &found, why);
-    *ret_shared_index = found.shared_index;
-    return err == ERR_UNKNOWN_HISTORY ? why_set(why, err, "%s", err_sentence(err)) : err;
-}
-
 enum err ancestors_put(struct msg *msg, struct slot *slot, const struct msg_ancestors *ancestors, struct why *why)
 {
     struct bytes old;

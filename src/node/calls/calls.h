@@ -27,8 +27,8 @@ void calls_expire(struct node *node);                     /* ends the calls whos
 uint64_t calls_next_deadline_ms(const struct node *node); /* UINT64_MAX: no call is open */
 void calls_end(struct node *node);                        /* answers all open calls, and all that still come */
 void calls_follow_options(struct node *node, const struct node_options *before); /* node->options changed */
-void calls_get_open(const struct node *node, struct node_metrics *ret);          /* open_calls, open_bytes */
-/* submit_queue_*. Thread: any */
+void calls_get_open(const struct node *node, struct node_metrics *ret);          /* open_calls */
+/* submit_queue_depth. Thread: any */
 void calls_get_queue(const struct node *node, struct node_metrics *ret);
 
 /* ---- route.c --------------------------------------------------------------------------------- */

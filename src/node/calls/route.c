@@ -114,7 +114,6 @@ static void route_propose(struct group *group, struct node_call *call)
             waiter_finish(node, call, err, NULL);
         return;
     }
-    STAT_ADD(node, proposals_total, 1);
     group_keep_payload(group, payload);
     call->priv.index = pos.index;
     call->priv.term = pos.term;

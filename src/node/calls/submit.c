@@ -117,7 +117,6 @@ void calls_end(struct node *node)
 void calls_get_open(const struct node *node, struct node_metrics *ret)
 {
     ret->open_calls = node->calls->open_count;
-    ret->open_bytes = node->calls->open_bytes;
 }
 
 void calls_get_queue(const struct node *node, struct node_metrics *ret)
@@ -125,7 +124,6 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret)
     size_t count, bytes;
     queue_get_size(node->calls->queue, &count, &bytes);
     ret->submit_queue_depth = count;
-    ret->submit_queue_bytes = bytes;
 }
 
 void calls_follow_options(struct node *node, const struct node_options *before)

@@ -41,9 +41,3 @@ void catchup_receive(struct node *node, node_id from, const struct chunk *chunk,
     else
         receiver_chunk(node, from, chunk, body);
 }
-
-void catchup_get_metrics(const struct node *node, struct node_metrics *ret)
-{
-    ret->catchups_running = sender_count(node);
-    ret->catchups_waiting = node->catchup->waiting_count;
-}

@@ -21,7 +21,6 @@ void catchup_run(struct node *node);  /* each turn */
 void catchup_tick(struct node *node);
 /* An INSTALL frame of a peer. body contains the chunk, and is borrowed. */
 void catchup_receive(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
-void catchup_get_metrics(const struct node *node, struct node_metrics *ret); /* catchups_running, catchups_waiting */
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 /* The core reports that a peer needs an install. */

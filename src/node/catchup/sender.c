@@ -189,7 +189,6 @@ static void session_succeed(struct session *session)
              group->slot, session->peer, mode_names[mode], reason_names[session->reason], session->install.target.index,
              session->bytes, session->rows, took_ms);
     atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1, memory_order_relaxed);
-    STAT_ADD(node, catchup_ms_total, took_ms);
     /* The peer reads the log after T next. */
     catchup_of(group)->kept_from = session->install.target.index;
     catchup_of(group)->kept_until_ms = node->now_ms + NODE_CATCHUP_KEEP_MS;
@@ -389,7 +388,7 @@ static void open_done(struct node_background_job *job)
     group_touch(group);
 }
 
-uint32_t sender_count(const struct node *node)
+static uint32_t sender_count(const struct node *node)
 {
     uint32_t count = 0;
     for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next)

@@ -75,7 +75,6 @@ void sender_fetch(struct node *node, node_id from, const struct chunk *chunk);
 void sender_run(struct node *node);
 void sender_tick(struct node *node);
 void sender_free(struct node *node);
-uint32_t sender_count(const struct node *node); /* open sessions */
 
 void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
 void receiver_tick(struct node *node);

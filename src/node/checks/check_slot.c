@@ -73,7 +73,6 @@ static bool pace(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
     struct node *node = check->group->node;
-    STAT_ADD(node, check_bytes_total, bytes - check->counted_bytes);
     pace_add(node, &check->pace, bytes - check->counted_bytes, rate_of_checks(node));
     check->counted_bytes = bytes;
     while (!atomic_load(&check->must_end) && pace_wait(node, &check->pace))

@@ -13,7 +13,7 @@ void stat_observe(struct stat_histogram *histogram, uint64_t us)
     atomic_fetch_add_explicit(&histogram->sum_us, us, memory_order_relaxed);
 }
 
-void stats_appends(struct node *node, const struct msg_result *result, uint64_t bytes)
+void stats_appends(struct node *node, const struct msg_result *result)
 {
     for (uint32_t i = 0; i < result->appends_count; i++) {
         const struct msg_append_result *append = &result->appends[i];
@@ -24,16 +24,12 @@ void stats_appends(struct node *node, const struct msg_result *result, uint64_t 
         else
             STAT_ADD(node, appended_messages_total, 1);
     }
-    if (result->appends_count > 0)
-        STAT_ADD(node, appended_bytes_total, bytes);
 }
 
 void stats_deletes(struct node *node, const struct msg_result *result)
 {
     const struct msg_delete_result *deleted = &result->deleted;
-    if (deleted->logged && result->kind == COMMAND_EDIT) {
-        STAT_ADD(node, edits_total, 1);
-    } else if (deleted->logged) {
+    if (deleted->logged && result->kind != COMMAND_EDIT) {
         STAT_ADD(node, deletes_total, 1);
         STAT_ADD(node, range_deletes_total, deleted->deleted_count + deleted->already_deleted > 1);
         STAT_ADD(node, deleted_messages_total, deleted->deleted_count);

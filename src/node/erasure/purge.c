@@ -601,10 +601,8 @@ static void end_pass(struct node *node)
 static void postpone(struct node *node, const char *cause, uint64_t pause_ms)
 {
     struct purge *purge = node->purge;
-    if (purge->postponed_by != cause || pause_ms == NODE_PURGE_PAUSE_MS) {
+    if (purge->postponed_by != cause || pause_ms == NODE_PURGE_PAUSE_MS)
         log_warn("node", "the purge of deleted messages is postponed", "blocked_by=%s", cause);
-        STAT_ADD(node, purges_failed_total, 1);
-    }
     end_pass(node);
     purge->postponed_by = cause;
     purge->resume_ms = node->now_ms + pause_ms;

@@ -200,7 +200,6 @@ static void on_removed(struct group *group, enum err err, const char *text)
         return;
     }
     assert(group->state == REPLICA_REMOVED);
-    STAT_ADD(node, replicas_left_total, 1);
     members_config_changed(group);
     disk_report(node);
     group_touch(group);

@@ -19,7 +19,7 @@ static bool fits(enum err err, int status)
     case ERR_KIND_STATE:
         return status == 403 || status == 404 || status == 409 || status == 410 || status == 412 || status == 422;
     case ERR_KIND_REFUSED:
-        return status == 429 || status == 503 || status == 507;
+        return status == 503 || status == 507;
     case ERR_KIND_UNKNOWN:
         return status == 504;
     case ERR_KIND_BROKEN:
