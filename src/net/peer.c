@@ -112,6 +112,11 @@ static bool outlet_add_caller(struct net_outlet *outlet)
     return true;
 }
 
+static bool outlet_has_next(struct net_outlet *outlet)
+{
+    return outlet->address_at + 1 < outlet->addresses.count || outlet_add_caller(outlet);
+}
+
 static void on_addresses(const struct net_addresses *found, const struct why *why, void *arg)
 {
     struct net_outlet *outlet = arg;
@@ -192,7 +197,7 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
     log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node", "peer=%llu address=%s error=%s detail=%s",
               id_of(outlet), link->remote, err_slug(reply->err), LOG_QUOTED(why.text));
     /* Another node may have got the old address of the peer. */
-    outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_add_caller(outlet);
+    outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_has_next(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     /* Only a node of this cluster can report that this node was removed. An empty data directory may have lost its
      * identity. */
@@ -269,8 +274,7 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
         peer_refresh(peer, cause == NET_CLOSE_GONE);
         return;
     }
-    if (!outlet->is_refused && cause != NET_CLOSE_GARBAGE &&
-        (outlet->address_at + 1 < outlet->addresses.count || outlet_add_caller(outlet))) {
+    if (!outlet->is_refused && outlet_has_next(outlet)) {
         outlet->address_at++;
         outlet_try(outlet);
         return;

@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "net/inner.h"
 #include "rig.h"
 #include "sys/clock.h"
 
@@ -725,8 +726,17 @@ static int bound_elsewhere(uint16_t port)
     return fd;
 }
 
-/* The name of node 2 still leads to an address that node 3 has now. */
-START_TEST(a_peer_whose_old_address_is_taken_is_called_back)
+/* Gives the only peer two last addresses, both at 127.0.0.1. */
+static void know_two_addresses(void *arg)
+{
+    struct net_peer *peer = ((struct rig *)arg)->net->peers[0];
+    ck_assert(net_address_of_caller("127.0.0.1:1", peer->address, &peer->known.items[0]));
+    peer->known.items[1] = peer->known.items[0];
+    peer->known.count = 2;
+}
+
+/* The name of node 2 still leads to one or two addresses that node 3 has now. */
+static void call_back_past(unsigned old_addresses)
 {
     static struct rig rigs[2];
     struct raw in = {.is_ours = true}, out;
@@ -738,8 +748,11 @@ START_TEST(a_peer_whose_old_address_is_taken_is_called_back)
     rig_start(&rigs[1]);
     int fd = bound_elsewhere(net_port(rigs[1].net));
     ck_assert_int_eq(listen(fd, 16), 0);
-    (void)snprintf(address, sizeof(address), "localhost:%u", net_port(rigs[1].net));
+    (void)snprintf(address, sizeof(address), "%s:%u", old_addresses == 1 ? "localhost" : "no..such.host",
+                   net_port(rigs[1].net));
     rig_member(&rigs[0], 2, address);
+    if (old_addresses == 2)
+        rig_do(&rigs[0], know_two_addresses, &rigs[0]);
     struct sockaddr_in to = {
         .sin_family = AF_INET, .sin_port = htons(net_port(rigs[0].net)), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     in.fd = bound_elsewhere(0);
@@ -752,6 +765,12 @@ START_TEST(a_peer_whose_old_address_is_taken_is_called_back)
     raw_close(&in);
     close(fd);
     rig_stop_all(rigs, 2);
+}
+
+START_TEST(a_peer_whose_old_address_is_taken_is_called_back)
+{
+    call_back_past(1);
+    call_back_past(2);
 }
 END_TEST
 
