@@ -155,6 +155,8 @@ static int run(int argc, char **argv, struct config *config)
 
     reload_watch_files(&running);
     enum err err = signal_open(&signals, &why);
+    if (err == OK && setup_check_files(config, &why) != OK)
+        err = ERR_BAD_CONFIG; /* before the data directory is opened */
     if (err == OK) {
         setup_members(config, members);
         const struct node_options node_options = setup_node(config, members);

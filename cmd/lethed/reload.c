@@ -133,7 +133,7 @@ void reload_changed_files(struct running *running)
 
 /* ---- applying ------------------------------------------------------------------------------------- */
 
-/* take_set checks and applies in one step. setup_check_files checks all sets but that of the cluster. */
+/* take_set checks and applies in one step, so all sets are checked first. */
 static enum err take_files(struct running *running, struct why *why)
 {
     enum err err = setup_check_files(running->config, why);

@@ -4,6 +4,7 @@
 #include "http/http.h"
 #include "http/server/tls.h"
 #include "http/request/tokens.h"
+#include "net/tls.h"
 #include "sys/log.h"
 
 #include <stdio.h>
@@ -73,6 +74,18 @@ struct http_options setup_http(const struct config *config)
     return options;
 }
 
+static enum err check_cluster_tls(const struct config *config, struct why *why)
+{
+    const struct net_tls_files files = {config->cluster_tls_authority, config->cluster_tls_certificate,
+                                        config->cluster_tls_key, config->cluster_tls_revoked};
+    struct net_tls *tls = NULL;
+    enum err err = net_tls_open(&files, config->cluster_id, config->name, &tls, why);
+    net_tls_close(tls);
+    if (err != OK)
+        why_wrap(why, "'cluster.tls'");
+    return err;
+}
+
 enum err setup_check_files(const struct config *config, struct why *why)
 {
     struct tokens *tokens = NULL;
@@ -84,6 +97,11 @@ enum err setup_check_files(const struct config *config, struct why *why)
             why_wrap(why, "'auth.tokens_file'");
             return err;
         }
+    }
+    if (config->members_count > 0 && config->cluster_tls_certificate[0] != '\0') {
+        enum err err = check_cluster_tls(config, why);
+        if (err != OK)
+            return err;
     }
     if (config->tls_certificate[0] == '\0')
         return OK;

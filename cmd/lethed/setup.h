@@ -13,8 +13,8 @@ void setup_members(const struct config *config, struct node_member *members);
 /* Both borrow strings of config, and members. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
 struct http_options setup_http(const struct config *config);
-/* Checks the tokens file and the certificate for clients.
- * Errors: as tokens_load and tls_open; why names the option and the file */
+/* Checks the tokens file and the certificates.
+ * Errors: as tokens_load, tls_open and net_tls_open; why names the option and the file */
 MUST_USE enum err setup_check_files(const struct config *config, struct why *why);
 
 #endif

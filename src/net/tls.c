@@ -30,15 +30,17 @@ struct net_tls {
 /* The text of an OpenSSL error. */
 static const char *reason(unsigned long error)
 {
-    const char *text = error != 0 ? ERR_reason_error_string(error) : NULL;
+    const char *text = ERR_SYSTEM_ERROR(error) ? strerror(ERR_GET_REASON(error))
+                       : error != 0            ? ERR_reason_error_string(error)
+                                               : NULL;
     return text != NULL ? text : "no reason given";
 }
 
 static enum err refuse(struct why *why, const char *path, const char *what)
 {
     unsigned long error = ERR_get_error();
-    enum err err = ERR_GET_LIB(error) == ERR_LIB_SYS ? ERR_IO : ERR_BAD_CONFIG;
-    (void)why_set(why, err, "%s: %s: %s", path, what, reason(error));
+    enum err err = ERR_SYSTEM_ERROR(error) ? ERR_IO : ERR_BAD_CONFIG;
+    (void)why_set(why, err, "%s: %s: %s", path, err == ERR_IO ? "cannot read it" : what, reason(error));
     ERR_clear_error();
     return err;
 }

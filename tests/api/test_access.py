@@ -407,7 +407,11 @@ def test_invalid_files(_daemon):
         with open(file, "a", encoding="utf-8") as out:
             out.write("b\n")
         data = ["--data-dir", os.path.join(folder, "data")]
+        peers = ["--cluster-members", "a@127.0.0.1:0", "--cluster-tls-authority", file + "x",
+                 "--cluster-tls-certificate", file, "--cluster-tls-key", file]
         for flags, words in [(["--check-config", "--auth-tokens-file", file], "tokens:2: no roles"),
+                             (["--check-config", *peers], "tokensx: cannot read it: No such file"),
+                             (peers, "tokensx: cannot read it: No such file"),
                              (["--auth-tokens-file", file], "tokens:2: no roles"),
                              (["--auth-tokens-file", file + "x"], "tokensx"),
                              (["--http-tls-certificate", file], "set together"),
@@ -416,7 +420,8 @@ def test_invalid_files(_daemon):
                              (["--http-listen", "0.0.0.0:0"], "'auth.tokens_file'")]:
             done = subprocess.run([LETHED, *data, *flags], capture_output=True, text=True,
                                   check=False, timeout=60)
-            check(done.returncode in (1, 2) and words in done.stderr, flags, done.stderr)
+            check(done.returncode == 2 and words in done.stderr, flags, done.stderr)
+            check(not os.path.exists(data[1]), flags, "left a data directory")
 
 
 def test_files_are_private(_daemon):

@@ -269,10 +269,10 @@ START_TEST(start_reports_invalid_options)
     static const struct {
         const char *authority, *certificate, *key, *words;
     } rows[] = {
-        {"none", "node-1.crt", "node-1.key", "none: "},
+        {"none", "node-1.crt", "node-1.key", "none: cannot read it: No such file"},
         {"node-1.key", "node-1.crt", "node-1.key", "node-1.key: not a CA certificate"},
-        {"ca.crt", "none", "node-1.key", "none: not a certificate"},
-        {"ca.crt", "node-1.crt", "none", "none: not a key"},
+        {"ca.crt", "none", "node-1.key", "none: cannot read it: No such file"},
+        {"ca.crt", "node-1.crt", "none", "none: cannot read it: No such file"},
         {"ca.crt", "node-1.crt", "node-2.key", "node-2.key: not a key, or not the key of"},
         {"ca.crt", "node-2.crt", "node-2.key",
          "node-2.crt is not the certificate of this node: it must have the URI "
