@@ -37,7 +37,9 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
     if (err != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
-    return command->run(ctl);
+    if (flags->node != NULL)
+        code = ctl_find_node(ctl, flags->node, &ctl->node);
+    return code == CTL_OK ? command->run(ctl) : code;
 }
 
 /* Reports an unknown command, or the commands of a group. */

@@ -37,7 +37,7 @@ static int create_backup(struct ctl *ctl, uint64_t node, bool replaces)
 
 int ctl_run_backup_create(struct ctl *ctl)
 {
-    return create_backup(ctl, ctl->flags.has_node ? ctl->flags.node : 0, false);
+    return create_backup(ctl, ctl->node, false);
 }
 
 /* A node that fails does not stop the others. */
@@ -62,8 +62,8 @@ int ctl_run_backup_replace(struct ctl *ctl)
                            "Replace them by a new one?");
     if (code != CTL_OK)
         return code;
-    if (ctl->flags.has_node)
-        return create_backup(ctl, ctl->flags.node, true);
+    if (ctl->node != 0)
+        return create_backup(ctl, ctl->node, true);
     code = ctl_get(ctl, "/v1/cluster", &cluster);
     if (code == CTL_OK)
         code = replace_everywhere(ctl, json_object_get(cluster, "nodes"));

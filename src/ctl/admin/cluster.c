@@ -44,14 +44,14 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%llu/transfer-leader", (unsigned long long)slot);
-    json_t *body = JTREE_OBJECT({"to", ctl->flags.has_to ? jtree_u64(ctl->flags.to) : NULL});
+    json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, NULL, &root);
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, root, NULL);
     } else if (code == CTL_OK) {
         /* The node that answered may not know the new leader yet. */
         uint64_t leader = jtree_get_u64(root, "leader", 0);
-        leader = leader == 0 ? ctl->flags.to : leader;
+        leader = leader == 0 ? ctl->node : leader;
         buf_printf(&out, "slot %llu: ", (unsigned long long)slot);
         if (leader != 0)
             buf_printf(&out, "node %llu leads\n", (unsigned long long)leader);

@@ -95,7 +95,7 @@ static int download_from_node(const struct ctl *ctl, const struct ctl_survey *su
     at_node.client = survey->client;
     for (size_t i = 0; i < survey->nodes_count; i++) {
         const struct ctl_node *node = &survey->nodes[i];
-        if (node->id != ctl->flags.node)
+        if (node->id != ctl->node)
             continue;
         if (!node->has_server)
             return ctl_fail(CTL_UNREACHABLE, "cannot reach node %llu: add its address to --server",
@@ -104,7 +104,7 @@ static int download_from_node(const struct ctl *ctl, const struct ctl_survey *su
         request.server = node->server;
         return download(&at_node, request);
     }
-    return ctl_fail(CTL_REFUSED, "there is no node %llu", (unsigned long long)ctl->flags.node);
+    return ctl_fail(CTL_REFUSED, "there is no node %llu", (unsigned long long)ctl->node);
 }
 
 int ctl_run_backup_download(struct ctl *ctl)
@@ -117,7 +117,7 @@ int ctl_run_backup_download(struct ctl *ctl)
     struct ctl_survey *survey = NULL;
     if (ctl->flags.file == NULL && isatty(STDOUT_FILENO) == 1)
         return ctl_fail(CTL_USAGE, "a terminal would damage the archive: use --file, or redirect the output");
-    if (!ctl->flags.has_node)
+    if (ctl->node == 0)
         return download(ctl, request);
     int code = ctl_survey_take(ctl, &survey);
     if (code == CTL_OK)

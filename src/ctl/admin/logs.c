@@ -157,12 +157,15 @@ int ctl_run_full_sync(struct ctl *ctl)
 {
     uint64_t slot = 0, node = 0;
     char path[80];
-    if (ctl_parse_slot(ctl->words[0], &slot) != CTL_OK || ctl_parse_node(ctl->words[1], &node) != CTL_OK)
-        return CTL_USAGE;
-    int code = ctl_confirm(ctl,
-                           "This deletes the node's replica of the slot and copies the leader's. "
-                           "Until it is complete, the node does\nnot serve reads of the slot.",
-                           "Replace the replica?");
+    int code = ctl_parse_slot(ctl->words[0], &slot);
+    if (code == CTL_OK)
+        code = ctl_find_node(ctl, ctl->words[1], &node);
+    if (code != CTL_OK)
+        return code;
+    code = ctl_confirm(ctl,
+                       "This deletes the node's replica of the slot and copies the leader's. "
+                       "Until it is complete, the node does\nnot serve reads of the slot.",
+                       "Replace the replica?");
     if (code != CTL_OK)
         return code;
     snprintf(path, sizeof(path), "/v1/admin/slots/%llu/full-sync", (unsigned long long)slot);

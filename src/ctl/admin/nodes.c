@@ -34,25 +34,6 @@ static int parse_member(const char *text, char ret_name[NAME_SIZE], const char *
     return name_split_member(text, ret_name, ret_address, &why) == OK ? CTL_OK : ctl_fail(CTL_USAGE, "%s", why.text);
 }
 
-/* A number is an id. Anything else is a name, and stands for its member that is not leaving, if there is one. */
-static int find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
-{
-    if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
-        return ctl_parse_node(text, ret_id);
-    json_t *root = NULL;
-    int code = ctl_get(ctl, "/v1/admin/placement", &root);
-    *ret_id = 0;
-    JTREE_EACH (node, json_object_get(root, "nodes")) {
-        bool is_leaving = strcmp(jtree_get_text(node, "state", ""), "leaving") == 0;
-        if (strcmp(jtree_get_text(node, "name", ""), text) == 0 && (*ret_id == 0 || !is_leaving))
-            *ret_id = jtree_get_u64(node, "id", 0);
-    }
-    json_decref(root);
-    if (code == CTL_OK && *ret_id == 0)
-        return ctl_fail(CTL_USAGE, "no node has the name '%s': see 'lethectl node list'", text);
-    return code;
-}
-
 /* ---- the placement ------------------------------------------------------------------------------- */
 
 static void add_moves(const json_t *moves, struct buf *out)
@@ -229,14 +210,14 @@ int ctl_run_node_add(struct ctl *ctl)
 int ctl_run_node_replace(struct ctl *ctl)
 {
     uint64_t old = 0;
-    int code = find_node(ctl, ctl->words[0], &old);
+    int code = ctl_find_node(ctl, ctl->words[0], &old);
     return code == CTL_OK ? add_node(ctl, old, ctl->words[1]) : code;
 }
 
 static int change_node(struct ctl *ctl, const char *verb, const char *harm, const char *question)
 {
     uint64_t id = 0;
-    int code = find_node(ctl, ctl->words[0], &id);
+    int code = ctl_find_node(ctl, ctl->words[0], &id);
     if (code != CTL_OK)
         return code;
     struct change change = {.method = verb != NULL ? CLIENT_POST : CLIENT_DELETE,

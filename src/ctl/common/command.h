@@ -24,18 +24,19 @@ struct ctl_flags {
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
     bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_learner, is_blocking, is_forgetting;
-    uint64_t limit, from_seq, to_seq, after_seq, through_seq, keep, slot, type, to, node;
+    uint64_t limit, from_seq, to_seq, after_seq, through_seq, keep, slot, type;
     uint64_t expected_last_seq, connections, batch, through_index;
     uint64_t from_line;
     bool is_appending;
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
     bool has_from_seq, has_to_seq, has_after_seq, has_through_seq, has_keep;
-    bool has_slot, has_type, has_to, has_node, has_expected_last_seq, has_limit, has_channel_type;
+    bool has_slot, has_type, has_expected_last_seq, has_limit, has_channel_type;
     bool has_through_index, has_wait, has_watch, has_count, is_following, is_waiting_for_health;
     const char *prefix, *consistency, *from_uid, *client_msg_no, *encoding;
     const char *reason, *operator_name, *before, *seqs, *channel, *file, *number_name;
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
+    const char *node; /* --node or --to */
     const char *cursor, *slots;
     const char *ttl, *max_age, *max_idle;
     uint64_t max_messages, max_bytes;
@@ -50,7 +51,8 @@ struct ctl {
     struct client *client; /* owned */
     const char *words[CTL_WORDS_MAX];
     size_t words_count;
-    bool is_json; /* -o json or -o ndjson */
+    uint64_t node; /* the id of flags.node; 0: not given */
+    bool is_json;  /* -o json or -o ndjson */
     bool is_ndjson, is_csv;
 };
 
@@ -173,9 +175,11 @@ struct ctl_channel {
     uint8_t type;
     const char *id; /* borrowed from the text */
 };
-/* A word that names a slot or a node; CTL_USAGE, with a message, if it is not one. */
+/* A word that names a slot; CTL_USAGE, with a message, if it is not one. */
 int ctl_parse_slot(const char *text, uint64_t *ret_slot);
-int ctl_parse_node(const char *text, uint64_t *ret_node);
+/* A number is an id. Anything else is a name, and stands for its member that is not leaving, if there is one. Asks a
+ * server for names. Prints errors. */
+int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id);
 /* Parses "2/room-1". The id may contain slashes. */
 MUST_USE enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, struct why *why);
 /* Parses "7" or "100-200"; both ends are inclusive. */

@@ -260,7 +260,7 @@ int ctl_run_store_compact(struct ctl *ctl)
 {
     json_t *job = NULL;
     json_t *body = JTREE_OBJECT({"family", ctl->words_count > 0 ? jtree_text(ctl->words[0]) : NULL},
-                                {"node", ctl->flags.has_node ? jtree_u64(ctl->flags.node) : NULL});
+                                {"node", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
     int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/compactions", body, &job);
     if (job != NULL && json_array_size(json_object_get(job, "items")) > 0) {
         int shown = show_families(ctl, job);

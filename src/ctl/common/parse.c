@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
+#include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/command.h"
 #include "text/number.h"
@@ -18,9 +19,22 @@ int ctl_parse_slot(const char *text, uint64_t *ret_slot)
     return parse_id("slot", text, 0, 4095, ret_slot);
 }
 
-int ctl_parse_node(const char *text, uint64_t *ret_node)
+int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
 {
-    return parse_id("node", text, 1, UINT16_MAX, ret_node);
+    if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
+        return parse_id("node", text, 1, UINT16_MAX, ret_id);
+    json_t *root = NULL;
+    int code = ctl_get(ctl, "/v1/admin/placement", &root);
+    *ret_id = 0;
+    JTREE_EACH (node, json_object_get(root, "nodes")) {
+        bool is_leaving = strcmp(jtree_get_text(node, "state", ""), "leaving") == 0;
+        if (strcmp(jtree_get_text(node, "name", ""), text) == 0 && (*ret_id == 0 || !is_leaving))
+            *ret_id = jtree_get_u64(node, "id", 0);
+    }
+    json_decref(root);
+    if (code == CTL_OK && *ret_id == 0)
+        return ctl_fail(CTL_USAGE, "no node has the name '%s': see 'lethectl node list'", text);
+    return code;
 }
 
 enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, struct why *why)

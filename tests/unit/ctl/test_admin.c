@@ -76,7 +76,16 @@ START_TEST(test_node_usage)
     struct probe named = {
         .rows = {{"GET /v1/admin/placement", "{\"nodes\":[{\"id\":5,\"name\":\"b\",\"state\":\"active\"},"
                                              "{\"id\":7,\"name\":\"b\",\"state\":\"leaving\"}]}"},
+                 {"POST /v1/admin/slots/3/transfer-leader", "{}"},
+                 {"POST /v1/admin/slots/3/full-sync", "{}"},
+                 {"POST /v1/admin/backups", "{\"id\":\"5-1-1\"}", 202},
                  {"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
+    ck_assert_int_eq(PROBE(&named, "leader", "transfer", "3", "--to", "b"), CTL_OK);
+    ck_assert(probe_sent(&named, "{\"to\":5}"));
+    ck_assert_int_eq(PROBE(&named, "backup", "create", "x", "--node", "b", "--no-wait"), CTL_OK);
+    ck_assert(probe_sent(&named, "{\"name\":\"x\",\"node\":5}"));
+    ck_assert_int_eq(PROBE(&named, "full-sync", "3", "b", "--yes"), CTL_OK);
+    ck_assert(probe_sent(&named, "{\"node\":5}"));
     ck_assert_int_eq(PROBE(&named, "node", "replace", "b", "b.lethe:1", "--yes"), CTL_OK);
     ck_assert(probe_sent(&named, "{\"name\":\"b\",\"address\":\"b.lethe:1\",\"replaces\":5,"));
     ck_assert_int_eq(PROBE(&named, "node", "drain", "c", "--yes"), CTL_USAGE);

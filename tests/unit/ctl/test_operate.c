@@ -207,7 +207,7 @@ START_TEST(test_log)
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--through-index", "4", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "log", "collect", "--all", "--force-floor"), CTL_NOT_CONFIRMED);
     ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "2"), CTL_NOT_CONFIRMED);
-    ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "x", "--yes"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "full-sync", "3", "x/", "--yes"), CTL_USAGE);
     ck_assert_str_eq(probe.requests, "");
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3", "--keep", "7", "--through-index", "8", "--yes"),
                      CTL_OK);
