@@ -67,7 +67,7 @@ def parse_options():
     parser.add_argument("--jobs", type=int, default=1, help="tests that run at the same time")
     parser.add_argument("--rounds", type=int, default=None, help="number of kills in kill_one, or of power cuts in power_cut_one and power_cut_all")
     parser.add_argument("--for", dest="total", type=float, default=None,
-                        help="run for this many seconds: half of the time the test drift, then the others repeatedly")
+                        help="run for this many seconds: the test drift (half of the time, if there are others), then the others repeatedly")
     parser.add_argument("--tail", type=int, default=25, help="lines of each node log to print after a failure")
     return parser.parse_args()
 
@@ -91,7 +91,7 @@ def run_for(runner, tests_chosen, options):
     others = [test for test in tests_chosen if name_of(test) != "drift"]
     for test in long_life:
         share = options.total / 2 if others else options.total
-        run_one(runner, test, options, max(test.SECONDS, share))
+        run_one(runner, test, options, share)
     is_first = True
     while others and (is_first or time.monotonic() < end):
         lap = random.Random(options.seed).sample(others, len(others))

@@ -21,7 +21,7 @@ STEADY = ("--cluster-balance=false", "--cluster-tick=200ms")
 class Cluster:
     """Creates `count` nodes below `directory`. With `proxied`, the directed links between nodes go through
     the fault proxy. `spares` are the ids of nodes that may join; all other nodes reach a spare through
-    one link, whose source is 0."""
+    one link, whose source is 0. The founders have such a link too, for when they join again."""
 
     def __init__(self, directory, count=3, slot_count=4, proxied=False, settings=None,
                  cluster_id="test", spares=(), defaults=FOR_FAULTS):
@@ -34,7 +34,7 @@ class Cluster:
         self.spare_ports = {i: free_port() for i in spares}
         if proxied:
             links = {(a, b): peer_ports[b] for a in (*peer_ports, *spares) for b in peer_ports if a != b}
-            links.update({(0, b): port for b, port in self.spare_ports.items()})
+            links.update({(0, b): port for b, port in {**peer_ports, **self.spare_ports}.items()})
             self.proxy = Proxy(links)
         self.settings = {"cluster": {"id": cluster_id, "slot_count": slot_count}}
         for section, values in (settings or {}).items():

@@ -5,6 +5,7 @@ import json
 import time
 
 from .checks import check as expect
+from .model import Ranges
 
 
 class Copy:
@@ -13,6 +14,7 @@ class Copy:
     def __init__(self, query="", start="start"):
         self.query, self.start, self.messages, self.state = query, start, {}, {}
         self.deleted, self.kinds = {}, set()  # ranges by channel; the kinds of events that came
+        self.refusals = lambda: (503,)
 
     def drop(self, is_gone):
         self.messages = {key: one for key, one in self.messages.items() if not is_gone(one)}
@@ -22,10 +24,14 @@ class Copy:
         channel = (data.get("channel_type"), data.get("channel_id"))
         if kind == "message":
             seq = data["message_seq"]
-            expect(not any(a <= seq <= b for a, b in self.deleted.get(channel, [])), f"after its delete: {data}")
+            expect(seq not in self.deleted.get(channel, ()), f"after its delete: {data}")
             self.messages[(*channel, seq)] = data
+        elif kind == "edit":
+            if (key := (*channel, data["message_seq"])) in self.messages:
+                self.messages[key] = {**self.messages[key], **data}
         elif kind == "delete":
-            self.deleted.setdefault(channel, []).extend(data["ranges"])
+            for start, end in data["ranges"]:
+                self.deleted.setdefault(channel, Ranges()).add(start, end)
             self.drop(lambda one: (one["channel_type"], one["channel_id"]) == channel and
                       any(a <= one["message_seq"] <= b for a, b in data["ranges"]))
         elif kind == "forget":
@@ -46,7 +52,7 @@ class Copy:
         try:
             connection.request("GET", self.target())
             reply = connection.getresponse()
-            expect(reply.status in (200, 503), f"a feed at node {node.id}: {reply.status}")
+            expect(reply.status in (200, *self.refusals()), f"a feed at node {node.id}: {reply.status}")
             while reply.status == 200 and time.monotonic() < end and (line := reply.readline()).endswith(b"\n"):
                 event = json.loads(line)
                 self.take(event["event"], event["data"])

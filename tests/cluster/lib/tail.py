@@ -21,6 +21,7 @@ class Tail(threading.Thread):
         self.events = []  # ("message", [seq, sender, number, is_sound]) | ("delete", {...})
         self.last_id, self.streams, self.asked, self.problem = None, 0, set(), None
         self.node, self.first = None, first  # the node that is asked first
+        self.refusals = lambda: (503,)
 
     def run(self):
         try:
@@ -44,7 +45,7 @@ class Tail(threading.Thread):
             response = connection.getresponse()
             if response.status != 200:
                 self.stopping.wait(0.05)
-                if response.status != 503:
+                if response.status not in self.refusals():
                     raise AssertionError(f"a tail returned status {response.status}: {response.read()[:300]}")
                 return
             self.streams += 1
@@ -68,12 +69,13 @@ class Tail(threading.Thread):
             return
         data = json.loads(fields["data"])
         self.last_id = fields["id"]
-        if fields["event"] == "message":
-            self.events.append(("message", message_of(data)))
-        elif fields["event"] == "delete":
-            self.events.append(("delete", data))
-        elif fields["event"] != "head":
-            raise AssertionError(f"unexpected event: {fields}")
+        if fields["event"] != "head":
+            self.note(fields["event"], data)
+
+    def note(self, kind, data):
+        if kind not in ("message", "delete"):
+            raise AssertionError(f"unexpected event: {kind} {data}")
+        self.events.append((kind, message_of(data) if kind == "message" else data))
 
     def place(self):
         """The seq and log index up to which the reader has received everything."""

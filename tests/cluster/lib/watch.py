@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Watches the memory, descriptors, threads, disk space and latency of running nodes during a long test.
+"""Watches the memory, descriptors, threads, disk space and processor time of running nodes during a long test. Latency
+is only reported: it depends on what else the machine does.
 
 The run is divided into windows. A value has drifted when the median of the last third of its windows is
 higher than that of the second third, by more than a factor and a minimum increase. The first third is
-ignored, because caches still fill up. Windows in which a node was started are ignored as well.
+ignored, because caches still fill up. Windows in which a node was started are ignored as well,
+except for the disk.
 """
 import os
 import statistics
@@ -15,7 +17,9 @@ FIGURES = {  # name: (unit, divisor, factor, minimum increase)
     "descriptors": ("", 1, 1.3, 24),
     "threads": ("", 1, 1.3, 4),
     "disk": ("MiB", 1 << 20, 1.5, 64 << 20),
+    "processor": ("ms/s", 1, 2, 50),
 }
+LATENCIES = 500  # that are kept of each kind of call in a window
 
 
 def folder_bytes(path):
@@ -45,12 +49,20 @@ def measure(node):
         return None
 
 
+def processor_seconds(pid):
+    with open(f"/proc/{pid}/stat", encoding="ascii", errors="replace") as file:
+        return sum(map(int, file.read().rpartition(")")[2].split()[11:13])) / os.sysconf("SC_CLK_TCK")
+
+
 class Watch:
+    """nodes: all that may ever run."""
+
     def __init__(self, nodes, seconds):
         self.nodes, self.begun = nodes, time.monotonic()
         self.window_s = max(1.0, seconds / WINDOWS)
         self.samples = {node.id: {} for node in nodes}  # node -> window -> [figures]
         self.boots = {node.id: {} for node in nodes}    # node -> window -> starts seen in it
+        self.used = {}                                  # node -> (its start, time, processor time) of the last sample
         self.calls = {}                                 # (kind, window) -> [seconds]
         self.outcomes = {}                              # (kind, outcome) -> count
 
@@ -63,6 +75,10 @@ class Watch:
             self.boots[node.id].setdefault(at, set()).add(node.boot)
             figures = measure(node)
             if figures:
+                before, now = self.used.get(node.id), (node.boot, time.monotonic(), processor_seconds(node.process.pid))
+                self.used[node.id] = now
+                figures["processor"] = 1000 * (now[2] - before[2]) / (now[1] - before[1]) \
+                    if before and before[0] == node.boot else 0
                 self.samples[node.id].setdefault(at, []).append(figures)
 
     def call(self, kind, outcome, seconds):
@@ -70,7 +86,8 @@ class Watch:
         key = (kind, outcome)
         self.outcomes[key] = self.outcomes.get(key, 0) + 1
         if outcome == "done":
-            self.calls.setdefault((kind, self.window()), []).append(seconds)
+            kept = self.calls.setdefault((kind, self.window()), [])
+            kept += [seconds] * (len(kept) < LATENCIES)
 
     # ---- results ---------------------------------------------------------------------------------
     def series(self, node_id, figure):
@@ -78,7 +95,7 @@ class Watch:
         found, last = {}, None
         for at in sorted(self.samples[node_id]):
             boots = self.boots[node_id][at]
-            if len(boots) == 1 and (last is None or boots == last):
+            if figure == "disk" or len(boots) == 1 and (last is None or boots == last):
                 found[at] = statistics.median(s[figure] for s in self.samples[node_id][at])
             last = {max(boots)}
         return found
@@ -101,18 +118,11 @@ class Watch:
                 if pair and pair[1] > pair[0] * factor and pair[1] - pair[0] > least:
                     found.append(f"{figure} of node {node.id} grew from {pair[0] / divisor:.0f} to "
                                  f"{pair[1] / divisor:.0f} {unit}".rstrip())
-        for kind in sorted({k for k, _ in self.calls}):
-            pair = self.thirds({w: statistics.median(v) for (k, w), v in self.calls.items()
-                                if k == kind})
-            if pair and pair[1] > 2 * pair[0] and pair[1] - pair[0] > 0.010:
-                found.append(f"the median of {kind} grew from {pair[0] * 1000:.1f} to "
-                             f"{pair[1] * 1000:.1f} ms")
         return found
 
-    def report(self, faults):
-        """A readable report: numbers of calls and faults, and the measured values of each window."""
-        lines = [f"{time.monotonic() - self.begun:.0f} s in windows of {self.window_s:.0f} s; faults: "
-                 + (", ".join(f"{n} {name}" for name, n in sorted(faults.items())) or "none")]
+    def report(self):
+        """A readable report: numbers of calls, and the measured values of each window."""
+        lines = [f"{time.monotonic() - self.begun:.0f} s in windows of {self.window_s:.0f} s"]
         for kind in sorted({k for k, _ in self.outcomes}):
             lines.append(f"{kind:8} " + ", ".join(
                 f"{n} {outcome}" for (k, outcome), n in sorted(self.outcomes.items()) if k == kind))

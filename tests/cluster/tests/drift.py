@@ -1,246 +1,379 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs a cluster for a long time under load with random faults and watches memory, descriptors, threads,
-disk space and latency. The load keeps its size: channels are trimmed as they grow. A value that keeps
-growing is reported.
+"""The long mixed run. Five nodes get every kind of request (lib/author.py), while readers keep copies and an auditor checks
+certificates (lib/mixed.py). One fault follows the other: kills, broken links and disks, lost volumes, changes of members.
+A model checks each reply at once (lib/ledger.py), because a history would be too long.
 
-A history of such a run would be too long, so clients check their replies at once. Each channel has one
-writer. Its seqs only increase, deleted messages never return, and payloads are correct. In the end the
-replicas are equal and match their digests. Node 1 is never restarted, so that its memory can be observed
-for the whole run.
+In the end, the replicas are equal, and no file has a payload that was deleted, replaced, refused or has expired, or the
+name of a forgotten channel. The load keeps its size, so memory, descriptors, threads, disk space and processor time must
+not grow. Node 1 is never restarted, so that its memory can be observed for the whole run.
+
+A node's `id` is its name here. Its `member` is the id that the cluster has given to its data directory.
 """
-import threading
+import collections
+import hashlib
+import math
+import os
+import resource
+import shutil
 import time
 
+from lib import NO_REPLY, Failure, Skip, members
 from lib import faults as disk_faults
+from lib.author import CHAT, CLERK, KINDS, Author
 from lib.behind import SNAP
-from lib.client import Client
-from lib.context import expect
+from lib.client import channel_path
+from lib.context import expect, wait_until
 from lib.dump import dump
-from lib.history import outcome
+from lib.history import slot_of
+from lib.ledger import LIMIT_S, check_marks, marks_in
+from lib.mixed import Auditor, World
+from lib.rescue import back_up, write_journal
+from lib.search import dump_of
 from lib.watch import Watch
 
-TITLE = "long run with faults: memory, descriptors, disk, latency"
+TITLE = "long mixed run: every kind of request and fault; no deleted payload in a file, and nothing grows"
 CI_SECONDS = 0
-SECONDS = 240
+SECONDS = 3600
 BALANCES = True
-JUDGED_FROM_S = 900  # shorter runs only print the report, because caches still fill up
-KEEP = 400
-SETTINGS = {"cluster": dict(SNAP, raft_log_retention=dict(SNAP["raft_log_retention"],
-                                                          max_bytes="4MiB")),
-            "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1},
-            "storage": {"memory_bytes": "16MiB",
-                        "soft_free_bytes": "1MiB"}}
-
-
-class Nothing:
-    """A history that stores nothing."""
-
-    def add(self, record):
-        record["id"] = 0
-
-
-class Writer(threading.Thread):
-    """The only writer of its channel."""
-
-    def __init__(self, cluster, watch, number, random):
-        super().__init__(name=f"writer{number}", daemon=True)
-        self.cluster, self.watch, self.random = cluster, watch, random
-        self.channel = (2, f"drift-{number}")
-        self.client = Client(Nothing(), self.name, cluster.slot_count)
-        self.stopping = threading.Event()
-        self.last = self.trimmed = self.deletes = 0
-        self.problem = None
-
-    def run(self):
-        try:
-            while not self.stopping.is_set():
-                dice = self.random.random()
-                node = self.random.choice(self.cluster.nodes)
-                record = self.send(node) if dice < 0.6 else \
-                    self.trim(node) if dice < 0.63 else self.read(node)
-                ended = outcome(record["status"], record["code"])
-                self.watch.call(record["op"], ended, record["end"] - record["start"])
-                self.stopping.wait(0.02 if ended == "done" else 0.2)
-        except Exception as problem:  # pylint: disable=broad-except
-            self.problem = problem
-        finally:
-            self.client.close()
-
-    def send(self, node):
-        record = self.client.append(node, self.channel)
-        if record["status"] == 201:
-            seq = record["seqs"][0]
-            expect(seq > self.last, f"{self.channel}: seq {seq} after {self.last}")
-            self.last = seq
-        return record
-
-    def trim(self, node):
-        through = self.last - KEEP
-        if through <= self.trimmed:
-            return self.read(node)
-        self.deletes += 1
-        record = self.client.delete(node, self.channel, {"through_seq": through},
-                                    f"{self.name}/{self.deletes}")
-        if record["status"] == 200:
-            self.trimmed = max(self.trimmed, through)
-        return record
-
-    def read(self, node):
-        record = self.client.read(node, self.channel, max(1, self.last - 60), None, 100)
-        if self.random.random() < 0.2:
-            record = self.client.read(node, self.channel, 1, None, 20)
-        if record["status"] == 200:
-            for seq, _, _, is_right in record["messages"]:
-                expect(is_right, f"{self.channel}: seq {seq} has another payload")
-                expect(seq > self.trimmed, f"{self.channel}: seq {seq} was deleted, through "
-                       f"{self.trimmed}")
-        return record
+ALARMS = ("node_replaced",)
+JUDGED_FROM_S = 900  # shorter runs only report what grew or never happened: caches still fill up
+SLOTS, REPLICAS = 8, 3
+SETTINGS = {"cluster": {"raft_log_retention": dict(SNAP["raft_log_retention"], max_bytes="4MiB")},
+            "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1}, "erasure": {"deadline": "60s"},
+            "storage": {"memory_bytes": "16MiB", "backup_keep": 2}}
+READERS = ("tail event", "feed", "confirm", "certificate of a delete", "certificate of a job")
+FAULTS = ["kill", "backup", "lost volume", "members", "term", "pause", "cut", "lag", "left behind", "full sync", "check",
+          "transfer", "drain", "journal", "compact", "collect"]
+DISK_FAULTS = ["failed sync", "failed read", "slow disk"]
 
 
 class Faults:
-    """Causes one fault at a time. Runs in the main thread, because only that may start processes."""
+    """Causes one fault at a time, and waits until all nodes have recovered. Runs in the main thread, because only that may
+    start nodes. watch() checks the threads and the nodes."""
 
-    def __init__(self, context, cluster):
-        self.cluster, self.random, self.counts = cluster, context.random, {}
+    def __init__(self, world, spare, watch):
+        self.world, self.cluster, self.random = world, world.cluster, world.context.random
+        self.spare, self.watch, self.steady = spare, watch, world.cluster.nodes[0]
+        self.kinds, self.counts, self.losses = FAULTS + DISK_FAULTS, collections.Counter(), collections.defaultdict(list)
+        self.may_end = None  # the node that need not run
+        try:
+            disk_faults.Strace(self.steady, "fsync:delay_enter=1").close()
+        except Skip as reason:
+            if os.environ.get("LETHE_NO_SKIP") == "1":
+                raise
+            print(f"     drift: without faults of disks: {reason}", flush=True)
+            self.kinds = FAULTS
+        self.deck = self.kinds[::-1]  # the first round is in order, so that a short run has the main ones
 
-    def one(self, pause):
-        """Causes one fault. pause(seconds) waits and keeps watching the nodes."""
-        name = self.random.choice(["kill", "term", "pause", "cut", "lag", "compact", "collect",
-                                   "full-sync", "forgotten", "failed-sync", "failed-read", "slow-disk",
-                                   "check", "transfer"])
-        self.counts[name] = self.counts.get(name, 0) + 1
-        node = self.random.choice(self.cluster.nodes[1:])
-        getattr(self, "do_" + name.replace("-", "_"))(node, pause)
+    def one(self):
+        self.deck = self.deck or self.random.sample(self.kinds, len(self.kinds))
+        name, node = self.deck.pop(), self.random.choice(self.cluster.others(self.steady))
+        self.world.record(fault=name, node=node.id)
+        try:
+            getattr(self, "do_" + name.replace(" ", "_"))(node)
+            self.until(lambda: all(one.is_ready("/readyz") for one in self.cluster.nodes), "all nodes are ready")
+            self.refuse_damage()
+        except Failure as fault:
+            fault.add_note(f"during the fault '{name}'; its node, if it has one: {node.id}")
+            raise
+        self.counts[name] += 1
 
-    def restart(self, node, pause, seconds):
-        pause(seconds)
-        node.start()
-        pause(5)
-        expect(node.is_running(), f"node {node.id} does not start\n{node.log_tail(15)}")
+    def refuse_damage(self):
+        """A replica that differs is repaired, so the end of the run would not show it."""
+        for node in self.cluster.nodes:
+            alarms = [one for one in node.insist("GET", "/v1/alarms", expect=200).json["alarms"]
+                      if one["kind"] not in ("slow_disk", "clock_wrong", *ALARMS)]
+            expect(not alarms, f"node {node.id} has the alarms {alarms}")
 
-    def do_kill(self, node, pause):
-        node.kill()
-        self.restart(node, pause, self.random.uniform(0, 5))
+    def until(self, condition, text, pause=0.5):
+        """A failed check or request of the condition is a reason to wait. One of watch() is not."""
+        last = None
 
-    def do_term(self, node, pause):
-        code = node.stop(30)
-        expect(code == 0, f"node {node.id} exited with {code} on SIGTERM")
-        self.restart(node, pause, self.random.uniform(0, 3))
+        def holds():
+            nonlocal last
+            self.watch()
+            try:
+                return condition()
+            except (Failure, *NO_REPLY) as problem:
+                last = problem
+                return None
+        try:
+            return wait_until(holds, LIMIT_S, text, pause)
+        except Failure as fault:
+            fault.add_note(f"while waiting until {text}; last error: {last}")
+            raise
 
-    def do_forgotten(self, node, pause):
-        node.kill()
-        pause(8)
-        self.do_collect(node, pause)
-        self.do_compact(node, pause)
-        self.restart(node, pause, 1)
-
-    def do_pause(self, _, pause):
-        node = self.random.choice(self.cluster.nodes)
-        node.pause()
-        pause(self.random.uniform(1, 6))
-        node.resume()
-
-    def do_cut(self, _, pause):
-        node = self.random.choice(self.cluster.nodes)
-        self.cluster.proxy.split([node.id], [n.id for n in self.cluster.others(node)])
-        pause(self.random.uniform(2, 10))
-        self.cluster.proxy.heal()
-
-    def do_lag(self, node, pause):
-        for other in self.cluster.others(node):
-            self.cluster.proxy.fault(other.id, node.id, delay=self.random.uniform(0.02, 0.3))
-        pause(self.random.uniform(2, 8))
-        self.cluster.proxy.heal()
-
-    def ended_by(self, node, inject, pause):
-        """The disk of the node fails. The node exits and is started again."""
-        strace = disk_faults.Strace(node, inject)
-        for _ in range(20):
-            pause(0.5)
-            if not node.is_running():
-                break
-        strace.close()
-        if not node.is_running():
-            expect(node.process.returncode == 70, f"node {node.id} exited with {node.process.returncode} "
-                   f"when its disk failed\n{node.log_tail(15)}")
-            self.restart(node, pause, self.random.uniform(0, 3))
-
-    def do_failed_sync(self, node, pause):
-        self.ended_by(node, f"fdatasync,fsync:error=EIO:when={self.random.randint(1, 30)}", pause)
-
-    def do_failed_read(self, node, pause):
-        self.ended_by(node, f"pread64:error=EIO:when={self.random.randint(1, 30)}+", pause)
-
-    def do_slow_disk(self, _, pause):
-        node = self.random.choice(self.cluster.nodes)
-        strace = disk_faults.Strace(node, f"fdatasync,fsync:delay_enter={self.random.randint(50, 3000)}000")
-        pause(self.random.uniform(2, 8))
-        strace.close()
-
-    def do_check(self, _, _pause):
-        self.admin("/v1/admin/checks", {})
-
-    def do_transfer(self, node, _pause):
-        slot = self.random.randrange(self.cluster.slot_count)
-        self.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": node.id})
+    def pause(self, least, most):
+        end = time.monotonic() + self.random.uniform(least, most)
+        self.until(lambda: time.monotonic() > end, "a pause has ended", 0.25)
 
     def admin(self, path, body):
         # With a fault in the cluster, 409 and 503 are correct replies.
-        self.cluster.admin(path, body, wanted=(200, 202, 409, 503), timeout=30)
+        self.cluster.admin(path, body, wanted=(200, 202, 409, 503))
 
-    def do_compact(self, _, _pause):
+    # ---- processes -------------------------------------------------------------------------------
+    def kill(self, node):
+        self.may_end = node
+        node.kill()
+
+    def restart(self, node):
+        self.pause(0, 4)
+        node.start()
+        self.may_end = None
+
+    def do_kill(self, node):
+        self.kill(node)
+        self.restart(node)
+
+    def do_term(self, node):
+        self.may_end = node
+        code = node.stop()
+        expect(code == 0, f"node {node.id} exited with {code} on SIGTERM")
+        self.restart(node)
+
+    def do_left_behind(self, node):
+        self.kill(node)
+        self.pause(8, 15)
+        self.do_collect(node)
+        self.do_compact(node)
+        self.restart(node)
+
+    def do_pause(self, _):
+        node = self.random.choice(self.cluster.nodes)
+        node.pause()
+        self.pause(1, 6)
+        node.resume()
+
+    # ---- links and disks -------------------------------------------------------------------------
+    def do_cut(self, _):
+        self.cluster.cut_off(self.random.choice(self.cluster.nodes))
+        self.pause(2, 10)
+        self.cluster.proxy.heal()
+
+    def do_lag(self, node):
+        self.cluster.cut_off(node, delay=self.random.uniform(0.02, 0.3))
+        self.pause(2, 8)
+        self.cluster.proxy.heal()
+
+    def break_disk(self, node, inject):
+        """The node exits if it notices, and is started again."""
+        self.may_end, self.world.disk_fails_until = node, math.inf
+        strace, end = disk_faults.Strace(node, inject), time.monotonic() + 10
+        self.until(lambda: not node.is_running() or time.monotonic() > end, "the disk has failed")
+        strace.close()
+        code = node.kill()
+        expect(code in (70, -9), f"node {node.id} exited with {code} when its disk failed")
+        self.world.disk_fails_until = time.monotonic() + 20  # replies are still under way
+        self.restart(node)
+
+    def do_failed_sync(self, node):
+        self.break_disk(node, f"fdatasync,fsync:error=EIO:when={self.random.randint(1, 30)}")
+
+    def do_failed_read(self, node):
+        self.break_disk(node, f"pread64:error=EIO:when={self.random.randint(1, 30)}+")
+
+    def do_slow_disk(self, _):
+        strace = disk_faults.Strace(self.random.choice(self.cluster.nodes),
+                                    f"fdatasync,fsync:delay_enter={self.random.randint(50, 3000)}000")
+        try:
+            self.pause(2, 8)
+        finally:
+            strace.close()
+
+    # ---- members ---------------------------------------------------------------------------------
+    def wait_members(self, new=None):
+        """Waits until the members are the nodes of the test, and saves their keys. new: a node with a new data directory."""
+        def are_members():
+            listed = self.steady.ask("GET", "/v1/nodes", expect=200).json["nodes"]
+            ids = {int(one["name"]): one["id"] for one in listed}
+            expect(len(listed) == len(ids) and set(ids) == {node.id for node in self.cluster.nodes} and
+                   (new is None or ids[new.id] != new.member) and members.is_done(self.steady), f"the members: {listed}")
+            return ids
+        ids = self.until(are_members, "the change of members has ended")
+        for node in self.cluster.nodes:
+            node.member = ids[node.id]
+        keys = self.until(lambda: self.world.lethectl("certificate", "keys")[1], "the keys are saved")
+        with open(self.world.keys, "a", encoding="utf-8") as file:
+            file.write(keys)
+
+    def do_lost_volume(self, _):
+        """A node replaces itself only five times in an hour."""
+        def recent(node):
+            return sum(at > time.monotonic() - 3700 for at in self.losses[node.id])
+        node = min(self.cluster.others(self.steady), key=lambda node: (recent(node), self.random.random()))
+        self.kill(node)
+        if is_lost := recent(node) < 4:
+            self.losses[node.id].append(time.monotonic())
+            shutil.rmtree(node.data_dir)
+        self.restart(node)
+        self.wait_members(node if is_lost else None)
+
+    def do_members(self, node):
+        """The spare node joins. Then another one leaves, and is the next spare. One of them is killed meanwhile."""
+        joiner, is_early = self.spare, self.random.random() < 0.5
+        members.add(self.world.context, self.cluster, joiner)
+        if is_early:
+            self.do_kill(self.random.choice((joiner, node)))
+        self.wait_members(joiner)
+        members.insist(self.world.context, self.cluster, "DELETE", f"/v1/admin/nodes/{node.member}", timeout=LIMIT_S)
+        if not is_early:
+            self.do_kill(self.random.choice((joiner, node)))
+        self.until(lambda: node.member not in [one["id"] for one in self.steady.ask("GET", "/v1/nodes").json["nodes"]],
+                   f"node {node.id} has left")
+        self.cluster.nodes.remove(node)
+        self.spare = node
+        self.wait_members()
+        node.kill()
+        shutil.rmtree(node.data_dir)
+
+    def do_drain(self, node):
+        for verb in "drain", "undrain":
+            members.insist(self.world.context, self.cluster, "POST", f"/v1/admin/nodes/{node.member}:{verb}", {}, LIMIT_S)
+            self.pause(2, 3)
+            self.until(lambda: members.is_done(self.steady), f"the replicas have moved after {verb}")
+
+    # ---- the work of an operator -----------------------------------------------------------------
+    def do_backup(self, _):
+        back_up(self.random.choice(self.cluster.nodes), f"backup-{self.counts['backup']}")
+
+    def do_journal(self, _):
+        write_journal(self.cluster.nodes, os.path.join(self.world.context.directory, "journal"))
+
+    def do_check(self, _):
+        self.admin("/v1/admin/checks", {})
+
+    def do_compact(self, _):
         self.admin("/v1/admin/compact-log", {})
 
-    def do_collect(self, _, _pause):
+    def do_collect(self, _):
         self.admin("/v1/admin/delete-log/collect", {"force_floor": self.random.random() < 0.5})
 
-    def do_full_sync(self, node, _pause):
-        slot = self.random.randrange(self.cluster.slot_count)
-        self.admin(f"/v1/admin/slots/{slot}/full-sync", {"node": node.id})
+    def any_replica(self):
+        slot = self.random.randrange(SLOTS)
+        return slot, self.random.choice(self.until(lambda: self.cluster.holders(slot), f"slot {slot} has replicas")).member
+
+    def do_transfer(self, _):
+        slot, member = self.any_replica()
+        self.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": member})
+
+    def do_full_sync(self, _):
+        slot, member = self.any_replica()
+        self.admin(f"/v1/admin/slots/{slot}/full-sync", {"node": member})
 
 
-def live(context, cluster, watch, faults, writers):
-    end = time.monotonic() + context.seconds
+class Run:
+    def __init__(self, context):
+        self.context, context.keeps_data = context, True
+        self.cluster = cluster = context.cluster(5, slot_count=SLOTS, proxied=True, spares=(6,), settings=SETTINGS)
+        spare = members.make_joiner(context, cluster, 6)
+        context.undo.append(lambda: [node.kill() for node in self.watch.nodes])
+        for node in (*cluster.nodes, spare):  # so that the links of a new member go through the proxy, too
+            node.member, node.peer_address = None, f"127.0.0.1:{cluster.proxy.ports[0, node.id]}"
+            node.settings["cluster"]["advertise"] = node.peer_address
+            node.settings["storage"].update(SETTINGS["storage"])
+            node.write_config()
+        self.watch = Watch([*cluster.nodes, spare], context.seconds)
+        cluster.start()
+        self.world = world = World(context, cluster, self.watch)
+        self.authors = [Author(world, f"chat{i}", CHAT, 0.08) for i in range(3)] + \
+            [Author(world, f"clerk{i}", CLERK, 2) for i in range(2)]
+        self.auditor = Auditor(world, "auditor")
+        self.threads = [*self.authors, self.auditor, world.feed, *(one.tail for one in self.authors if one.tail)]
+        self.faults = Faults(world, spare, self.look)
+        self.sampled = self.printed = self.begun = time.monotonic()
 
-    def pause(seconds):
-        until = time.monotonic() + seconds
-        while time.monotonic() < until:
-            time.sleep(min(1.0, max(0.05, until - time.monotonic())))
-            watch.sample()
-            for writer in writers:
-                if writer.problem is not None:
-                    raise writer.problem
-    while time.monotonic() < end:
-        pause(context.random.uniform(4, 16))
-        faults.one(pause)
-        expect(cluster.nodes[0].is_running(), f"node 1 ended\n{cluster.nodes[0].log_tail(15)}")
+    def look(self):
+        """Fails if a thread has found a fault, or a node has ended. Prints the progress once a minute."""
+        for thread in self.threads:
+            if thread.problem is not None:
+                thread.problem.add_note(f"found by {thread.name} after {time.monotonic() - self.begun:.0f} s")
+                raise thread.problem
+        for node in self.cluster.nodes:
+            expect(node.is_running() or node is self.faults.may_end, f"node {node.id} exited with {node.process.returncode}")
+        if time.monotonic() > self.sampled + 2 and time.monotonic() < self.begun + self.context.seconds:
+            self.sampled = time.monotonic()
+            self.watch.sample()
+        if time.monotonic() > self.printed + 60:
+            self.printed += 60
+            counts, own = self.world.counts, resource.getrusage(resource.RUSAGE_SELF)
+            print(f"     drift: {self.printed - self.begun:.0f} s, {sum(self.watch.outcomes.values())} requests, "
+                  f"{sum(counts[name] for name in CLERK)} jobs and rules, {sum(counts[name] for name in READERS[3:])} "
+                  f"certificates, {sum(self.faults.counts.values())} faults; the test has used "
+                  f"{own.ru_utime + own.ru_stime:.0f} s and {own.ru_maxrss >> 10} MiB", flush=True)
+
+    def live(self):
+        self.faults.wait_members()
+        for thread in self.threads:
+            thread.start()
+        while time.monotonic() < self.begun + self.context.seconds:
+            self.faults.pause(2, 10)
+            self.faults.one()
+
+    def end_load(self):
+        """Returns the marks that are live."""
+        for thread in (*self.authors, self.auditor):
+            thread.stopping.set()
+        self.faults.until(lambda: not any(one.is_alive() for one in (*self.authors, self.auditor)), "the drivers have ended")
+        live = set().union(*(author.finish() for author in self.authors))
+        self.look()
+        for thread in self.threads:
+            thread.stopping.set()
+        return live
+
+    def check_replicas(self):
+        self.cluster.settle(LIMIT_S)
+        holders = [self.cluster.holders(slot) for slot in range(SLOTS)]
+        for ledger in (ledger for author in self.authors for ledger in author.ledgers):
+            for node in holders[slot_of(ledger.channel[1], SLOTS)]:
+                page = node.insist("GET", channel_path(ledger.channel) + "/messages?limit=1000&consistency=local", expect=200)
+                ledger.check(page.json["messages"], f"the replica of node {node.id}")
+        self.context.refuse_alarms(self.cluster)
+        for node in self.cluster.nodes:
+            expect(node.stop() == 0, f"node {node.id} does not exit cleanly")
+        rows = collections.defaultdict(set)
+        for node in self.cluster.nodes:
+            held = dump(node).only({slot for slot in range(SLOTS) if node in holders[slot]})
+            for slot, summary in held.slots.items():
+                expect(summary["fits"], f"node {node.id}: slot {slot} does not match its digest")
+                rows[slot, summary["applied_index"]].add(hashlib.sha256(repr(held.rows.get(slot)).encode()).digest())
+        expect(all(len(sums) == 1 for sums in rows.values()),
+               f"replicas have other rows at the same (slot, index): {[key for key in rows if len(rows[key]) > 1]}")
+
+    def finish(self):
+        """No request asks for the last purge: erasure.deadline must bring it."""
+        live = self.end_load()
+        self.faults.until(lambda: check_marks([marks_in(node.data_dir, "backups") for node in self.cluster.nodes], live)
+                          is None, "the nodes have purged their files", 8)
+        self.world.lethectl("backup", "replace", "--yes")
+        self.check_replicas()
+        check_marks([marks_in(node.data_dir) for node in self.cluster.nodes], live, REPLICAS)
+        for node in self.watch.nodes:
+            expect(not node.boot or "plant~" not in node.log_text(), f"the log of node {node.id} has a payload")
+        return live
+
+
+def listed(counts):
+    return ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
 
 
 def run(context):
-    cluster = context.cluster(3, proxied=True, settings=SETTINGS).start()
-    watch, faults = Watch(cluster.nodes, context.seconds), Faults(context, cluster)
-    writers = [Writer(cluster, watch, i, type(context.random)(f"{context.seed}/{i}"))
-               for i in range(6)]
-    for writer in writers:
-        writer.start()
+    dump_of(b"")  # skips the test now, if it could not search the tables in the end
+    mixed = Run(context)
+    world, faults = mixed.world, mixed.faults
     try:
-        live(context, cluster, watch, faults, writers)
+        mixed.live()
+        live = mixed.finish()
     finally:
-        for writer in writers:
-            writer.stopping.set()
-        for writer in writers:
-            writer.join(30)
-        print(f"drift report:\n{watch.report(faults.counts)}", flush=True)
-    cluster.settle(120)
-    for node in cluster.nodes:
-        expect(node.stop(30) == 0, f"node {node.id} does not exit cleanly")
-    dumps = [dump(node) for node in cluster.nodes]
-    for held in dumps:
-        wrong = [slot for slot, summary in held.slots.items() if not summary["fits"]]
-        expect(not wrong, f"node {held.node}: slots {wrong} do not match their digests")
-    expect(all(held.rows == dumps[0].rows for held in dumps), "rows of the nodes differ")
-    found = watch.drifted()
-    if context.seconds >= JUDGED_FROM_S:
-        expect(not found, "; ".join(found))
-    context.note(f"{sum(faults.counts.values())} faults, {len(writers)} channels, last seqs "
-                 f"{[w.last for w in writers]}; " + ("; ".join(found) or "nothing drifts"))
+        world.is_over = True  # ends the threads that still run
+        for thread in mixed.threads:
+            thread.stopping.set()
+        for record in list(world.recent):
+            context.history.add(record)
+        print(f"drift report:\n    steps: {listed(world.counts)}\n    faults: {listed(faults.counts)}\n"
+              f"{mixed.watch.report()}", flush=True)
+    never = [name for name in (*KINDS, *READERS) if not world.counts[name]] + \
+        [name for name in faults.kinds if not faults.counts[name]]
+    found = mixed.watch.drifted() + ["never happened: " + ", ".join(never)] * bool(never)
+    expect(not found or context.seconds < JUDGED_FROM_S, "; ".join(found))
+    context.note(f"{sum(mixed.watch.outcomes.values())} requests, {sum(faults.counts.values())} faults; the files have the "
+                 f"{len(live)} live payloads and no other; " + ("; ".join(found) or "nothing grows"))
