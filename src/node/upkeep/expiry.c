@@ -14,8 +14,9 @@
  * unless a look leaves work. Then it keeps its time, which tells how late it is.
  *
  * Idle channels are forgotten in groups, after their messages are deleted: each plan reads all rows of users in the
- * slot, so plans get a tenth of the time. No delta reaches back before a FORGET, so they also wait, up to
- * FORGET_WAIT_MS, while a member is behind. */
+ * slot, so plans get a tenth of the time. They wait, up to FORGET_WAIT_MS, in two cases. While a member is behind,
+ * because no delta reaches back before a FORGET. And while the expiry of any slot is late, because a FORGET costs several
+ * times as much as a delete: messages go before names, and the disk thread gets no backlog that looks like a slow disk. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -36,7 +37,7 @@ enum {
     SCAN_EARLY_MS = 600000, /* a scan begins this long before the first channel that it is for */
     DAMAGED_MS = 10000,     /* until damaged rows are read again */
     STEP_CHANNELS = 256,    /* looks in one step, and commands of all slots for which a step waits */
-    STEP_FORGETS = 1000,
+    LATE_MS = 2000,         /* a look is due, or a command is not applied, for longer: expiry is late */
     FORGET_ONE_OF = 10,
     FORGET_EVERY_MS = 3000, /* in one slot */
     FORGET_WAIT_MS = 3600000
@@ -78,6 +79,7 @@ struct expiry {
     bool is_active;         /* a slot may have something to do now */
     uint32_t unawaited;     /* commands that were proposed since the last wait */
     uint64_t forget_ms;     /* as in struct schedule, for all slots */
+    bool is_late;           /* in some slot, at the last second */
 
     struct node_background_job job;
     bool is_busy, is_void; /* is_busy: the background thread owns the fields below. is_void: the schedule has ended */
@@ -161,6 +163,12 @@ static void schedule_release(struct schedule *schedule, struct channel channel)
 static uint64_t first_ms(const struct heap *heap)
 {
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
+}
+
+/* Of a look or a scan. */
+static uint64_t first_due_ms(const struct schedule *schedule)
+{
+    return MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
 }
 
 static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
@@ -297,7 +305,7 @@ static void take_found(struct group *group)
         take_scan(group, found, now_ms);
     if (expiry->query.forgets) {
         expiry->forget_ms = node->now_ms + expiry->took_us * (FORGET_ONE_OF - 1) / 1000;
-        schedule->forget_ms = expiry->query.count == STEP_FORGETS ? 0 : node->now_ms + FORGET_EVERY_MS;
+        schedule->forget_ms = expiry->query.count == STEP_CHANNELS ? 0 : node->now_ms + FORGET_EVERY_MS;
     }
 }
 
@@ -335,6 +343,15 @@ static bool is_waiting(const struct group *group)
     return may_work(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
 }
 
+static bool is_late(const struct group *group)
+{
+    const struct schedule *schedule = schedule_of(group);
+    const struct node *node = group->node;
+    if (is_waiting(group) && node->now_ms - schedule->proposed_ms > LATE_MS)
+        return true;
+    return schedule->term != 0 && first_due_ms(schedule) < node->upkeep->expiry->ages.now_ms - LATE_MS;
+}
+
 static bool has_member_behind(const struct group *group)
 {
     struct raft_status status;
@@ -350,7 +367,7 @@ static bool may_forget(const struct group *group, const struct expiry *expiry)
     const struct schedule *schedule = schedule_of(group);
     uint64_t since_ms = first_ms(&schedule->idle), now_ms = expiry->ages.now_ms;
     return since_ms <= now_ms && group->node->now_ms >= MAX(schedule->forget_ms, expiry->forget_ms) &&
-           (now_ms - since_ms >= FORGET_WAIT_MS || !has_member_behind(group));
+           (now_ms - since_ms >= FORGET_WAIT_MS || !(expiry->is_late || has_member_behind(group)));
 }
 
 static void end_restore(struct group *group)
@@ -365,12 +382,12 @@ static void end_restore(struct group *group)
 }
 
 /* Moves the channels that are due from the heap into the query. */
-static void ask_for(struct expiry *expiry, struct heap *heap, uint32_t max)
+static void ask_for(struct expiry *expiry, struct heap *heap)
 {
     struct msg_expired_query *query = &expiry->query;
-    struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, max) + 1) * sizeof(*channels));
+    struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, STEP_CHANNELS) + 1) * sizeof(*channels));
     query->channels = channels;
-    while (query->count < max && first_ms(heap) <= query->ages.now_ms) {
+    while (query->count < STEP_CHANNELS && first_ms(heap) <= query->ages.now_ms) {
         struct item *item = CONTAINER_OF(heap_peek(heap), struct item, node);
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
@@ -409,7 +426,7 @@ static bool begin_step(struct group *group)
     expiry->query = (struct msg_expired_query){
         .slot = group->slot, .ages = expiry->ages, .forgets = forgets, .scans = scans && !forgets};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
-    ask_for(expiry, forgets ? &schedule->idle : &schedule->due, forgets ? STEP_FORGETS : STEP_CHANNELS);
+    ask_for(expiry, forgets ? &schedule->idle : &schedule->due);
     expiry->is_busy = true;
     expiry->is_void = false;
     background_submit(node, &expiry->job);
@@ -459,12 +476,14 @@ void expiry_turn(struct node *node)
 void expiry_second(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
+    expiry->is_late = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct schedule *schedule = &expiry->slots[i];
         bool is_leader = group->role == RAFT_LEADER;
         if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
             end_slot(expiry, i);
+        expiry->is_late |= is_late(group) && !MUTANT(names_before_messages);
         schedule->applied[1] = schedule->applied[0];
         schedule->applied[0] = group->applied;
         if (is_leader && !may_work(group))
@@ -486,7 +505,7 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct expiry *expiry = node->upkeep->expiry;
     /* The time of ages stands still while the clocks of a majority are unknown. */
     uint64_t now_ms = node_time_ms(node), idle_ms = first_ms(&schedule->idle);
-    uint64_t due_ms = MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
+    uint64_t due_ms = first_due_ms(schedule);
     if (expiry->is_busy && !expiry->query.forgets && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);

@@ -406,6 +406,34 @@ START_TEST(an_idle_channel_keeps_its_name_while_a_member_is_down)
 }
 END_TEST
 
+/* The node is slow: it makes a step in three seconds. */
+START_TEST(names_wait_while_messages_are_late)
+{
+    enum { CHANNELS = 1500 };
+    struct world *world = test_world(1, NULL);
+    for (int i = 0; i < CHANNELS; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "b%d", i);
+        send_to(world, 1, name, 1);
+    }
+    world_run(world, 5000);
+    world->machines[1].is_background_stalled = true;
+    set_rule(world, 1, (struct retention){.max_idle_ms = 1000});
+    for (int i = 0; i < 100 && test_state(world, 1).channels_count == CHANNELS; i++) {
+        world_run(world, 3000);
+        (void)machine_background(&world->machines[1]);
+    }
+    struct msg_slot_state state = test_state(world, 1);
+    uint64_t forgotten = CHANNELS - state.channels_count; /* each has left a record */
+    ck_assert_uint_gt(forgotten, 0);
+    ck_assert_uint_eq(state.delete_log_count - forgotten, CHANNELS);
+    world->machines[1].is_background_stalled = false;
+    world_run(world, 10000);
+    ck_assert_uint_eq(test_state(world, 1).channels_count, 0);
+    world_free(world);
+}
+END_TEST
+
 /* Its background jobs do not run. */
 static void start_as_restored(struct world *world)
 {
@@ -570,7 +598,8 @@ Suite *suite_retention(void)
                       other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
                       a_damaged_channel_row_does_not_stop_the_expiry_of_others,
                       channels_cost_nothing_until_they_are_due, an_idle_channel_keeps_its_name_while_a_member_is_down,
-                      a_restored_slot_is_read_when_nothing_is_due, late_expiry_is_overdue,
-                      sends_do_not_keep_a_restored_slot_from_being_read, a_busy_channel_has_one_delete_a_second,
-                      a_backlog_in_one_channel_is_overdue, expiry_without_the_clocks_of_a_majority_is_overdue);
+                      names_wait_while_messages_are_late, a_restored_slot_is_read_when_nothing_is_due,
+                      late_expiry_is_overdue, sends_do_not_keep_a_restored_slot_from_being_read,
+                      a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
+                      expiry_without_the_clocks_of_a_majority_is_overdue);
 }
