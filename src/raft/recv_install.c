@@ -43,6 +43,9 @@ static bool is_acceptable(const struct raft *raft, const struct raft_install *of
 {
     if (!raft->suspect && offer->target.index < raft->applied)
         return false; /* applied entries cannot be undone: the leader must first apply more */
+    /* A marker without a target: the rows were removed, and the base stands for what this node has acknowledged. */
+    if (raft->installing && raft->install.target.index == 0 && offer->target.index < raft->log.base.index)
+        return false;
     if (offer->kind == RAFT_FULL)
         return true;
     if (raft->suspect || raft->quarantined || offer->base > raft->applied)

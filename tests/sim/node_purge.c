@@ -157,10 +157,21 @@ static uint64_t last_mark(struct machine *machine, slot_id slot)
     return MIN(read_index(machine, slot, STORE_SLOT_REMAINS), status.applied);
 }
 
+/* A removed replica learns of no delete, so it must keep no entry. */
+static bool has_entries_of_removed(struct machine *machine, slot_id slot)
+{
+    struct node_slot view;
+    struct raft_status status;
+    node_group_status(machine->node, slot, &status);
+    return node_get_slot(machine->node, slot, &view) && view.state == REPLICA_REMOVED &&
+           status.last.index > status.base.index;
+}
+
 bool has_purged_all(struct machine *machine, slot_id slot)
 {
-    return read_index(machine, slot, STORE_SLOT_PURGED) >=
-           MAX(last_delete(machine, slot, UINT64_MAX), last_mark(machine, slot));
+    return !has_entries_of_removed(machine, slot) &&
+           read_index(machine, slot, STORE_SLOT_PURGED) >=
+               MAX(last_delete(machine, slot, UINT64_MAX), last_mark(machine, slot));
 }
 
 /* Deletes without `erase` are due only if the deadline ends while the simulator waits, or has ended. A stuck slot
@@ -182,5 +193,5 @@ bool has_late_purge(struct machine *machine, slot_id slot)
     }
     if (view.state == REPLICA_REMOVED)
         memdisk_visit_leftovers(machine->disk, on_any, &left);
-    return left.purged != 0;
+    return left.purged != 0 || has_entries_of_removed(machine, slot);
 }

@@ -219,7 +219,8 @@ void purge_load(struct group *group)
 
 bool purge_has_removed_rows(const struct group *group)
 {
-    return !slot_of(group)->is_loaded || slot_of(group)->is_dropped;
+    bool has_entries = replica_is_removed(group) && group->last.index > group->base.index; /* after a crash */
+    return !slot_of(group)->is_loaded || slot_of(group)->is_dropped || has_entries;
 }
 
 /* What keeps this node from purging the slot (static string); NULL: nothing. */

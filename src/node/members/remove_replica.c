@@ -7,11 +7,14 @@
  * configuration. A replica that knows a later one has been taken back meanwhile, and stays.
  *
  * After the first confirmation the replica no longer campaigns. After leave_delay_ms, during which a
- * cancelled move costs nothing, the leader is asked again. Then one batch removes the slot's state and the
- * log up to the applied index, and writes the marker of an install (marker_of_removed). Term, vote and later
- * log entries stay, so the node keeps its promises. The Raft core is made again from the store, as after a
- * restart. It counts as installing: it does not campaign, acknowledge or serve. If the slot returns, it
- * receives a full install like a new node. */
+ * cancelled move costs nothing, the leader is asked again. Then one batch removes the slot's state and its
+ * log, and writes the marker of an install (marker_of_removed). Entries that are not applied go too, because the
+ * node will learn of no delete of their messages. The empty log begins at the leader's commit index, which is at
+ * least as recent as its end was. So the node keeps its promises: it gives no vote that it would have refused.
+ * The rows are written before the log. If a crash leaves entries, the removal is repeated.
+ *
+ * The Raft core is made again from the store, as after a restart. It counts as installing: it does not campaign,
+ * acknowledge or serve. If the slot returns, it receives a full install like a new node. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -42,7 +45,9 @@ static bool is_placed_elsewhere(const struct group *group)
 static bool is_removable(const struct group *group)
 {
     bool has_data = group->last.index > 0 || group->applied > 0 || !replica_is_complete(group);
-    return has_data && !replica_is_removed(group) && group->role != RAFT_LEADER && is_placed_elsewhere(group);
+    if (replica_is_removed(group))
+        has_data = group->state == REPLICA_REMOVED && group->last.index > group->base.index;
+    return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
 }
 
 static void set_removal(struct group *group, enum removal removal)
@@ -61,18 +66,22 @@ struct question {
     struct group *group;
 };
 
-/* An answer from another table, older or newer, confirms nothing. */
-static bool is_confirmed(const struct group *group, const struct node_call *call)
+/* An answer from another table, older or newer, confirms nothing. *ret_commit: the leader's last committed entry. */
+static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_commit)
 {
     if (call->err != OK || call->answer == NULL)
         return false;
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t revision = reader_le64(&reader);
     raft_index index = reader_le64(&reader);
+    ret_commit->term = reader_le64(&reader);
+    ret_commit->index = reader_le64(&reader);
     struct raft_status status;
     raft_status(group->raft, &status);
+    bool is_recent = ret_commit->term == status.last.term ? ret_commit->index >= status.last.index
+                                                          : ret_commit->term > status.last.term;
     return reader_is_done(&reader) && revision == group->node->membership->table.revision &&
-           index >= status.config_pos.index;
+           index >= status.config_pos.index && is_recent && ret_commit->index >= MAX(index, status.commit);
 }
 
 static void take_answer(struct group *group, const struct node_call *call)
@@ -81,7 +90,8 @@ static void take_answer(struct group *group, const struct node_call *call)
     struct slot_membership *slot = membership_of(group);
     if (!is_removable(group))
         return;
-    if (!is_confirmed(group, call)) {
+    struct raft_pos commit;
+    if (!is_confirmed(group, call, &commit)) {
         bool is_denied = call->err == OK || call->err == ERR_CONFLICT;
         if (is_denied) /* other errors: no leader has answered */
             set_removal(group, REMOVAL_NONE);
@@ -92,6 +102,7 @@ static void take_answer(struct group *group, const struct node_call *call)
         slot->confirmed_ms = node->now_ms;
     } else if (node->now_ms - slot->confirmed_ms >= node->options.leave_delay_ms) {
         set_removal(group, REMOVAL_DUE);
+        slot->commit = commit;
     }
 }
 
@@ -156,6 +167,8 @@ void replica_has_left(struct group *group, struct node_call *call)
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, revision);
     buf_put_le64(&buf, status.config_pos.index);
+    buf_put_le64(&buf, raft_term_at(group->raft, status.commit));
+    buf_put_le64(&buf, status.commit);
     call->answer = blob_copy(buf_bytes(&buf));
     buf_done(&buf);
     waiter_finish(node, call, OK, NULL);
@@ -218,7 +231,14 @@ static void remove_replica(struct group *group)
     set_removal(group, REMOVAL_NONE);
     struct store_batch *batch = disk_batch(node);
     raft_log_remove_applied(group, batch);
-    store_put_hard_state(batch, group->slot, &(struct raftlog_state){status.term, status.vote, status.commit});
+    struct raft_pos commit = membership_of(group)->commit;
+    struct raftlog_state hard = {status.term, status.vote, status.commit};
+    if (commit.index > 0 && !MUTANT(removed_keeps_entries)) {
+        store_reset_log(batch, group->slot, commit.index, commit.term);
+        hard = commit.term > status.term ? (struct raftlog_state){.term = commit.term} : hard;
+        hard.commit = commit.index;
+    }
+    store_put_hard_state(batch, group->slot, &hard);
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
     purge_dropped(group);

@@ -33,6 +33,7 @@ struct slot_membership {
     uint8_t removal; /* enum removal */
     bool is_asking;  /* the leader was asked, and has not answered yet */
     uint64_t confirmed_ms, asked_ms;
+    struct raft_pos commit; /* REMOVAL_DUE: the last entry that the leader had committed */
 
     node_id handed_to; /* balance.c handed leadership to this node; 0: the result is known */
 };

@@ -326,6 +326,30 @@ START_TEST(a_damaged_log_may_lose_applied_entries)
 }
 END_TEST
 
+START_TEST(a_removed_replica_does_not_go_back)
+{
+    struct raft_boot boot = plain_boot();
+    boot.install = (struct raft_install){.session = UINT64_MAX, .kind = RAFT_FULL, .config = boot.configs[0].config};
+    boot.applied = 0;
+    struct raft *raft = node_of(&boot);
+    struct raft_update update;
+    struct raft_packet offer = packet_of(RAFT_INSTALL, 2, 3);
+    offer.install = (struct raft_install){.session = 6,
+                                          .kind = RAFT_FULL,
+                                          .target = {1, boot.base.index - 1},
+                                          .config_pos = {1, 1},
+                                          .config = boot.configs[0].config};
+    ck_assert_int_eq(raft_receive(raft, &offer), OK);
+    ck_assert_uint_ne(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
+    raft_persisted(raft, update.seq);
+    offer.install.session++;
+    offer.install.target = boot.base;
+    ck_assert_int_eq(raft_receive(raft, &offer), OK);
+    ck_assert_uint_eq(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
+    raft_free(raft);
+}
+END_TEST
+
 START_TEST(an_install_continues_after_a_restart)
 {
     struct raft_boot boot = plain_boot();
@@ -386,5 +410,5 @@ Suite *suite_rules(void)
                       acknowledgements_are_durable_and_verified, appends_that_do_not_match_are_refused,
                       amnesia_ends_with_the_lost_entries, a_damaged_log_needs_a_full_install,
                       a_damaged_log_may_lose_applied_entries, an_install_continues_after_a_restart,
-                      memory_of_an_idle_group);
+                      a_removed_replica_does_not_go_back, memory_of_an_idle_group);
 }
