@@ -118,7 +118,6 @@ int ctl_main(int argc, char **argv)
     client_free(ctl.client);
     client_access_done(&ctl.access);
     flag_list_done(&ctl.flags.servers);
-    flag_list_done(&ctl.flags.logs);
     flag_list_done(&ctl.flags.data_dirs);
     return code;
 }

@@ -86,7 +86,6 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("keys", 0, TEXT, &flags->keys, "FILE", "file with the keys to trust, from certificate keys"),
         FLAG("salt", 0, TEXT, &flags->salt, "SALT", "check that the job was for these names; SALT is from the reply that began it"),
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
-        FLAG("log", 0, LIST, &flags->logs, "FILE,...", "log files to include (the last 16 MiB of each)"),
         FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "do not wait for the result"),
         FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "delete only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
         FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "delete records of any age; replicas that missed them need a full copy"),

@@ -53,20 +53,6 @@ static void add_head(struct buf *archive, const char *name, bool is_dir, uint64_
     buf_append(archive, &head, sizeof(head));
 }
 
-void tar_add(struct buf *archive, const char *name, struct bytes content, uint64_t time_s)
-{
-    add_head(archive, name, false, content.len, time_s);
-    buf_append_bytes(archive, content);
-    buf_append(archive, zeros, padding(content.len));
-}
-
-void tar_end(struct buf *archive)
-{
-    buf_append(archive, zeros, END_BYTES);
-}
-
-/* ---- a directory ----------------------------------------------------------------------------- */
-
 struct tar_entry {
     struct tar_entry *next;
     const char *path, *name;
@@ -144,7 +130,7 @@ enum err tar_stream_read(struct tar_stream *stream, struct buf *out, struct why 
     const struct tar_entry *entry = stream->entry;
     assert(!stream->is_done);
     if (entry == NULL) {
-        tar_end(out);
+        buf_append(out, zeros, END_BYTES);
         stream->is_done = true;
         return OK;
     }

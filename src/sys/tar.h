@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes tar archives (POSIX ustar): in memory, or of a directory in parts. Only the owner may read what is extracted.
- * Thread: any; the functions for a directory may block on the disk. */
+/* Writes the tar archive (POSIX ustar) of a directory, in parts. Only the owner may read what is extracted.
+ * Thread: any; the functions may block on the disk. */
 #ifndef SYS_TAR_H
 #define SYS_TAR_H
 
@@ -9,10 +9,6 @@
 #include "base/why.h"
 
 enum { TAR_NAME_MAX_BYTES = 99, TAR_PART_BYTES = 256 * 1024 };
-
-/* Appends a file; name has at most TAR_NAME_MAX_BYTES (asserts). time_s: since 1970. */
-void tar_add(struct buf *archive, const char *name, struct bytes content, uint64_t time_s);
-void tar_end(struct buf *archive);
 
 /* The archive of a directory. It keeps no file open, so it needs no cleanup, and removed files free their space. */
 struct tar_stream {

@@ -7,7 +7,6 @@ import json
 import os
 import re
 import subprocess
-import tarfile
 
 from ..cluster.lib import LETHECTL, ROOT, Node, check, free_port, retry, run
 
@@ -121,7 +120,7 @@ def test_jobs_of_other_nodes(cluster):
     def job_at(node, job):
         return json.loads(good(cluster, "job", "show", job, "-o", "json", nodes=[node]))
 
-    job = good(cluster, "store", "compact", "dedup", "--node", "3", "--no-wait", nodes=[1]).strip()
+    job = cluster.node(1).ask("POST", "/v1/admin/compactions", {"family": "dedup", "node": 3}, expect=202).json["id"]
     check(job.startswith("3-"), job)
     retry(lambda: job_at(2, job)["state"] == "done", 60, "the compaction at node 3 ends")
     shown = job_at(2, job)
@@ -130,7 +129,7 @@ def test_jobs_of_other_nodes(cluster):
     check("from-afar" in out, out)
     out = good(cluster, "backup", "list", nodes=[3])
     check(re.search(r"^from-afar .* 2 .* yes ", out, re.M), out)
-    code, _, err = ctl(cluster, "store", "compact", "--node", "9", nodes=[1])
+    code, _, err = ctl(cluster, "backup", "create", "--node", "9", nodes=[1])
     check(code == 1 and "no node 9" in err, f"{code} {err}")
 
 
@@ -172,10 +171,6 @@ def test_status(cluster):
 
     out = retry(is_healthy, 60, "the status is healthy")
     check(out.count("cluster   lethe") == 2 and "\x1b" not in out, out)
-    out = good(cluster, "top", "300ms")
-    check(len(out.splitlines()) == 4 and "DISK FREE" in out, out)
-    nodes = json.loads(good(cluster, "top", "300ms", "-o", "json"))["nodes"]
-    check([n["node"] for n in nodes] == [1, 2, 3], str(nodes))
 
 
 def asked_by(cluster, process):
@@ -321,23 +316,6 @@ def test_certificate(cluster):
     check(shown["signatures_valid"] and shown["keys_saved"] and shown["certificate"]["removed_nodes"] == [], str(shown))
     code, out, _ = ctl(cluster, "certificate", "verify", path, "-o", "json")
     check(code == 8 and json.loads(out)["keys_saved"] is None, f"{code} {out}")
-
-
-def test_bundle(cluster):
-    """contains valid replies of all nodes"""
-    path = os.path.join(cluster.directory, "bundle.tar")
-    out = good(cluster, "debug", "bundle", "--file", path, "--log", cluster.node(1).log_path)
-    check(out == path + "\n" and os.stat(path).st_mode & 0o777 == 0o600, out)
-    with tarfile.open(path) as archive:
-        names = [name.split("/", 1)[1] for name in archive.getnames()]
-        files = {name: archive.extractfile(full).read()
-                 for name, full in zip(names, archive.getnames())}
-    for node in (1, 2, 3):
-        config = json.loads(files[f"node-{node}/config.json"])["values"]
-        check({"key": "node.name", "value": f'"{node}"'}.items() <= config[0].items(), str(config[0]))
-        check(len(json.loads(files[f"node-{node}/slots.json"])["slots"]) == 64, "slots")
-        check(b"raft_log_count" in files[f"node-{node}/metrics.txt"], "metrics")
-    check(b"healthy" in files["status.txt"] and "logs/1-log" in files, str(names))
 
 
 def test_node_refusals(cluster):

@@ -42,7 +42,7 @@ struct ctl_flags {
     uint64_t max_messages, max_bytes;
     bool is_from_start, is_confirmed;
     uint64_t expected_version; /* 0: not given */
-    struct flag_list logs, data_dirs;
+    struct flag_list data_dirs;
 };
 
 struct ctl {
@@ -72,7 +72,6 @@ extern const size_t ctl_commands_count;
 const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken);
 
 int ctl_run_status(struct ctl *ctl);
-int ctl_run_top(struct ctl *ctl);
 int ctl_run_tail(struct ctl *ctl);
 int ctl_run_changes(struct ctl *ctl);
 int ctl_run_consumer_list(struct ctl *ctl);
@@ -99,7 +98,6 @@ int ctl_run_backup_verify(struct ctl *ctl);
 int ctl_run_journal(struct ctl *ctl);
 int ctl_run_alarm_list(struct ctl *ctl);
 int ctl_run_alarm_clear(struct ctl *ctl);
-int ctl_run_debug_bundle(struct ctl *ctl);
 int ctl_run_health(struct ctl *ctl);
 int ctl_run_node_list(struct ctl *ctl);
 int ctl_run_slots(struct ctl *ctl);
@@ -125,7 +123,6 @@ int ctl_run_messages_export(struct ctl *ctl);
 int ctl_run_messages_delete(struct ctl *ctl);
 int ctl_run_replicas(struct ctl *ctl);
 int ctl_run_check(struct ctl *ctl);
-int ctl_run_store_compact(struct ctl *ctl);
 int ctl_run_log_compact(struct ctl *ctl);
 int ctl_run_log_collect(struct ctl *ctl);
 int ctl_run_full_sync(struct ctl *ctl);

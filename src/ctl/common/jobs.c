@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and follows jobs; check, store compact and the job commands. */
+/* Starts and follows jobs; check and the job commands. */
 #include "ctl/common/jobs.h"
 
 #include "client/url.h"
@@ -229,41 +229,6 @@ int ctl_run_check(struct ctl *ctl)
     int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/checks", body, &job);
     if (job != NULL && (code == CTL_OK || json_array_size(json_object_get(job, "items")) > 0)) {
         int shown = show_check(ctl, job);
-        code = code == CTL_OK ? shown : code;
-    }
-    json_decref(job);
-    return code;
-}
-
-/* ---- store compact -------------------------------------------------------------------------------- */
-
-static int show_families(struct ctl *ctl, const json_t *job)
-{
-    static const char *const heads[] = {"FAMILY", "RESULT", ">BEFORE", ">AFTER"};
-    if (ctl->is_json)
-        return ctl_write_tree(ctl, job, NULL);
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-    const json_t *items = json_object_get(job, "items");
-    struct buf out = BUF_INIT;
-    JTREE_EACH (item, items) {
-        ctl_add_text(table, item, "family");
-        ctl_add_text(table, item, "result");
-        ctl_add_u64(table, item, "bytes_before");
-        ctl_add_u64(table, item, "bytes_after");
-    }
-    client_table_print(table, &out);
-    client_table_free(table);
-    return ctl_write_take(&out);
-}
-
-int ctl_run_store_compact(struct ctl *ctl)
-{
-    json_t *job = NULL;
-    json_t *body = JTREE_OBJECT({"family", ctl->words_count > 0 ? jtree_text(ctl->words[0]) : NULL},
-                                {"node", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
-    int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/compactions", body, &job);
-    if (job != NULL && json_array_size(json_object_get(job, "items")) > 0) {
-        int shown = show_families(ctl, job);
         code = code == CTL_OK ? shown : code;
     }
     json_decref(job);

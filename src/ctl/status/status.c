@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* status: shows the state of the whole cluster, once or repeatedly. */
 #include "base/alloc.h"
-#include "ctl/status/screen.h"
 #include "ctl/common/show.h"
 #include "ctl/common/survey.h"
 #include "sys/clock.h"
+#include "text/times.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#define CLEAR "\033[H\033[2J\033[3J"
 
 enum { LAGGING_ROWS = 10 };
 
@@ -325,10 +328,9 @@ static json_t *overview_json(const struct overview *overview)
                         {"jobs", list_or_null(overview->jobs, "jobs")});
 }
 
-static int draw(struct ctl *ctl, void *arg, struct buf *out)
+static int draw(struct ctl *ctl, struct buf *out)
 {
     struct overview overview;
-    (void)arg;
     int code = overview_take(ctl, &overview);
     if (code == CTL_OK && ctl->is_json) {
         json_t *json = overview_json(&overview);
@@ -343,18 +345,41 @@ static int draw(struct ctl *ctl, void *arg, struct buf *out)
     return code;
 }
 
-int ctl_status_text(struct ctl *ctl, struct buf *out)
+/* Reads the interval from the first argument, as in "status --watch 5s". */
+static int read_interval(struct ctl *ctl)
 {
-    struct overview overview;
-    int code = overview_take(ctl, &overview);
-    if (code == CTL_OK)
-        print_overview(&overview, out);
-    overview_done(&overview);
-    return code;
+    if (ctl->words_count == 0)
+        return CTL_OK;
+    if (!times_parse_duration(bytes_of_string(ctl->words[0]), 24 * 3600 * 1000, &ctl->flags.watch_ms) ||
+        ctl->flags.watch_ms < 100)
+        return ctl_fail(CTL_USAGE, "'%s' is not an interval from 100ms to 24h, like 5s or 500ms", ctl->words[0]);
+    ctl->flags.has_watch = true;
+    return CTL_OK;
 }
 
+/* The exit code is that of the last refresh. */
 int ctl_run_status(struct ctl *ctl)
 {
-    int code = ctl_screen_words(ctl);
-    return code == CTL_OK ? ctl_screen_run(ctl, draw, NULL) : code;
+    int code = read_interval(ctl);
+    if (code != CTL_OK)
+        return code;
+    bool is_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
+    uint64_t left = ctl->flags.has_count ? ctl->flags.count : ctl->flags.has_watch ? UINT64_MAX : 1;
+    for (bool is_first = true; left > 0; is_first = false) {
+        uint64_t begun_ms = clock_mono_ms();
+        struct buf out = BUF_INIT;
+        if (is_terminal && ctl->flags.has_watch)
+            buf_append_string(&out, CLEAR);
+        else if (!is_first && !ctl->is_json)
+            buf_append_string(&out, "\n");
+        code = draw(ctl, &out);
+        int written = ctl_write_take(&out);
+        if (written != CTL_OK)
+            return written;
+        left--;
+        uint64_t took_ms = clock_mono_ms() - begun_ms;
+        if (left > 0 && took_ms < ctl->flags.watch_ms)
+            ctl_sleep_ms(ctl->flags.watch_ms - took_ms);
+    }
+    return code;
 }

@@ -8,7 +8,6 @@ Suite *suite_parse(void);
 Suite *suite_commands(void);
 Suite *suite_operate(void);
 Suite *suite_watching(void);
-Suite *suite_redact(void);
 Suite *suite_admin(void);
 Suite *suite_tables(void);
 Suite *suite_certificate(void);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* node, upgrade, leader, backup, alarm, debug bundle: requests, and that changes need confirmation. */
+/* node, upgrade, leader, backup, alarm: requests, and that changes need confirmation. */
 #include "probe.h"
 #include "sys/file.h"
 
@@ -246,40 +246,8 @@ START_TEST(test_alarms)
 }
 END_TEST
 
-START_TEST(test_bundle)
-{
-    char *dir = unit_temp_dir();
-    char path[600], log[600];
-    struct buf got = BUF_INIT;
-    snprintf(path, sizeof(path), "%s/bundle.tar", dir);
-    snprintf(log, sizeof(log), "%s/lethed.log", dir);
-    ck_assert_int_eq(file_write_atomic(log, bytes_of_string("a Bearer s3cret z\n"), 0600, NULL), OK);
-    struct probe probe = {
-        .rows = {CLUSTER,
-                 VERSION,
-                 {"GET /v1/admin/config", "{\"values\":[{\"key\":\"x.password\",\"value\":\"hunter3\"},"
-                                          "{\"key\":\"node.name\",\"value\":\"1\"}]}"},
-                 {"GET /metrics", "lethe_x 5\n"}}};
-    ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path, "--log", log, "--token", "my-own-t0ken"), CTL_OK);
-    ck_assert_int_eq(file_read(path, 1 << 20, &got, NULL), OK);
-    const char *all = buf_string(&got);
-    ck_assert_ptr_nonnull(memmem(all, got.len, "a Bearer [removed] z\n", 21));
-    ck_assert_ptr_nonnull(memmem(all, got.len, "\"node.name\",\"value\":\"1\"", 23));
-    ck_assert_ptr_nonnull(memmem(all, got.len, "lethe_x 5\n", 10));
-    ck_assert_ptr_nonnull(memmem(all, got.len, "node-1/jobs.json: status 501\n", 29));
-    ck_assert_ptr_null(memmem(all, got.len, "hunter3", 7));
-    ck_assert_ptr_null(memmem(all, got.len, "s3cret", 6));
-    ck_assert_ptr_null(memmem(all, got.len, "my-own-t0ken", 12));
-    ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path), CTL_USAGE);
-    ck_assert_int_eq(PROBE(&probe, "debug", "bundle"), CTL_USAGE); /* writes no file on its own */
-    ck_assert_int_eq(PROBE(&probe, "debug", "bundle", "-f", path, "-y", "--log", "/nonexistent/x"), CTL_LOCAL);
-    buf_done(&got);
-    free(dir);
-}
-END_TEST
-
 Suite *suite_admin(void)
 {
     return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job, test_upgrade_finalize,
-                      test_leader_balance, test_backup, test_backup_replace, test_journal, test_alarms, test_bundle);
+                      test_leader_balance, test_backup, test_backup_replace, test_journal, test_alarms);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* status, top, tail, health: output and exit codes. */
+/* status, tail, health: output and exit codes. */
 #include "probe.h"
 #include "unit_server.h"
 
@@ -99,52 +99,6 @@ START_TEST(test_watch)
     ck_assert(!probe_said(&probe, "\033")); /* not a terminal */
     ck_assert_int_eq(PROBE(&probe, "status", "now"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "status", "--watch=50ms"), CTL_USAGE);
-}
-END_TEST
-
-START_TEST(test_top)
-{
-#define METRICS(requests, faults, sum, count)                                                                          \
-    "# HELP wk_http_connections_total x\n# TYPE wk_http_connections_total counter\n"                                   \
-    "wk_http_connections_total 5\nwk_http_connections 3\n"                                                             \
-    "wk_http_requests_total{route=\"a\",code=\"2xx\"} " requests "\n"                                                  \
-    "wk_http_requests_total{route=\"b\",code=\"5xx\"} " faults "\nwk_fsync_seconds_sum " sum                           \
-    "\nwk_fsync_seconds_count " count "\n"
-    struct probe probe = {.rows = {CLUSTER("1", "0"),
-                                   VERSION,
-                                   READY,
-                                   SLOTS,
-                                   {"GET /metrics", METRICS("100", "0", "1.5", "10"), 200, 1},
-                                   {"GET /metrics", METRICS("1000100", "0", "1.52", "20")}}};
-    ck_assert_int_eq(PROBE(&probe, "top", "100ms"), CTL_OK);
-    ck_assert(probe_said(&probe, "  0.0 ")); /* 5xx */
-    ck_assert(probe_said(&probe, "2.00"));   /* ms: 0.02 s for 10 fsyncs */
-    const char *row = strchr(probe.out, '\n');
-    unsigned node = 0, leads = 0, requests = 0;
-    ck_assert_int_eq(sscanf(row, "%u %u %u", &node, &leads, &requests), 3);
-    ck_assert_msg(requests > 100000 && requests <= 10000000, "%u", requests);
-}
-END_TEST
-
-/* Each picture measures an interval of its own. 10 requests in at least 200 ms are at most 50 per second. */
-START_TEST(test_top_again)
-{
-    struct probe probe = {.rows = {CLUSTER("1", "0"),
-                                   VERSION,
-                                   READY,
-                                   SLOTS,
-                                   {"GET /metrics", METRICS("0", "0", "0", "0"), 200, 1},
-                                   {"GET /metrics", METRICS("10", "0", "0", "0"), 200, 1},
-                                   {"GET /metrics", METRICS("20", "0", "0", "0"), 200, 1},
-                                   {"GET /metrics", METRICS("30", "0", "0", "0")}}};
-    ck_assert_int_eq(PROBE(&probe, "top", "200ms", "--count", "2"), CTL_OK);
-    const char *at = probe.out;
-    for (int i = 0; i < 2; i++) {
-        double node = 0, leads = 0, requests = 0;
-        at = strchr(strstr(at, "NODE"), '\n');
-        ck_assert_int_eq(sscanf(at, "%lf %lf %lf", &node, &leads, &requests), 3);
-        ck_assert_msg(requests > 0 && requests <= 50, "%g", requests);
-    }
 }
 END_TEST
 
@@ -280,7 +234,6 @@ END_TEST
 
 Suite *suite_watching(void)
 {
-    return UNIT_SUITE("watching", 60, test_status, test_watch, test_top, test_top_again, test_get, test_get_continues,
-                      test_tail, test_tail_streams, test_changes_leave_a_server_that_lacks_slots,
-                      test_exit_when_healthy);
+    return UNIT_SUITE("watching", 60, test_status, test_watch, test_get, test_get_continues, test_tail,
+                      test_tail_streams, test_changes_leave_a_server_that_lacks_slots, test_exit_when_healthy);
 }

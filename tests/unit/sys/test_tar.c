@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The tar format, and archives of directories. */
+/* Archives of directories. */
 #include "suites.h"
 #include "sys/file.h"
 #include "sys/tar.h"
@@ -8,26 +8,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-START_TEST(test_in_memory)
-{
-    struct buf archive = BUF_INIT;
-    tar_add(&archive, "d/a", bytes_of_string("hello"), 1000000000);
-    tar_add(&archive, "d/empty", BYTES_NONE, 1000000000);
-    tar_end(&archive);
-    ck_assert_uint_eq(archive.len, 512 + 512 + 512 + 1024);
-    ck_assert_str_eq((const char *)archive.data, "d/a");
-    ck_assert_str_eq((const char *)archive.data + 124, "00000000005");
-    ck_assert_str_eq((const char *)archive.data + 136, "07346545000");
-    ck_assert_int_eq(memcmp(archive.data + 257, "ustar\00000", 8), 0);
-    unsigned sum = 0;
-    for (size_t i = 0; i < 512; i++)
-        sum += i >= 148 && i < 156 ? ' ' : archive.data[i];
-    ck_assert_uint_eq(strtoul((const char *)archive.data + 148, NULL, 8), sum);
-    ck_assert_int_eq(memcmp(archive.data + 512, "hello\0", 6), 0);
-    buf_done(&archive);
-}
-END_TEST
 
 enum { LARGE_BYTES = 2 * TAR_PART_BYTES + 1 };
 
@@ -73,6 +53,11 @@ START_TEST(test_directory)
     ck_assert_uint_eq(out.len, stream.bytes);
     ck_assert_uint_eq(out.len, 4 * 512 + LARGE_BYTES + 511 + 1024);
     ck_assert_str_eq(text, "top");
+    ck_assert_int_eq(memcmp(text + 257, "ustar\00000", 8), 0);
+    unsigned sum = 0;
+    for (size_t i = 0; i < 512; i++)
+        sum += i >= 148 && i < 156 ? ' ' : out.data[i];
+    ck_assert_uint_eq(strtoul(text + 148, NULL, 8), sum);
     ck_assert_str_eq(text + 512, "top/a");
     ck_assert_uint_eq(strspn(text + 1024, "x"), LARGE_BYTES);
     ck_assert_str_eq(after, "top/b");
@@ -115,5 +100,5 @@ END_TEST
 
 Suite *suite_tar(void)
 {
-    return UNIT_SUITE("tar", 20, test_in_memory, test_directory, test_changed_file);
+    return UNIT_SUITE("tar", 20, test_directory, test_changed_file);
 }
