@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The retention commands. */
-#include "client/url.h"
-#include "ctl/common/show.h"
+#include "ctl/deletes/named.h"
 
 static void add_row(struct client_table *table, const json_t *rule)
 {
@@ -11,47 +10,19 @@ static void add_row(struct client_table *table, const json_t *rule)
         ctl_add_value(table, json_object_get(rule, members[i]));
 }
 
-/* root: one rule, or the list. Frees it. */
-static int show(const struct ctl *ctl, int code, json_t *root)
-{
-    static const char *const heads[] = {"NAME",          ">TYPE",      "PREFIX",   ">MAX AGE",
-                                        ">MAX MESSAGES", ">MAX BYTES", ">MAX IDLE"};
-    const json_t *list = json_object_get(root, "rules");
-    if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, root, list != NULL ? "rules" : NULL);
-    } else if (code == CTL_OK) {
-        struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-        struct buf out = BUF_INIT;
-        JTREE_EACH (rule, list)
-            add_row(table, rule);
-        if (list == NULL)
-            add_row(table, root);
-        client_table_print(table, &out);
-        client_table_free(table);
-        code = ctl_write_take(&out);
-    }
-    json_decref(root);
-    return code;
-}
-
-/* Frees body. */
-static int call(struct ctl *ctl, enum client_method method, json_t *body, json_t **ret_root)
-{
-    struct buf path = BUF_INIT;
-    buf_append_string(&path, "/v1/retention/");
-    client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-    int code = ctl_send(ctl, method, buf_string(&path), body, NULL, ret_root);
-    if (code == CTL_UNKNOWN)
-        ctl_fail(code, "the change may be in force in some slots: repeat the command until it succeeds");
-    buf_done(&path);
-    return code;
-}
+static const char *const heads[] = {"NAME", ">TYPE", "PREFIX", ">MAX AGE", ">MAX MESSAGES", ">MAX BYTES", ">MAX IDLE"};
+static const struct ctl_named rules = {
+    .path = "/v1/retention",
+    .list = "rules",
+    .heads = heads,
+    .heads_count = ARRAY_LEN(heads),
+    .add_row = add_row,
+    .if_unknown = "the change may be in force in some slots: repeat the command until it succeeds",
+};
 
 int ctl_run_retention_list(struct ctl *ctl)
 {
-    json_t *root = NULL;
-    int code = ctl_get(ctl, "/v1/retention", &root);
-    return show(ctl, code, root);
+    return ctl_named_list(ctl, &rules);
 }
 
 static json_t *if_given(const char *text)
@@ -93,29 +64,21 @@ static int judge_counts(struct ctl *ctl, const json_t *counts)
 
 int ctl_run_retention_set(struct ctl *ctl)
 {
-    json_t *root = NULL;
     int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
         json_t *counts = NULL;
-        code = call(ctl, CLIENT_PUT, rule_of(&ctl->flags, true), &counts);
+        code = ctl_named_call(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, true), &counts);
         if (code == CTL_OK)
             code = judge_counts(ctl, counts);
         json_decref(counts);
     }
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
-    code = call(ctl, CLIENT_PUT, rule_of(&ctl->flags, false), &root);
-    return show(ctl, code, root);
+    return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, false));
 }
 
 int ctl_run_retention_remove(struct ctl *ctl)
 {
-    json_t *root = NULL;
-    int code = ctl_confirm(ctl, "Its channels keep their messages, unless another limit applies.", "Remove the rule?");
-    if (code == CTL_OK)
-        code = call(ctl, CLIENT_DELETE, NULL, &root);
-    if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : ctl_write(bytes_of_string("removed\n"));
-    json_decref(root);
-    return code;
+    return ctl_named_remove(ctl, &rules, "Its channels keep their messages, unless another limit applies.",
+                            "Remove the rule?");
 }
