@@ -11,7 +11,6 @@
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
-#include "sys/clock.h"
 #include "sys/log.h"
 #include "text/jwrite.h"
 
@@ -155,8 +154,6 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     struct rules *state = (struct rules *)scan;
     struct msg_answer answer;
     struct arena arena;
-    if (http_is_stopping(req->http))
-        return why_set(why, ERR_DRAINING, "the server is stopping");
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK) {
@@ -170,7 +167,6 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
             memcpy(state->next_id, next.id.data, next.id.len);
     }
     arena_done(&arena);
-    req->timed_from_ms = clock_mono_ms(); /* the next calls have the whole timeout */
     return err;
 }
 
@@ -193,7 +189,8 @@ static void count(struct request *req, struct rules *state)
                                      .left = 1,
                                      .ask = ask,
                                      .visit = visit,
-                                     .finish = show_counts};
+                                     .finish = show_counts,
+                                     .is_unbounded = true};
     slot_scan_start(req);
 }
 

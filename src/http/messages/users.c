@@ -15,7 +15,6 @@
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
-#include "sys/clock.h"
 #include "text/jwrite.h"
 
 /* ---- counts ----------------------------------------------------------------------------------- */
@@ -46,8 +45,6 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     struct count_state *state = (struct count_state *)scan;
     struct msg_answer answer;
     struct arena arena;
-    if (http_is_stopping(req->http))
-        return why_set(why, ERR_DRAINING, "the server is stopping");
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK) {
@@ -65,8 +62,6 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         user_walk_pass(&state->walk, found);
     }
     arena_done(&arena);
-    /* A user may have written in many long channels. The next calls have the whole timeout. */
-    req->timed_from_ms = clock_mono_ms();
     return err;
 }
 
@@ -112,7 +107,8 @@ static void count(struct request *req, const struct selection *selection, bool d
                                      .left = 1,
                                      .ask = ask,
                                      .visit = visit,
-                                     .finish = write_counts};
+                                     .finish = write_counts,
+                                     .is_unbounded = true};
     state->walk.query = (struct msg_user_query){.selection = *selection, .wants = MSG_USER_COUNTS};
     state->dry_run = dry_run;
     req->is_long = true; /* all messages of these channels are read */

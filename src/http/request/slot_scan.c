@@ -3,11 +3,22 @@
 
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
+#include "sys/clock.h"
 #include "text/jwrite.h"
 
 static uint32_t piece_limit(const struct slot_scan *scan)
 {
     return scan->left < HTTP_PIECE_ITEMS ? (uint32_t)scan->left : HTTP_PIECE_ITEMS;
+}
+
+static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+{
+    if (scan->is_unbounded && http_is_stopping(req->http))
+        return why_set(why, ERR_DRAINING, "the server is stopping");
+    enum err err = scan->visit(req, scan, why);
+    if (scan->is_unbounded)
+        req->timed_from_ms = clock_mono_ms();
+    return err;
 }
 
 /* Reads the slots of the group until the page is full, or the next group must be asked. */
@@ -25,7 +36,7 @@ static void visit_group(struct request *req)
             return;
         }
         bool is_elsewhere = slot_scan_call(scan)->answer != NULL;
-        enum err err = scan->visit(req, scan, &why);
+        enum err err = visit(req, scan, &why);
         if (err != OK) {
             reply_problem(req, err, &why);
             return;

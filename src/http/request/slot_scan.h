@@ -22,6 +22,7 @@ struct slot_scan {
     enum err (*visit)(struct request *req, struct slot_scan *scan, struct why *why);
     request_handler *finish; /* writes the end of the reply */
     bool takes_errors;       /* visit runs also for slots whose call failed; otherwise the request ends */
+    bool is_unbounded;       /* it may take long: each piece has the whole timeout, and a stop of the server ends it */
 };
 
 /* Returns the result of slot `at` in the arena, limited to the items that still fit. If another node ran
