@@ -6,6 +6,7 @@
 #include "http/cluster/handlers.h"
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
+#include "http/request/stats.h"
 #include "http/wukong/handlers.h"
 
 /* clang-format off */
@@ -206,4 +207,5 @@ const struct route routes[] = {
 };
 /* clang-format on */
 
+static_assert(ARRAY_LEN(routes) < STATS_ROUTES_MAX, "raise STATS_ROUTES_MAX: each route needs counters");
 const uint32_t routes_count = ARRAY_LEN(routes);

@@ -72,7 +72,6 @@ static void end(struct http *http)
 /* Routes with the same name share their counters. */
 static void name_stats(struct http *http)
 {
-    assert(routes_count < STATS_ROUTES_MAX);
     for (uint32_t i = 0; i < routes_count; i++) {
         uint8_t first = 0;
         while (strcmp(routes[first].name, routes[i].name) != 0)
