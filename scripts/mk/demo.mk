@@ -1,9 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # First steps.
-.PHONY: deps demo run
-
-deps: ## install the Debian packages for building, checking and testing
-	$(Q)scripts/install-deps
+.PHONY: demo run
 
 demo: ## install dependencies, build, and demonstrate Lethe with real data (NODES=1: one node)
 	$(Q)scripts/install-deps build
