@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "store/internal.h"
+#include "store/raw.h"
 #include "sys/failpoint.h"
 
 struct store_batch *store_batch_new(struct store *store)
@@ -370,15 +371,7 @@ void store_remove_slot_state(struct store_batch *batch, uint32_t slot)
     key_end_of_prefix(&end);
     for (size_t i = 0; i < ARRAY_LEN(families); i++)
         store_batch_remove_range(batch, families[i], &start, &end);
-    store_put_slot_value(batch, slot, STORE_SLOT_FLOOR, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_GENERATIONS, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_STATE, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_MEMBERS, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_ERASE, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_SEQ_BASE, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_FORGOTTEN, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_ANCESTORS, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_CONSUMERS, BYTES_NONE);
-    store_put_slot_value(batch, slot, STORE_SLOT_RULES, BYTES_NONE);
+    for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
+        store_put_slot_value(batch, slot, store_replicated_keys[i], BYTES_NONE);
     buf_append(&batch->removed_slots, &slot, sizeof(slot));
 }

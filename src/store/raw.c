@@ -15,12 +15,12 @@ static bool key_is(struct bytes key, const struct store_key *made)
     return bytes_is_equal(key, key_bytes(made));
 }
 
-static bool is_small(uint64_t which)
+bool store_is_replicated_key(uint64_t key)
 {
-    return which == STORE_SLOT_FLOOR || which == STORE_SLOT_GENERATIONS || which == STORE_SLOT_STATE ||
-           which == STORE_SLOT_MEMBERS || which == STORE_SLOT_ERASE || which == STORE_SLOT_SEQ_BASE ||
-           which == STORE_SLOT_FORGOTTEN || which == STORE_SLOT_ANCESTORS || which == STORE_SLOT_CONSUMERS ||
-           which == STORE_SLOT_RULES;
+    for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++)
+        if (key == store_replicated_keys[i])
+            return true;
+    return false;
 }
 
 static enum err decode_small(struct bytes key, struct bytes value, struct store_row *ret)
@@ -31,7 +31,7 @@ static enum err decode_small(struct bytes key, struct bytes value, struct store_
     ret->number = key.data[3];
     struct store_key made;
     key_slot_value(&made, ret->slot, key.data[3]);
-    if (!key_is(key, &made) || !is_small(ret->number))
+    if (!key_is(key, &made) || !store_is_replicated_key(ret->number))
         return ERR_CORRUPT;
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
 }

@@ -2,12 +2,19 @@
 /* Encoded rows of the applied state, for installs, which copy them between nodes. Rows that are read have a
  * correct checksum. Check rows with store_row_decode before writing them. Supported are messages,
  * channels, deleted intervals, records of the delete log (not their index by channel, which
- * store_put_delete_record writes), dedup rows, users, and the slot values FLOOR, GENERATIONS and STATE.
+ * store_put_delete_record writes), dedup rows, users, and the replicated values of a slot.
  * Thread: as store.h. */
 #ifndef STORE_RAW_H
 #define STORE_RAW_H
 
 #include "store/store.h"
+
+/* The values of a slot that are equal on all replicas, in ascending order. An install copies them, and all but
+ * STORE_SLOT_STATE count towards the digest. */
+static const enum store_slot_key store_replicated_keys[] = {
+    STORE_SLOT_FLOOR,    STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,     STORE_SLOT_MEMBERS,   STORE_SLOT_ERASE,
+    STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_ANCESTORS, STORE_SLOT_CONSUMERS, STORE_SLOT_RULES};
+bool store_is_replicated_key(uint64_t key);
 
 /* A decoded row. Its struct bytes members refer to the encoded key and value. */
 struct store_row {

@@ -24,6 +24,7 @@
 #include "msg/apply/users.h"
 
 #include "base/codec.h"
+#include "store/raw.h"
 
 void slot_add(struct slot *slot, struct hash128 hash)
 {
@@ -109,9 +110,7 @@ struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct by
 
 struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value)
 {
-    bool is_logical = key == STORE_SLOT_FLOOR || key == STORE_SLOT_GENERATIONS || key == STORE_SLOT_MEMBERS ||
-                      key == STORE_SLOT_ERASE || key == STORE_SLOT_SEQ_BASE || key == STORE_SLOT_FORGOTTEN ||
-                      key == STORE_SLOT_ANCESTORS || key == STORE_SLOT_CONSUMERS || key == STORE_SLOT_RULES;
+    bool is_logical = key != STORE_SLOT_STATE && store_is_replicated_key(key);
     return is_logical && value.len != 0 ? slot_value_hash(slot, key, value) : (struct hash128){0};
 }
 

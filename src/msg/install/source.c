@@ -121,11 +121,9 @@ bool feed_add_row(struct feed *feed, const struct store_row *row)
 
 static enum err feed_values(struct feed *feed, struct why *why)
 {
-    static const enum store_slot_key keys[] = {
-        STORE_SLOT_FLOOR,    STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,     STORE_SLOT_MEMBERS,   STORE_SLOT_ERASE,
-        STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_ANCESTORS, STORE_SLOT_CONSUMERS, STORE_SLOT_RULES};
+    const enum store_slot_key *keys = store_replicated_keys;
     struct msg_source *source = feed->source;
-    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(store_replicated_keys); i++) {
         if (keys[i] <= feed->at.number)
             continue;
         struct store_row row = {.family = STORE_SLOTS, .slot = source->slot, .number = keys[i]};

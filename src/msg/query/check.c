@@ -14,6 +14,7 @@
  * A row that cannot be read ends the check with an error. Any other inconsistency is reported in `inconsistency`, and
  * the check continues, so that the caller gets both the digest and the first inconsistency. */
 #include "msg/apply/users.h"
+#include "store/raw.h"
 #include "store/ttl.h"
 
 #include <stdarg.h>
@@ -470,14 +471,14 @@ static enum err check_users(struct check *check, struct why *why)
 static enum err check_values(struct check *check, struct slot_state *ret_state, struct why *why)
 {
     enum err err = slot_read_state(check->store, check->snapshot, check->slot, ret_state, why);
-    static const enum store_slot_key keys[] = {STORE_SLOT_FLOOR,     STORE_SLOT_GENERATIONS, STORE_SLOT_MEMBERS,
-                                               STORE_SLOT_ERASE,     STORE_SLOT_SEQ_BASE,    STORE_SLOT_FORGOTTEN,
-                                               STORE_SLOT_ANCESTORS, STORE_SLOT_CONSUMERS,   STORE_SLOT_RULES};
-    for (size_t i = 0; err == OK && i < ARRAY_LEN(keys); i++) {
+    for (size_t i = 0; err == OK && i < ARRAY_LEN(store_replicated_keys); i++) {
+        enum store_slot_key key = store_replicated_keys[i];
+        if (key == STORE_SLOT_STATE)
+            continue;
         struct bytes bytes;
-        err = store_get_slot_value(check->store, check->snapshot, check->slot, keys[i], &check->value, &bytes);
+        err = store_get_slot_value(check->store, check->snapshot, check->slot, key, &check->value, &bytes);
         if (err == OK)
-            add_hash(check, slot_value_hash(check->slot, keys[i], bytes));
+            add_hash(check, slot_value_hash(check->slot, key, bytes));
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else
