@@ -52,6 +52,8 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
 void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret);
 /* Returns its generation. 0: the file is not in use, or (*ret_is_damaged) the header is invalid. */
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged);
+/* The version in a header whose checksum is correct, else 0. All versions keep it and the checksum in their places. */
+uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES]);
 /* bytes: from the record to the end of what was read. Returns false if there is no valid record. It reads only the
  * header of other bytes, also if they look like a long record. */
 bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct record *ret);

@@ -175,6 +175,11 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     enum err err = log->files->ops->open(log->files, number, false, &segment.file, &segment.bytes, why);
     if (err == OK && segment.bytes >= sizeof(head))
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
+    uint32_t version = record_get_version(head);
+    if (err == OK && version > LOG_VERSION) /* it must not be removed as a damaged file */
+        err = why_set(why, ERR_WRONG_FORMAT,
+                      "the Raft log has format %u, this version knows %d: run the version that wrote it", version,
+                      LOG_VERSION);
     if (err != OK) {
         if (segment.file != NULL)
             log->files->ops->close(segment.file);

@@ -31,6 +31,7 @@ struct raftlog_bounds {
 
 /* Takes ownership of files, also on failure.
  * Errors: ERR_NOT_FOUND  there are no files, and creates is false
+ *         ERR_WRONG_FORMAT  a newer version has written a file
  *         ERR_DISK_FAILED, ERR_DISK_FULL, ERR_IO */
 MUST_USE enum err raftlog_open(struct log_files *files, uint32_t slot_count, bool creates, bool read_only,
                                struct raftlog **ret, struct why *why);

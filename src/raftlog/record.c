@@ -239,6 +239,20 @@ static uint32_t get_copy(const uint8_t *copy, uint64_t *ret_secret)
     return is_valid ? generation : 0;
 }
 
+uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
+{
+    for (size_t at = 0; at < SEGMENT_HEAD_BYTES; at += COPY_BYTES) {
+        struct reader reader = reader_of(bytes_of(head + at, COPY_BYTES));
+        struct bytes magic = reader_bytes(&reader, 8);
+        uint32_t version = reader_le32(&reader);
+        (void)reader_bytes(&reader, 12); /* generation and secret */
+        if (bytes_is_equal(magic, bytes_of(MAGIC, 8)) &&
+            reader_le32(&reader) == crc32c(bytes_of(head + at, COPY_CRC_AT)))
+            return version;
+    }
+    return 0;
+}
+
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
 {
     static const uint8_t unused[COPY_BYTES];

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/crc.h"
 #include "base/rng.h"
 #include "raftlog/internal.h"
 #include "sys/file.h"
@@ -720,6 +721,29 @@ START_TEST(a_reused_file_is_as_old_as_its_bytes)
 }
 END_TEST
 
+START_TEST(a_file_of_a_newer_version_is_refused)
+{
+    struct fixture f;
+    struct buf head = BUF_INIT, path = BUF_INIT;
+    begin(&f);
+    raftlog_close(f.log);
+    f.log = NULL;
+    buf_append(&head, "LETHELOG", 8);
+    buf_put_le32(&head, LOG_VERSION + 1);
+    buf_put_le32(&head, 2);
+    buf_put_le64(&head, 7);
+    buf_put_le32(&head, crc32c(buf_bytes(&head)));
+    memset(buf_extend(&head, SEGMENT_HEAD_BYTES), 1, SEGMENT_HEAD_BYTES);
+    buf_printf(&path, "%s/000002.log", f.dir);
+    ck_assert_int_eq(file_write_atomic(buf_string(&path), buf_bytes(&head), 0600, &f.why), OK);
+    ck_assert_int_eq(try_open(&f), ERR_WRONG_FORMAT);
+    ck_assert(file_is_there(buf_string(&path)));
+    buf_done(&head);
+    buf_done(&path);
+    end(&f);
+}
+END_TEST
+
 START_TEST(the_index_follows_the_number_of_entries)
 {
     enum { KEPT = 3000, STEP = 500, LAST = 4 * KEPT };
@@ -755,7 +779,7 @@ Suite *suite_log(void)
         replaced_entries_leave_no_hole, a_payload_is_never_taken_for_records, each_use_of_a_file_has_another_secret,
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
-        the_index_follows_the_number_of_entries);
+        the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));
