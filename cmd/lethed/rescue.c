@@ -8,6 +8,7 @@
  * A recovery loses all data that only the lost nodes had. So the user must type the id of the cluster, or
  * give --yes-i-know with a --reason, which is written to the report. */
 #include "lethed.h"
+#include "node/node.h"
 #include "rescue/rescue.h"
 #include "sys/clock.h"
 #include "sys/file.h"
@@ -212,6 +213,24 @@ static struct rescue_options options_of(const struct rescue_arguments *arguments
                                    .reason = arguments->reason};
 }
 
+/* Data of a higher feature level may have rows that this build would not copy. */
+static enum err open_sources(const struct rescue_arguments *arguments, struct rescue_source **ret, struct why *why)
+{
+    enum err err = rescue_open(arguments->dirs.items, arguments->dirs.count, ret, why);
+    if (err != OK)
+        return err;
+    struct node_options own;
+    node_options_init(&own);
+    const struct rescue_source *newest = rescue_newest_table(*ret, arguments->dirs.count);
+    if (newest == NULL || newest->table.feature_level <= own.feature_level)
+        return OK;
+    err = why_set(why, ERR_WRONG_FORMAT,
+                  "the data has feature level %u, and this build supports level %u: use a newer build",
+                  newest->table.feature_level, own.feature_level);
+    rescue_close(*ret, arguments->dirs.count);
+    return err;
+}
+
 /* ---- restore ------------------------------------------------------------------------------------------------ */
 
 int lethed_restore(int argc, char **argv)
@@ -224,7 +243,7 @@ int lethed_restore(int argc, char **argv)
         return code;
     if (arguments.dirs.count == 0 || arguments.into == NULL)
         return subcommand_refuse(argv[0], "--from and --data-dir are required; see --help");
-    enum err err = rescue_open(arguments.dirs.items, arguments.dirs.count, &sources, &why);
+    enum err err = open_sources(&arguments, &sources, &why);
     if (err != OK)
         return fail(argv[0], err, &why);
     struct rescue_options options = options_of(&arguments, sources);
@@ -296,7 +315,7 @@ int lethed_recover(int argc, char **argv)
     const char *fault = recover_fault(&arguments);
     if (fault != NULL)
         return subcommand_refuse(argv[0], fault);
-    enum err err = rescue_open(arguments.dirs.items, arguments.dirs.count, &sources, &why);
+    enum err err = open_sources(&arguments, &sources, &why);
     if (err != OK)
         return fail(argv[0], err, &why);
     code = arguments.has_survey ? survey(&arguments, sources) : commit(&arguments, sources);

@@ -16,6 +16,10 @@
 #include "text/number.h"
 #include "wire/command.h"
 
+/* A line without 'format' has format 1. Unknown members are ignored, so a later version writes a higher number into each
+ * line that this one would misread. */
+enum { JOURNAL_FORMAT = 1 };
+
 void journal_init(struct journal *journal)
 {
     *journal = (struct journal){0};
@@ -440,12 +444,15 @@ enum err journal_add_line(struct journal *journal, struct bytes line, uint32_t s
     const struct jvalue *object = NULL;
     struct arena nodes;
     struct why own = {0};
+    uint64_t format = JOURNAL_FORMAT;
     if (journal->count == JOURNAL_RECORDS_MAX)
         return why_set(why, ERR_CORRUPT, "there are more than %d deletes", JOURNAL_RECORDS_MAX);
     arena_init(&nodes);
     enum err err = jvalue_parse(line, 3, &nodes, &object, &own);
     if (err != OK || object->kind != JVALUE_OBJECT)
         err = why_set(why, ERR_CORRUPT, "not a JSON object: %s", own.text);
+    else if (!read_optional(object, "format", JOURNAL_FORMAT, &format))
+        err = bad(why, "it has a format that this version does not know: use the version that wrote it");
     else if (jvalue_find(object, "job_id") != NULL)
         err = read_job(journal, object, slot_count, why);
     else if (jvalue_find(object, "backups") != NULL)

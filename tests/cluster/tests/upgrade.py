@@ -13,6 +13,7 @@ import time
 from lib import BUILD, LETHED, NEXT, ROOT, Skip
 from lib.context import expect, wait_until
 from lib.members import add, ask, insist, make_joiner, wait_done
+from lib.rescue import lethed
 
 TITLE = "rolling upgrade and downgrade; unknown commands stop a node"
 CI_SECONDS = 0
@@ -97,6 +98,10 @@ def refused(context, cluster, level):
     expect(not node.is_ready(), "an older build serves")
     node.kill()
     node.program = NEXT
+    node.start().wait_ready()
+    cluster.settle()
+    expect(node.stop() == 0, f"node {node.id} did not exit cleanly")
+    lethed("recover", "--survey", node.data_dir, code=1, text="use a newer build")
     node.start().wait_ready()
     return text.rsplit('detail="', 1)[-1].split('"')[0]
 

@@ -110,6 +110,7 @@ START_TEST(bad_lines_are_refused)
     snprintf(here, sizeof(here), "\"slot\":%u", old_slot("a"));
     assert_bad(here, other); /* from a cluster with another slot count */
     assert_bad(here, "\"slot\":2");
+    assert_bad("\"log_index\":9", "\"format\":2,\"log_index\":9"); /* of a newer version */
     assert_bad("\"log_index\":9", "\"log_index\":4");
     assert_bad("\"log_index\":9", "\"log_index\":0");
     assert_bad("\"log_index\":9", "\"log_index\":9.5");
