@@ -419,6 +419,12 @@ static void put_total(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, '}');
 }
 
+bool document_knows_format(struct bytes format)
+{
+    return bytes_is_equal(format, bytes_of_string(delete_format)) ||
+           bytes_is_equal(format, bytes_of_string(job_format));
+}
+
 static void put_head(struct buf *out, const char *format, const char *claim, const char *const *not_claimed,
                      size_t not_claimed_count)
 {

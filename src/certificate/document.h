@@ -5,6 +5,8 @@
 
 #include "certificate/certificate.h"
 
+/* Whether this version reads documents with this "format". */
+bool document_knows_format(struct bytes format);
 /* Appends the text that a member signs: {"delete":{...},"member":{...}}, or "job" instead of "delete" */
 void document_append_statement(const struct certificate_statement *statement, struct buf *out);
 /* Appends the text of a list of backups that its node signs: {"list":{...}} */

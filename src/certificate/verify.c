@@ -439,6 +439,10 @@ enum err certificate_verify(struct bytes document, struct arena *arena, struct c
     struct why fault = {.err = OK};
     if (jvalue_parse(document, NODES_DEPTH, arena, &root, &fault) != OK)
         return why_set(why, ERR_BAD_FORMAT, "not a certificate: %s", fault.text);
+    struct bytes format = get_text(root, "format");
+    if (format.len > 0 && !document_knows_format(format))
+        return why_set(why, ERR_BAD_FORMAT,
+                       "this version does not know its 'format': it was changed, or it needs a newer version");
     struct certificate found = {.issuer = get_number(root, "issued_by")};
     read_parts(root, arena, &found);
     read_lists(root, arena, &found);

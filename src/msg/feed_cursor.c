@@ -113,12 +113,14 @@ static bool has_valid_scan(const struct feed_cursor *cursor)
 enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena, struct feed_cursor *ret,
                             struct why *why)
 {
-    if (encoded.len <= CRC_BYTES || encoded.len > FEED_CURSOR_MAX_BYTES || encoded.data[0] != VERSION)
+    if (encoded.len <= CRC_BYTES || encoded.len > FEED_CURSOR_MAX_BYTES || encoded.data[0] < VERSION)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
     struct bytes body = bytes_of(encoded.data, encoded.len - CRC_BYTES);
     struct reader crc = reader_of(bytes_of(body.data + body.len, CRC_BYTES));
     if (reader_le32(&crc) != crc32c(body))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
+    if (encoded.data[0] != VERSION)
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made by a newer version");
     struct codec codec = codec_reader(bytes_of(body.data + 1, body.len - 1), arena);
     struct feed_cursor cursor = {.cluster = reader_le64(&codec.in)};
     cursor.filter = reader_le64(&codec.in);

@@ -415,6 +415,7 @@ START_TEST(errors_say_what_is_wrong)
         const char *text, *error;
     } rows[] = {{"", "not a certificate: "},
                 {"{\"a\":1}", "not a certificate: it has 0 members"},
+                {"{\"format\":\"lethe-certificate-2\"}", "this version does not know its 'format'"},
                 {"[]", "not a certificate: it has 0 members"},
                 {"{\"members\":[1]}", "line 1 is not as in a certificate"},
                 {"{\"members\":[{}],\"members\":[]}", "not a certificate: "}};
