@@ -18,7 +18,9 @@
  * it. That read comes from memory, so it finds no error of the disk. Rows have checksums of their own.
  *
  * With bytes_per_sync and wal_bytes_per_sync, files are written to the disk while they grow. Otherwise the sync of a new
- * table writes all of it at once, and syncs of the Raft log wait for that. */
+ * table writes all of it at once, and syncs of the Raft log wait for that.
+ *
+ * Without an empty db_host_id, each table, and so each backup, has the name of the machine. */
 #include "store/rocks_options.h"
 
 /* clang-format off */
@@ -42,6 +44,7 @@ static const char all_options[] =
     "use_direct_reads=false;"
     "use_direct_io_for_flush_and_compaction=false;"
     "skip_stats_update_on_db_open=true;"
+    "db_host_id=;"
     "stats_dump_period_sec=0;"
     "stats_persist_period_sec=0;"
     "info_log_level=WARN_LEVEL;"
