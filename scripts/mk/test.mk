@@ -34,7 +34,7 @@ test: ## install the tools, and run the tests of CI; the last line is "N passed,
 	    cluster "$(TSAN) -j$(JOBS) unit-threads ROUNDS=0.2" mutants-quick \
 	    -- alerts-check ui-check \
 	    -- ops-check api-check proxy-check "fuzz-live LIVE_SECONDS=6" guide-check client-check demo-check man-check \
-	    install-check valgrind \
+	    formats-check install-check valgrind \
 	    --nice "$(ASAN) -j$(JOBS) unit ROUNDS=0.2" "$(ASAN) -j$(JOBS) fuzz-replay" \
 	    "$(ASAN) -j$(JOBS) scenario" "$(ASAN) -j$(JOBS) sim N=50" \
 	    --nice lint scenario "sim N=300" "sim-rocks N=20" \

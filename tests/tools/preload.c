@@ -7,6 +7,7 @@
  * call (opens of files and sockets, allocations, threads): calls so far, the first call that fails (0: none),
  * and how many fail in a row; then whether lstat waits for paths in a folder named "volume" (2: it has).
  * If the variable PRELOAD_NO_IPV6 is set, there are no sockets for IPv6.
+ * If PRELOAD_NO_BOOT_ID is set, the daemon cannot tell which start of which machine it runs on.
  * Thread: any. */
 #include <dlfcn.h>
 #include <errno.h>
@@ -15,6 +16,7 @@
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -183,6 +185,14 @@ void *_Znam(size_t size);
 void *_Znam(size_t size)
 {
     return _Znwm(size);
+}
+
+/* ---- the machine --------------------------------------------------------------------------------- */
+
+FILE *fopen(const char *restrict path, const char *restrict mode)
+{
+    bool is_hidden = strcmp(path, "/proc/sys/kernel/random/boot_id") == 0 && getenv("PRELOAD_NO_BOOT_ID") != NULL;
+    return REALLY(fopen, is_hidden ? "/dev/null" : path, mode);
 }
 
 /* ---- threads ------------------------------------------------------------------------------------- */

@@ -1,0 +1,315 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Writes tests/formats/VERSION with real nodes. README.md describes the files.
+
+    make formats-sample [REPLACE=1]
+"""
+import contextlib
+import glob
+import json
+import os
+import shutil
+import socket
+import sys
+import tarfile
+import tempfile
+import time
+from urllib.parse import urlencode
+
+from ..cluster.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
+from ..cluster.lib.history import slot_of
+from ..cluster.lib.preload import Preload
+from .run import samples, read_all
+from .sample import HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, read, restore
+
+BEGIN = 1609459200  # 2021. So the tests read data that is years old from the first day on
+YEARS = 100 * 365 * 86400
+HOUR = 3600
+
+
+class Site:
+    """Runs nodes in the past, with relative paths, and without the identity of this machine."""
+
+    def __init__(self, folder, stack):
+        self.folder, self.stack, self.offset = folder, stack, BEGIN - time.time()
+
+    def cluster(self, *names):
+        cluster = self.stack.enter_context(cluster_of(self.folder, *names))
+        for node, name in zip(cluster.nodes, names):
+            node.settings["node"]["data_dir"] = name
+            node.settings["dedup"]["window_hours"] = 1
+        return cluster
+
+    def wrapper(self, node):
+        preload = Preload(node)
+        preload.clock(self.offset)
+        return ("env", "-C", self.folder, "PRELOAD_NO_BOOT_ID=1", *preload.wrapper)
+
+    def start(self, cluster, pause=0):
+        """Stops the nodes, which writes their rows to tables, and starts them `pause` seconds later."""
+        nodes = cluster.awake()
+        for node in nodes:
+            node.terminate()
+        for node in nodes:
+            equal(node.wait_end(), 0)
+        self.offset += pause
+        for node in cluster.nodes:
+            node.write_config()
+            node.start(self.wrapper(node))
+        for node in cluster.nodes:
+            node.wait_ready()
+        cluster.settle()
+        return cluster.nodes[0]
+
+
+class Story:
+    """Makes requests, and collects the questions that show their effects. Payloads that are deleted begin with 'gone'."""
+
+    def __init__(self):
+        self.node, self.channels, self.paths = None, [], []
+
+    def ask(self, method, path, body=None):
+        reply = self.node.ask(method, path, body)
+        check(reply.status < 300, reply)
+        return reply.json if reply.body else None
+
+    def fill(self, name, *messages):
+        path = f"/v1/channels/2/{name}"
+        self.channels += [] if name in self.channels else [name]
+        batch = [{"payload": one} if isinstance(one, str) else one for one in messages]
+        reply = self.ask("POST", path + "/messages:batch?atomic=false", {"messages": batch})
+        equal(reply["failed"], 0, reply)
+        return path
+
+    def job(self, path, body):
+        job = self.ask("POST", path, body)
+        equal(wait_job(self.node, "/v1/jobs/" + job["id"])["state"], "done", path)
+        return job
+
+    def count(self, path):
+        return self.ask("GET", path)["message_count"]
+
+    def store(self, tag):
+        """Messages with every field."""
+        self.fill(f"{tag}-room", {"payload": "text é", "from_uid": "ann", "client_msg_no": "1"},
+                  {"payload": "gone", "from_uid": "ann", "client_msg_no": "2"}, "gone", "gone before an edit",
+                  {"payload": "AAH/", "payload_encoding": "base64", "ttl": YEARS},
+                  {"payload": {"a": [1]}, "payload_encoding": "json"}, {"payload": "gone", "from_uid": f"{tag}-bob"})
+        seq = self.first(self.fill(f"{tag}-imported", {"payload": "oldest", "timestamp": 1600000000000}))
+        self.fill(f"{tag}-imported", {"skipped": {"start_seq": seq + 1, "end_seq": seq + 300}},
+                  {"deleted": {"start_seq": seq + 301, "end_seq": seq + 304}, "timestamp": 1601000000000},
+                  {"payload": "old", "message_seq": seq + 305, "timestamp": 1602000000000, "version": 3,
+                   "edited_at": 1602000001000})
+        self.fill(f"{tag}-limited", "gone", "second", "third")
+        self.fill(f"{tag}-private", {"payload": "gone", "from_uid": f"{tag}-bob", "client_msg_no": "1"})
+        self.ask("POST", "/message/send", {"channel_type": 2, "channel_id": f"{tag}-imported", "from_uid": "ann",
+                                           "payload": "d3U=", "header": {"red_dot": 1}, "topic": "news", "setting": 8})
+
+    def change(self, tag):
+        """Every command that requests cause, on the messages of store()."""
+        room, limited, origin = f"/v1/channels/2/{tag}-room", f"/v1/channels/2/{tag}-limited", "operator=dpo&reason=asked"
+        self.ask("DELETE", f"{room}/messages?start_seq={self.first(room) + 1}&end_seq={self.first(room) + 2}&{origin}")
+        self.ask("PUT", f"{room}/messages/{self.first(room) + 3}?{origin}", {"payload": "edited", "expected_version": 1})
+        self.ask("PUT", limited + "/retention", {"max_messages": 2, "max_bytes": 1 << 20, "max_age": "36500d"})
+        self.ask("PUT", f"/v1/retention/{tag}", {"channel_type": 3, "channel_prefix": tag, "max_messages": 9, "max_idle": "36500d"})
+        job = self.job("/v1/messages:delete", {"from_uid": f"{tag}-bob", "block": True, "forget_channels": True,
+                                               "operator": "dpo", "reason": "asked"})
+        self.paths += [f"/v1/users/{tag}-bob", "/v1/jobs/" + job["id"]]
+        consumer, wanted = f"/v1/consumers/{tag}", {"channel_type": 2, "channel_prefix": tag}
+        feed = Feed(self.node, self.ask("PUT", consumer, wanted)["cursor"], urlencode(wanted) + "&")
+        self.ask("PUT", consumer, {**wanted, "cursor": feed.state["cursor"]})
+        wait_until(lambda: self.count(limited) == 2, PATIENCE, "the limit applies")
+
+    def expire(self):
+        path = self.fill("short", "stays", {"payload": "gone", "ttl": 1}, {"payload": "gone", "ttl": 1})
+        self.ask("DELETE", f"{path}/messages/{self.first(path) + 1}")  # its ttl stays in the index, and is dropped later
+        wait_until(lambda: self.count(path) == 1, PATIENCE, "the ttl ends")
+
+    def first(self, path):
+        return self.ask("GET", path + "/messages")["messages"][0]["message_seq"]
+
+    def readers(self):
+        """Questions of readers that have everything now, and return later."""
+        pages = {name: self.ask("GET", f"/v1/channels/2/{name}/messages") for name in self.channels}
+        items = [{"channel_type": 2, "channel_id": name, "position": page["position"]} for name, page in pages.items()]
+        cursor = self.ask("GET", "/v1/channels/2/a-room/messages?from_seq=1&limit=1")["next_cursor"]
+        return [["POST", "/v1/channels:sync", {"channels": items}], ["FEED", Feed(self.node).state["cursor"], None],
+                ["GET", f"/v1/channels/2/a-room/messages?cursor={cursor}", None]]
+
+    def questions(self):
+        paths = [f"/v1/channels/2/{name}{more}" for name in self.channels for more in ("", "/messages", "/deletes")]
+        paths += [f"/v1/channels/2/{name}/retention" for name in self.channels if name.endswith("limited")]
+        paths += ["/v1/channels", "/v1/retention", "/v1/consumers", "/v1/blocks", "/v1/users/ann", *self.paths]
+        return [["GET", path, None] for path in paths] + [["FEED", "", None]]
+
+    def certificate(self, name, out):
+        text = retry(lambda: lethectl(self.node, "certificate", "get", name), PATIENCE, f"the certificate of {name}")
+        with open(out, "w", encoding="utf-8") as file:
+            file.write(text)
+
+
+def record(node, questions):
+    ret = [{"question": one, "answer": answer(node, one)} for one in questions]
+    for one in ret:
+        check(one["answer"]["status"] in (200, 404) and '"gone' not in json.dumps(one["answer"]), one)
+    return ret
+
+
+def retries(*tags):
+    """Sends that were stored before: of a message that exists, and of a deleted one."""
+    return [["POST", f"/v1/channels/2/{tag}-room/messages", {"payload": payload, "from_uid": "ann", "client_msg_no": number}]
+            for tag in tags for number, payload in (("1", "text é"), ("2", "gone"))]
+
+
+def first_life(site, story, out, sample):
+    """One node makes the backup and the journal. Returns the cluster that will run on the restored directory."""
+    old = site.cluster("old")
+    story.node = site.start(old)
+    story.store("a")
+    story.change("a")
+    story.ask("POST", "/v1/admin/delete-log/collect", {"force_floor": True, "slot": 1})
+    story.store("b")
+    readers = story.readers()
+    story.job("/v1/admin/backups", {"name": "night"})
+    lethectl(story.node, "backup", "download", "night", "--file", os.path.join(site.folder, "backup.tar"))
+    story.change("b")  # only the journal has this
+    lethectl(story.node, "journal", "--file", os.path.join(out, "journal.ndjson"))
+    story.node.stop()
+
+    with tarfile.open(os.path.join(site.folder, "backup.tar")) as archive:
+        archive.extractall(os.path.join(site.folder, "download"))
+    os.rename(os.path.join(site.folder, "download", *os.listdir(os.path.join(site.folder, "download"))),
+              os.path.join(site.folder, "backup"))
+    cluster = site.cluster("node1", "node2")
+    restore("backup", os.path.join(out, "journal.ndjson"), "node1", cluster.nodes[0].settings["cluster"]["listen"],
+            site.wrapper(story.node))
+    for name in ("restored", "probe"):
+        shutil.copytree(os.path.join(site.folder, "node1"), os.path.join(site.folder, name))
+    probe = site.cluster("probe")
+    sample["restored"] = record(site.start(probe), readers + story.questions() + retries("a", "b"))
+    probe.close()
+    return cluster
+
+
+def second_life(site, story, cluster, out, sample):
+    """A second node joins the restored one. In the end, one of them is killed and the other one is stopped."""
+    one, two = cluster.nodes
+    story.node = site.start(cluster)
+    story.store("c")
+    story.change("c")
+    site.start(cluster, 2 * HOUR)  # each start after a pause begins a generation of dedup rows, and removes old ones
+    story.store("d")
+    story.change("d")
+    for question in retries("d"):  # before the purge, because they cause one
+        story.ask(*question)
+
+    name = next(name for name in (f"certified-{i}" for i in range(99)) if slot_of(name, SLOTS) == 0)
+    path = story.fill(name, "stays", "gone", "gone before an edit", {"payload": "gone", "from_uid": "eve"})
+    story.job("/v1/admin/backups", {"name": "day", "node": 1})
+    first = story.first(path)
+    deleted = story.ask("DELETE", f"{path}/messages/{first + 1}?erase=1&operator=dpo&reason=asked")
+    edited = story.ask("PUT", f"{path}/messages/{first + 2}?erase=1", {"payload": "edited", "expected_version": 1})
+    job = story.job("/v1/messages:delete", {"from_uid": "eve", "erase": True})
+    for kind, name in (("delete", deleted["delete_id"]), ("edit", edited["delete_id"]), ("job", job["id"])):
+        story.certificate(name, os.path.join(out, f"certificate-{kind}.json"))
+    sample["certificates"] = {"delete": [], "edit": [], "job": ["--from-uid", "eve", "--salt", job["salt"]]}
+    with open(os.path.join(out, "keys.txt"), "w", encoding="utf-8") as file:
+        file.write(lethectl(one, "certificate", "keys"))
+    story.store("e")
+    readers = story.readers()
+
+    # From here on, node 1 has everything only in its Raft log.
+    two.settings["node"]["zone"] = "west"  # changes the member table
+    for node in cluster.nodes:
+        node.settings["delete_log"]["retention_days"] = 1
+    site.start(cluster, 23 * HOUR)
+    story.ask("POST", "/v1/admin/delete-log/collect", {})  # only purged records, or a purge would write the rows
+    story.change("e")
+    story.store("f")
+    story.change("f")
+    story.expire()
+    story.job("/v1/admin/checks", {})
+    lethectl(one, "export", "--all", "--file", os.path.join(out, "export.ndjson"))
+    sample["cluster"] = record(one, readers + story.questions() + retries("e", "f"))
+    sample["backup"] = "day"
+    cluster.settle()
+    one.kill()
+    equal(two.stop(), 0)
+
+
+def kinds_in(folder, names):
+    """The part of kinds() that these data directories have. Commands count only if they are not applied yet."""
+    known, found = kinds(), set()
+    family = known["family"]
+    for words in (line.split() for name in names
+                  for line in run([os.path.join(BUILD, "tools", "kinds"), os.path.join(folder, name)])[1].splitlines()):
+        if words[0] == "command":
+            found.add(("command", int(words[1])))
+            continue
+        number, key = int(words[1]), bytes.fromhex(words[2])
+        found.add(("family", number))
+        if number == family["STORE_DEFAULT"]:
+            found |= {("default", text) for text in known["default"] if key.startswith(text.encode())}
+        elif number == family["STORE_SLOTS"]:
+            found |= {("slots", key[0])} | ({("value", key[3])} if key[0] == known["slots"]["SLOTS_VALUE"] else set())
+        elif number in (family["STORE_DELETE_LOG"], family["STORE_USERS"]):
+            found.add(("users" if number == family["STORE_USERS"] else "delete_log", key[2]))
+    return {group: {name: number for name, number in names.items() if (group, number) in found}
+            for group, names in known.items()}
+
+
+def pack(folder, names, path):
+    """An archive keeps modes and empty folders, which git does not, and the zeros of the Raft log take no space."""
+    def anonymous(member):
+        member.uid, member.gid, member.uname, member.gname, member.mtime = 0, 0, "", "", BEGIN
+        return member
+    with tarfile.open(path, "w:xz") as archive:
+        for name in names:
+            archive.add(os.path.join(folder, name), name, filter=anonymous)
+
+
+def refuse_traces(folder, paths):
+    """No file may name this machine or its folders."""
+    host = socket.gethostname()
+    texts = [os.path.basename(folder), ROOT + "/"] + ([host] if len(host) > 5 and host not in ("localhost", "formats") else [])
+    for path in (os.path.join(top, name) for one in paths for top, _, names in os.walk(one) for name in names):
+        with open(path, "rb") as file:
+            content = file.read()
+        for text in texts:
+            check(text.encode() not in content, f"{path} contains '{text}'")
+
+
+def make(folder, out):
+    sample, names = {}, ["backup", "restored", "node1", "node2"]
+    with contextlib.ExitStack() as stack:
+        site, story = Site(folder, stack), Story()
+        second_life(site, story, first_life(site, story, out, sample), out, sample)
+    for path in glob.glob(os.path.join(folder, "**", "db", "LOG*"), recursive=True):  # RocksDB describes the machine there
+        os.remove(path)
+    refuse_traces(folder, [out, *(os.path.join(folder, name) for name in names)])
+    pack(folder, names, os.path.join(out, "data.tar.xz"))
+    sample["kinds"] = kinds_in(folder, names[1:])
+    with open(os.path.join(out, "sample.json"), "w", encoding="utf-8") as file:  # one line for each question
+        file.write(json.dumps(sample).replace('{"question"', '\n{"question"').replace('"kinds"', '\n"kinds"') + "\n")
+    for name in os.listdir(out):
+        os.chmod(os.path.join(out, name), 0o644)
+
+
+def main():
+    version = read("VERSION").strip()
+    target = os.path.join(HERE, version)
+    if os.path.exists(target) and sys.argv[1:] != ["--replace"]:
+        sys.exit(f"tests/formats/{version} exists. If {version} is released, raise VERSION. Otherwise add REPLACE=1.")
+    with tempfile.TemporaryDirectory(prefix="lethe-formats-") as folder:
+        out = os.path.join(folder, version)
+        os.mkdir(out)
+        make(folder, out)
+        if read_all({**samples(), version: out}) != 0:
+            sys.exit("the new data was not stored")
+        if os.path.exists(target):
+            shutil.rmtree(target)
+        shutil.copytree(out, target)
+    print(f"wrote tests/formats/{version}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,152 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Reads the data that each release has written. See README.md.
+
+    python3 -m tests.formats.run [WORD...]
+"""
+import contextlib
+import glob
+import json
+import os
+import sys
+import tarfile
+import tempfile
+
+from ..cluster.lib import LETHECTL, LETHED, Runner, check, equal, run, tests_in, wait_job
+from .sample import HERE, answer, cluster_of, kinds, lethectl, read, restore
+
+# Rows that only a fault or an unfinished install leaves.
+WITHOUT_SAMPLE = {"STORE_SLOT_INSTALLING", "STORE_SLOT_SINK", "STORE_SLOT_TOMBSTONE", "STORE_SLOT_QUARANTINE",
+                  "STORE_SLOT_SUSPECT", "STORE_SLOT_REPLACED"}
+
+
+class Sample:
+    """The files of one version, and a fresh copy of its archive in `folder`."""
+
+    def __init__(self, source, folder, stack):
+        self.source, self.folder, self.stack = source, folder, stack
+        self.recorded = json.loads(read(source, "sample.json"))
+        with tarfile.open(self.file("data.tar.xz")) as archive:
+            archive.extractall(folder)
+
+    def file(self, name):
+        return os.path.join(self.source, name)
+
+    def unpacked(self, name):
+        return os.path.join(self.folder, name)
+
+    def start(self, *names):
+        return self.stack.enter_context(cluster_of(self.folder, *names)).start()
+
+
+def compare(got, wanted, where):
+    """A later version may add members to an object."""
+    if isinstance(got, dict) and isinstance(wanted, dict):
+        for key, value in wanted.items():
+            check(key in got, f"{where}: no '{key}' in {got}")
+            compare(got[key], value, f"{where} .{key}")
+    elif isinstance(got, list) and isinstance(wanted, list) and len(got) == len(wanted):
+        for number, pair in enumerate(zip(got, wanted)):
+            compare(*pair, f"{where} [{number}]")
+    else:
+        equal(got, wanted, where)
+
+
+def answers_as_recorded(node, records):
+    for one in records:
+        got, where = answer(node, one["question"]), " ".join(one["question"][:2])
+        check('"gone' not in json.dumps(got), f"{where}: a deleted message is back: {got}")
+        compare(got, one["answer"], where)
+
+
+def works(cluster):
+    """The replicas take a write, and pass a check, without having needed a repair."""
+    node = cluster.nodes[0]
+    node.insist("POST", "/v1/channels/2/a-room/messages", {"payload": "new", "client_msg_no": "new"})
+    equal(node.insist("GET", "/v1/channels/2/a-room/messages?order=desc&limit=1").json["messages"][0]["payload"], "new")
+    cluster.settle()
+    for node in cluster.nodes:
+        equal([one for one in node.ask("GET", "/v1/alarms").json["alarms"] if one["kind"] != "slow_disk"], [])
+        equal(node.stop(), 0)
+        run([LETHED, "dump", "--data-dir", node.data_dir])
+
+
+def test_stored_digests_fit_the_rows(sample):
+    for name in ("node1", "node2", "restored"):
+        run([LETHED, "dump", "--data-dir", sample.unpacked(name), "--rows"])
+
+
+def test_cluster_starts(sample):
+    """Node 1 applies its Raft log with this build, and node 2 has the rows that the old build made of it."""
+    cluster = sample.start("node1", "node2").settle()
+    for node in cluster.nodes:
+        answers_as_recorded(node, sample.recorded["cluster"])
+        equal(cluster.metric(node, "replica_full_sync_total"), 0, "repairs")
+    job = cluster.nodes[0].ask("POST", f"/v1/admin/backups/{sample.recorded['backup']}:verify", expect=202).json
+    equal(wait_job(cluster.nodes[0], "/v1/jobs/" + job["id"])["state"], "done", "the backup in the data directory")
+    keys = read(sample.file("keys.txt"))
+    check(all(node.ask("GET", "/version").json["certificate_key"] in keys for node in cluster.nodes), "a key has changed")
+    works(cluster)
+
+
+def test_restored_directory_starts(sample):
+    cluster = sample.start("restored")
+    answers_as_recorded(cluster.nodes[0], sample.recorded["restored"])
+    works(cluster)
+
+
+def test_backup_and_journal_restore(sample):
+    restore(sample.unpacked("backup"), sample.file("journal.ndjson"), sample.unpacked("new"))
+    cluster = sample.start("new")
+    answers_as_recorded(cluster.nodes[0], sample.recorded["restored"])
+    works(cluster)
+
+
+def test_certificates_verify(sample):
+    for kind, flags in sample.recorded["certificates"].items():
+        run([LETHECTL, "certificate", "verify", sample.file(f"certificate-{kind}.json"), "--keys", sample.file("keys.txt"),
+             *flags])
+
+
+def test_export_imports(sample):
+    def lines(text):
+        return [{key: value for key, value in json.loads(line).items() if key != "message_id"} for line in text.splitlines()]
+    node = sample.start("empty").nodes[0]
+    lethectl(node, "import", sample.file("export.ndjson"))
+    compare(lines(lethectl(node, "export", "--all")), lines(read(sample.file("export.ndjson"))), "the export")
+
+
+def every_kind_has_a_sample(folders):
+    """And no kind has another number than in a sample."""
+    known, missing = kinds(), {name for names in kinds().values() for name in names} - WITHOUT_SAMPLE
+    for folder in folders:
+        for group, names in json.loads(read(folder, "sample.json"))["kinds"].items():
+            compare(known[group], names, f"the numbers of {os.path.basename(folder)}")
+            missing -= set(names)
+    check(not missing, f"no sample has {', '.join(sorted(missing))}: see tests/formats/README.md")
+
+
+def samples():
+    """{version: folder}"""
+    return {os.path.basename(folder): folder for folder in sorted(glob.glob(os.path.join(HERE, "[0-9]*")))}
+
+
+def on_a_copy(test, source):
+    with tempfile.TemporaryDirectory(prefix="lethe-formats-") as folder, contextlib.ExitStack() as stack:
+        test(Sample(source, folder, stack))
+
+
+def read_all(folders, words=()):
+    tests = {f"{version}/{name}": (on_a_copy, test, folder) for version, folder in folders.items()
+             for name, test in tests_in(globals()).items()}
+    tests["every_kind_has_a_sample"] = (every_kind_has_a_sample, folders.values())
+    runner = Runner()
+    for name, call in tests.items():
+        if not words or any(word in name for word in words):
+            runner.run(name, *call)
+    if runner.counts["failed"]:
+        print("     tests/formats/README.md says how a format may change")
+    return runner.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(read_all(samples(), sys.argv[1:]))

@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What make.py and run.py share: the nodes of a sample, the questions to them, and the kinds of data in the source."""
+import contextlib
+import os
+import re
+
+from ..cluster.lib import LETHECTL, LETHED, PATIENCE, ROOT, Cluster, Failure, check, free_port, run, wait_until
+from ..cluster.lib.daemon import FOR_FAULTS
+from ..cluster.lib.feed import Copy
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+SLOTS = 2
+# Nothing expires, and nothing is purged unless a request asks for it.
+SETTINGS = {"cluster": {"balance": "false", "tick": "30ms", "check_interval": "0s"},
+            "storage": {"ballast_bytes": 0, "backup_expire_days": 36500, "memory_bytes": "32MiB"},
+            "delete_log": {"retention_days": 36500}, "dedup": {"window_hours": 8760}, "erasure": {"deadline": "87600h"}}
+# Members of replies that depend on the time, the leader or later entries, and not on the data.
+VOLATILE = {"position", "cursor", "next_cursor", "applied_index", "served_by", "leader", "staleness_ms", "lag", "lag_ms",
+            "lag_entries"}
+
+
+@contextlib.contextmanager
+def cluster_of(folder, *names):
+    """Nodes 1, 2, ... for these data directories in the folder. They do not run yet, and end with the block."""
+    cluster = Cluster(os.path.join(folder, names[0] + "-nodes"), len(names), SLOTS, settings=SETTINGS,
+                      cluster_id="formats", defaults=FOR_FAULTS)
+    for node, name in zip(cluster.nodes, names):
+        node.settings["node"]["data_dir"] = node.data_dir = os.path.join(folder, name)
+        node.write_config()
+    try:
+        yield cluster
+    except Failure as fault:
+        fault.add_note(cluster.tails(6))
+        raise
+    finally:
+        cluster.close()
+
+
+def restore(backup, journal, into, address=None, wrapper=()):
+    run([*wrapper, LETHED, "restore", "--from", backup, "--journal", journal, "--data-dir", into, "--node-id", "1",
+         "--address", address or f"127.0.0.1:{free_port()}"])
+
+
+def lethectl(node, *words):
+    return run([LETHECTL, *words, "--server", node.address], PATIENCE)[1]
+
+
+class Feed(Copy):
+    """Reads the feed until it has caught up, and keeps its events. Without a cursor, it begins at the start."""
+
+    def __init__(self, node, cursor=None, query=""):
+        super().__init__(query)
+        self.events, self.state = [], {"cursor": cursor} if cursor else {}
+        wait_until(lambda: self.follow(node), PATIENCE, "the feed has caught up")
+
+    def take(self, kind, data):
+        if kind == "cursor":
+            self.state = data
+        else:
+            if kind == "forget":
+                data["channel_numbers"][-1].pop()  # it ends with the last entry of the log
+            self.events.append({"event": kind, **stable(data)})
+
+
+def stable(value):
+    if isinstance(value, dict):
+        return {key: stable(one) for key, one in value.items() if key not in VOLATILE}
+    return [stable(one) for one in value] if isinstance(value, list) else value
+
+
+def answer(node, question):
+    """question: [method, path, body]. For the feed: what a reader receives until it has caught up."""
+    method, path, body = question
+    if method != "FEED":
+        reply = node.insist(method, path, body)
+        return {"status": reply.status, "body": stable(reply.json)}
+    events = Feed(node, path).events
+    return {"status": 200, "events": sorted(events, key=lambda one: (one["slot"], one.get("channel_id", ""), one["event"]))}
+
+
+def read(*path):
+    with open(os.path.join(ROOT, *path), encoding="utf-8") as file:
+        return file.read()
+
+
+def numbers_of(path, first):
+    """{name: number} of the enum that begins with this name in a source file. Leaves out aliases."""
+    text = re.sub(r"(?s)/\*.*?\*/", "", read(path))
+    found = re.search(rf"enum \w* ?{{\s*({first}\b[^}}]*)}}", text)
+    check(found, f"no enum in {path} begins with {first}")
+    ret, number = {}, -1
+    for name, value in re.findall(r"(\w+)(?: = (\w+))?", found[1]):
+        if not value or value.isdigit():
+            ret[name] = number = int(value) if value else number + 1
+    return ret
+
+
+def kinds():
+    """{group: {name: number}} of all kinds of rows and commands, as the source defines them."""
+    ret = {"family": numbers_of("src/store/store.h", "STORE_DEFAULT"),
+           "value": numbers_of("src/store/store.h", "STORE_SLOT_FLOOR"),
+           "slots": numbers_of("src/store/layout.c", "SLOTS_CONFIG") | numbers_of("src/store/layout.h", "KEY_APPLIED_FIRST"),
+           "delete_log": numbers_of("src/store/layout.c", "DELETE_LOG_RECORD"),
+           "users": numbers_of("src/store/layout.c", "USERS_DELETION"),
+           "default": {text: text for text in re.findall(r'add_text\(ret, "(\w+)"\)', read("src/store/layout.c"))},
+           "command": numbers_of("src/wire/command.h", "COMMAND_APPEND")}
+    del ret["family"]["STORE_FAMILIES"]
+    return ret
