@@ -4,8 +4,8 @@
 #   make cluster                      the tests of CI, about three minutes
 #   make cluster ONLY=kill_any SEED=7 one test; `tests/cluster/run.py --list` shows all
 #   make soak                         ten times as many random unit tests and simulated runs, all mutants, then all
-#                                     cluster tests, longer
-#   make soak HOURS=8                 half of the time one long run that watches for leaks, then the others
+#                                     cluster tests, longer; one of them is a mixed run of an hour
+#   make soak HOURS=8                 half of the time the mixed run, then the others
 #   LETHE_NO_SKIP=1 make cluster      treat skipped tests (no strace, no root) as failures
 ONLY ?=
 CLUSTER_SEED = $(if $(filter command% environment%,$(origin SEED)),--seed $(SEED))

@@ -47,10 +47,10 @@ class Author(Caller):
         while len(self.archive.entries) < ARCHIVE_SIZE - 50:
             self.fill(self.archive, 50)
         for ledger in self.room, self.brief:
-            if len(ledger.entries) < 10:
-                self.fill(ledger, 20)
             if len(ledger.entries) > ROOM_SIZE:
                 self.do_trim(ledger)
+            if len(ledger.entries) < 10:
+                self.fill(ledger, 20)
         name = self.draw([name for name, weight in self.steps.items() for _ in range(weight)])
         getattr(self, "do_" + name)()
         self.world.did(name)
@@ -197,8 +197,8 @@ class Author(Caller):
     def report_erased(self, path, ledger, entries):
         """A request that arrives late can write a payload into the files again, after its certificate. So the auditor
         searches only for payloads that were sent once."""
-        if marks := {seq: entry.mark() for seq, entry in entries.items() if entry.is_sent_once}:
-            self.world.erased.append((path, ledger.channel, marks))
+        if marks := tuple(entry.mark() for entry in entries.values() if entry.is_sent_once):
+            self.world.erased[path.split("/")[2]] = path, ledger.channel, marks
 
     def do_edit(self, ledger=None):
         ledger, seq = self.any_message(ledger)
@@ -433,6 +433,8 @@ class Author(Caller):
         if is_sure and self.doubts == doubts:  # or else a late attempt could delete or store a message afterwards
             self.ask("DELETE", f"/v1/users/{user}/block")
             self.deliver([(self.room, item)], self.by_send)
+        else:
+            self.sent = collections.deque((one for one in self.sent if one[2]["from_uid"] != user), self.sent.maxlen)
 
     def do_limit(self):
         kind, name = self.draw(LIMITS), self.new_number()

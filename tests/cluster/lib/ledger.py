@@ -16,7 +16,7 @@ from .search import dump_of
 
 LIMIT_S = 240  # for what must happen. It may have to wait for the end of a fault, on a busy machine
 EARLY_S = 0.5  # the time of the cluster is a median of clocks that are read at different moments
-MARK = rb"(?:plant~\w+-\d+~\d+|name~\w+-\d+)~"
+MARKS = rb"plant~\w+-\d+~\d+~", rb"name~\w+-\d+~"  # of payloads, and in names of channels that will be forgotten
 
 
 def mark_of(number, version=1):
@@ -140,7 +140,7 @@ def marks_in(folder, skip=None):
             if path.endswith(".sst"):
                 rows = re.findall(rb"HEX +([0-9A-F]*): ([0-9A-F]*)", dump_of(data))
                 data = b"\n".join(bytes.fromhex(part.decode()) for row in rows for part in row) or data
-            found.update(dict.fromkeys((mark.decode() for mark in re.findall(MARK, data)), path))
+            found.update({mark.decode(): path for pattern in MARKS for mark in re.findall(pattern, data)})
     return found
 
 

@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the threads of the test `drift` share, how they send requests, and those that only read: tails, a consumer of the
-feed, and an auditor of certificates."""
+feed, and auditors of certificates."""
 import collections
 import os
 import random
 import threading
 import time
 
-from .checks import NO_REPLY, Failure, check, wait_until
+from .checks import NO_REPLY, Failure, Timeout, check, wait_until
 from .feed import Copy
-from .history import outcome
+from .history import outcome, slot_of
 from .ledger import LIMIT_S, apply_changes, marks_in
 from .programs import LETHECTL, run
 from .request import Connection
@@ -23,7 +23,7 @@ class World:
         self.context, self.cluster, self.watch = context, cluster, watch
         self.counts, self.lock = collections.Counter(), threading.Lock()
         self.recent = collections.deque(maxlen=20000)  # the last calls and faults: the history of a failed run
-        self.erased = collections.deque(maxlen=1)  # for the auditor: (path of a delete or a job, channel, {seq: mark})
+        self.erased = {}  # for the auditors: "deletes" or "jobs" -> (path, channel, marks) of the newest erasure
         self.keys = os.path.join(context.directory, "keys")
         self.disk_fails_until = 0
         self.is_over = False
@@ -60,12 +60,16 @@ class Caller(threading.Thread):
         except Exception as problem:  # pylint: disable=broad-except
             self.problem = problem
 
-    def until(self, condition, text, pause=0.3, ignore=()):
-        def unless_failed():
+    def until(self, condition, text, pause=0.3, ignore=(), limit=LIMIT_S):
+        def unless_over():
             if self.world.is_over:
                 raise SystemExit  # ends this thread
             return condition()
-        return wait_until(unless_failed, LIMIT_S, text, pause, ignore)
+        try:
+            return wait_until(unless_over, limit, text, pause, ignore)
+        except Timeout as fault:
+            fault.add_note(f"last reply: {self.said}")
+            raise
 
     def attempt(self, method, path, body=None, headers=None):
         """Sends a request to any node. Returns the reply, or None if the request must be repeated."""
@@ -141,11 +145,12 @@ class Feed(Caller):
 
 
 class Auditor(Caller):
-    """Gets the certificate of the newest erasure as early as it can, and checks what it claims."""
+    """Gets the certificate of the newest erasure as early as it can, and checks what it claims. Its name is the kind:
+    "deletes" or "jobs"."""
 
     def step(self):
-        if self.world.erased:
-            self.audit(*self.world.erased.pop())
+        if erased := self.world.erased.pop(self.name, None):
+            self.audit(*erased)
             self.stopping.wait(10)
         self.stopping.wait(0.2)
 
@@ -154,20 +159,26 @@ class Auditor(Caller):
             reply = self.ask("GET", path + "/certificate", wanted=(200, 404, 409))
             check(reply.status != 404 or reply.json["code"] == "collected", reply)
             return reply.status != 409 and reply
-        reply = self.until(certificate, f"{path} has a certificate", 0.5)
+        # Each move of a replica delays the certificate of a job by a minute, and moves can follow each other.
+        reply = self.until(certificate, f"{path} has a certificate", 0.5, limit=LIMIT_S * (4 if self.name == "jobs" else 1))
         if reply.status != 200:
             return
-        signers = {one["member"]["node"] for one in reply.json["members"]}
+        signers = [one["member"] for one in reply.json["members"]]
+        if "job" in reply.json:  # it says nothing about a node that had the channel before it moved
+            slot = slot_of(channel[1], self.world.cluster.slot_count)
+            signers = [one for one in signers if any(item.startswith(f"{slot}:") for item in one["slots"].split())]
+        signers = {one["node"] for one in signers}
+        check(len(signers) >= self.world.cluster.replica_count, f"too few nodes have signed {reply.body}")
         for node in [node for node in self.world.cluster.nodes if node.member in signers]:
             found = marks_in(node.data_dir, "backups")
-            left = {mark: found[mark] for mark in marks.values() if mark in found}
+            left = {mark: found[mark] for mark in marks if mark in found}
             check(not left, f"{path} has a certificate, but files have {left}: {reply.body}")
         if any(one["state"] == "confirmed" for one in reply.json.get("consumers", ())):
-            left = [one for one in self.world.feed.of(channel) if one["payload"].startswith(tuple(marks.values()))]
+            left = [one for one in self.world.feed.of(channel) if one["payload"].startswith(marks)]
             check(not left, f"the certificate of {path} says that the consumer has confirmed, but it has {left}")
-        file_name = os.path.join(self.world.context.directory, "certificate")
+        file_name = os.path.join(self.world.context.directory, "certificate-of-" + self.name)
         with open(file_name, "wb") as file:
             file.write(reply.body)
         self.until(lambda: self.world.lethectl("certificate", "verify", file_name, "--keys", self.world.keys),
                    f"the certificate of {path} is valid", 2, Failure)  # the key of a new node is saved a little later
-        self.world.did("certificate of a " + ("job" if "jobs" in path else "delete"))
+        self.world.did("certificates of " + self.name)

@@ -13,10 +13,10 @@ import time
 
 WINDOWS = 24
 FIGURES = {  # name: (unit, divisor, factor, minimum increase)
-    "memory": ("MiB", 1 << 20, 1.3, 48 << 20),
+    "memory": ("MiB", 1 << 20, 1.3, 24 << 20),
     "descriptors": ("", 1, 1.3, 24),
     "threads": ("", 1, 1.3, 4),
-    "disk": ("MiB", 1 << 20, 1.5, 64 << 20),
+    "disk": ("MiB", 1 << 20, 1.5, 32 << 20),
     "processor": ("ms/s", 1, 2, 50),
 }
 LATENCIES = 500  # that are kept of each kind of call in a window
@@ -135,5 +135,5 @@ class Watch:
                 series = self.series(node.id, figure)
                 lines.append(f"node {node.id} {figure:11} " + " ".join(
                     f"{series[at] / divisor:.0f}" if at in series else "-"
-                    for at in range(self.window() + 1)) + f" {unit}".rstrip())
+                    for at in range(WINDOWS)) + f" {unit}".rstrip())
         return "\n".join("    " + line for line in lines)

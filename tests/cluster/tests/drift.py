@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The long mixed run. Five nodes get every kind of request (lib/author.py), while readers keep copies and an auditor checks
+"""The long mixed run. Five nodes get every kind of request (lib/author.py), while readers keep copies and auditors check
 certificates (lib/mixed.py). One fault follows the other: kills, broken links and disks, lost volumes, changes of members.
 A model checks each reply at once (lib/ledger.py), because a history would be too long.
 
@@ -41,7 +41,7 @@ SLOTS, REPLICAS = 8, 3
 SETTINGS = {"cluster": {"raft_log_retention": dict(SNAP["raft_log_retention"], max_bytes="4MiB")},
             "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1}, "erasure": {"deadline": "60s"},
             "storage": {"memory_bytes": "16MiB", "backup_keep": 2}}
-READERS = ("tail event", "feed", "confirm", "certificate of a delete", "certificate of a job")
+READERS = ("tail event", "feed", "confirm", "certificates of deletes", "certificates of jobs")
 FAULTS = ["kill", "backup", "lost volume", "members", "term", "pause", "cut", "lag", "left behind", "full sync", "check",
           "transfer", "drain", "journal", "compact", "collect"]
 DISK_FAULTS = ["failed sync", "failed read", "slow disk"]
@@ -108,8 +108,7 @@ class Faults:
         self.until(lambda: time.monotonic() > end, "a pause has ended", 0.25)
 
     def admin(self, path, body):
-        # With a fault in the cluster, 409 and 503 are correct replies.
-        self.cluster.admin(path, body, wanted=(200, 202, 409, 503))
+        self.cluster.admin(path, body, timeout=LIMIT_S)
 
     # ---- processes -------------------------------------------------------------------------------
     def kill(self, node):
@@ -243,22 +242,27 @@ class Faults:
         self.admin("/v1/admin/checks", {})
 
     def do_compact(self, _):
-        self.admin("/v1/admin/compact-log", {})
+        self.admin("/v1/admin/compact-log", {"keep": 0})
 
     def do_collect(self, _):
         self.admin("/v1/admin/delete-log/collect", {"force_floor": self.random.random() < 0.5})
 
-    def any_replica(self):
-        slot = self.random.randrange(SLOTS)
-        return slot, self.random.choice(self.until(lambda: self.cluster.holders(slot), f"slot {slot} has replicas")).member
+    def for_a_follower(self, verb, member):
+        def is_accepted():
+            slot = self.random.randrange(SLOTS)
+            leader = self.steady.ask("GET", f"/v1/slots/{slot}", expect=200).json["leader"]
+            followers = [node.member for node in self.cluster.holders(slot) if node.member != leader]
+            expect(followers, f"slot {slot} has no followers")
+            reply = self.steady.ask("POST", f"/v1/admin/slots/{slot}/{verb}", {member: self.random.choice(followers)})
+            expect(reply.status in (200, 202), reply)
+            return True
+        self.until(is_accepted, f"{verb} is accepted")
 
     def do_transfer(self, _):
-        slot, member = self.any_replica()
-        self.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": member})
+        self.for_a_follower("transfer-leader", "to")
 
     def do_full_sync(self, _):
-        slot, member = self.any_replica()
-        self.admin(f"/v1/admin/slots/{slot}/full-sync", {"node": member})
+        self.for_a_follower("full-sync", "node")
 
 
 class Run:
@@ -277,8 +281,8 @@ class Run:
         self.world = world = World(context, cluster, self.watch)
         self.authors = [Author(world, f"chat{i}", CHAT, 0.08) for i in range(3)] + \
             [Author(world, f"clerk{i}", CLERK, 2) for i in range(2)]
-        self.auditor = Auditor(world, "auditor")
-        self.threads = [*self.authors, self.auditor, world.feed, *(one.tail for one in self.authors if one.tail)]
+        self.auditors = [Auditor(world, kind) for kind in ("deletes", "jobs")]
+        self.threads = [*self.authors, *self.auditors, world.feed, *(one.tail for one in self.authors if one.tail)]
         self.faults = Faults(world, spare, self.look)
         self.sampled = self.printed = self.begun = time.monotonic()
 
@@ -311,9 +315,9 @@ class Run:
 
     def end_load(self):
         """Returns the marks that are live."""
-        for thread in (*self.authors, self.auditor):
+        for thread in self.authors + self.auditors:
             thread.stopping.set()
-        self.faults.until(lambda: not any(one.is_alive() for one in (*self.authors, self.auditor)), "the drivers have ended")
+        self.faults.until(lambda: not any(one.is_alive() for one in self.authors + self.auditors), "the drivers have ended")
         live = set().union(*(author.finish() for author in self.authors))
         self.look()
         for thread in self.threads:
