@@ -36,7 +36,7 @@ class Author(Caller):
 
     def __init__(self, world, name, steps, pause):
         super().__init__(world, name)
-        self.steps, self.pause, self.numbers, self.decks = steps, pause, 0, {}
+        self.steps, self.pause, self.numbers, self.decks, self.step_begun = steps, pause, 0, {}, 0
         self.ledgers = [Ledger((2, f"{name}-{kind}")) for kind in ("room", "brief", "archive")]
         self.room, self.brief, self.archive = self.ledgers
         self.sent = collections.deque(maxlen=300)  # (time, ledger, item, reply) of messages to retry
@@ -44,6 +44,7 @@ class Author(Caller):
         self.tail = Follower(world, self.any_room().channel, name + "-tail") if steps is CHAT else None
 
     def step(self):
+        self.step_begun = time.monotonic()
         while len(self.archive.entries) < ARCHIVE_SIZE - 50:
             self.fill(self.archive, 50)
         for ledger in self.room, self.brief:
@@ -198,7 +199,7 @@ class Author(Caller):
         """A request that arrives late can write a payload into the files again, after its certificate. So the auditor
         searches only for payloads that were sent once."""
         if marks := tuple(entry.mark() for entry in entries.values() if entry.is_sent_once):
-            self.world.erased[path.split("/")[2]] = path, ledger.channel, marks
+            self.world.erased[path.split("/")[2]] = path, ledger.channel, marks, self.step_begun
 
     def do_edit(self, ledger=None):
         ledger, seq = self.any_message(ledger)
@@ -366,18 +367,25 @@ class Author(Caller):
         self.do_delete(ledger)
         self.do_sync()
 
-    def job(self, method, path, body=None):
-        """Starts a job and waits for its end. Returns its path, and whether the first attempt has started it."""
-        reply = first = self.attempt(method, path, body)
-        reply = reply.expect(202) if reply else self.ask(method, path, body, wanted=(202,))
-        path = "/v1/jobs/" + reply.json["id"]
+    def job(self, selector):
+        """Starts a job and waits for its end. Returns its path, and whether one attempt was enough."""
+        attempts, path = 0, None
 
-        def has_ended():
-            job = self.ask("GET", path).json
-            check(job["state"] in ("queued", "running", "done"), f"a job: {job}")
-            return job["state"] == "done"
-        self.until(has_ended, f"{path} is done", 0.5)
-        return path, first is not None
+        def is_done():
+            nonlocal attempts, path
+            if path is None:
+                attempts += 1
+                if reply := self.attempt("POST", "/v1/messages:delete", selector):
+                    path = "/v1/jobs/" + reply.expect(202).json["id"]
+                return False
+            reply = self.ask("GET", path, wanted=(200, 404))
+            if (reply.status == 404 or b"have no record" in reply.body) and self.step_begun < self.world.collects_until:
+                path = None  # its outcome is unknown
+                return False
+            check(reply.expect(200).json["state"] in ("queued", "running", "done"), f"a job: {reply.json}")
+            return reply.json["state"] == "done"
+        self.until(is_done, f"a job for {selector} is done", 0.5)
+        return path, attempts == 1
 
     def forgotten(self, ledger):
         """The channel looks as if it had never existed, also to the readers."""
@@ -393,8 +401,7 @@ class Author(Caller):
 
     def forget(self, ledger, **selector):
         is_erased = self.random.random() < 0.3
-        path, _ = self.job("POST", "/v1/messages:delete", {**(selector or {"channel_id": ledger.channel[1]}),
-                                                           "forget_channels": True, "erase": is_erased})
+        path, _ = self.job(dict(selector or {"channel_id": ledger.channel[1]}, forget_channels=True, erase=is_erased))
         if is_erased:
             self.report_erased(path, ledger, ledger.entries)
         self.forgotten(ledger)
@@ -420,8 +427,7 @@ class Author(Caller):
         for ledger, seqs in written.items():
             ledger.check([one for one in exported if one["channel_id"] == ledger.channel[1]], "the export of a user", seqs)
         self.do_sync()
-        path, is_sure = self.job("POST", "/v1/messages:delete",
-                                 {"from_uid": user, "forget_channels": True, "block": True, "erase": True})
+        path, is_sure = self.job({"from_uid": user, "forget_channels": True, "block": True, "erase": True})
         self.report_erased(path, direct, direct.entries)
         for ledger in self.room, self.brief:
             ledger.delete(written[ledger])

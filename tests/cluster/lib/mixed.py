@@ -23,9 +23,10 @@ class World:
         self.context, self.cluster, self.watch = context, cluster, watch
         self.counts, self.lock = collections.Counter(), threading.Lock()
         self.recent = collections.deque(maxlen=20000)  # the last calls and faults: the history of a failed run
-        self.erased = {}  # for the auditors: "deletes" or "jobs" -> (path, channel, marks) of the newest erasure
+        self.erased = {}  # for the auditors: "deletes" or "jobs" -> (path, channel, marks, when it began) of the newest erasure
         self.keys = os.path.join(context.directory, "keys")
         self.disk_fails_until = 0
+        self.collects_until = 0  # the test removes records of the delete log by force, and those of ended jobs with them
         self.is_over = False
         self.feed = Feed(self)
 
@@ -154,11 +155,12 @@ class Auditor(Caller):
             self.stopping.wait(10)
         self.stopping.wait(0.2)
 
-    def audit(self, path, channel, marks):
-        def certificate():  # the test also removes records of the delete log
+    def audit(self, path, channel, marks, begun):
+        def certificate():
             reply = self.ask("GET", path + "/certificate", wanted=(200, 404, 409))
-            check(reply.status != 404 or reply.json["code"] == "collected", reply)
-            return reply.status != 409 and reply
+            is_collected = reply.status == 404 or b"do not know the job" in reply.body
+            check(reply.status != 404 or begun < self.world.collects_until, reply)
+            return (reply.status == 200 or is_collected and begun < self.world.collects_until) and reply
         # Each move of a replica delays the certificate of a job by a minute, and moves can follow each other.
         reply = self.until(certificate, f"{path} has a certificate", 0.5, limit=LIMIT_S * (4 if self.name == "jobs" else 1))
         if reply.status != 200:

@@ -100,7 +100,8 @@ class Faults:
         try:
             return wait_until(holds, LIMIT_S, text, pause)
         except Failure as fault:
-            fault.add_note(f"while waiting until {text}; last error: {last}")
+            if last is not None:
+                fault.add_note(f"while waiting until {text}; last error: {last}")
             raise
 
     def pause(self, least, most):
@@ -245,7 +246,11 @@ class Faults:
         self.admin("/v1/admin/compact-log", {"keep": 0})
 
     def do_collect(self, _):
-        self.admin("/v1/admin/delete-log/collect", {"force_floor": self.random.random() < 0.5})
+        if is_forced := self.random.random() < 0.5:
+            self.world.collects_until = math.inf
+        self.admin("/v1/admin/delete-log/collect", {"force_floor": is_forced})
+        if is_forced:
+            self.world.collects_until = time.monotonic() + 5
 
     def for_a_follower(self, verb, member):
         def is_accepted():
