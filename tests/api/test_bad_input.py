@@ -93,6 +93,7 @@ CASES = [
     ("POST", MESSAGES, '{"payload":"","expected_last_seq":true}', None, 400, "bad_parameter",
      "expected_last_seq"),
     ("POST", MESSAGES + "?from_uid=x", '{"payload":""}', None, 400, "bad_parameter", "only allowed in the query"),
+    ("POST", MESSAGES + "?ttl=1h", '{"payload":""}', None, 400, "bad_parameter", "'ttl' is only allowed in the query"),
     ("POST", MESSAGES + "?colour=red", '{"payload":""}', None, 400, "bad_parameter", "'colour'"),
     ("POST", MESSAGES + "?client_msg_no=", "x", TEXT, 400, "bad_parameter", "client_msg_no"),
     ("POST", MESSAGES + "?client_msg_no=" + "x" * 129, "x", TEXT, 400, "bad_parameter", "128"),

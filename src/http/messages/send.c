@@ -7,6 +7,8 @@
 #include "text/jwrite.h"
 #include "http/request/reply.h"
 #include "http/messages/etag.h"
+#include "http/request/route.h"
+#include "text/words.h"
 
 static void send_done(struct request *req);
 
@@ -79,11 +81,12 @@ static enum err read_item(struct request *req, struct message_input *item, struc
             *why = *item->why;
         return err;
     }
-    if (req->query.count > 0 && (query_has(&req->query, "from_uid") || query_has(&req->query, "client_msg_no") ||
-                                 query_has(&req->query, "expected_last_seq") || query_has(&req->query, "timestamp")))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'from_uid', 'client_msg_no', 'expected_last_seq' and 'timestamp' are only allowed in "
-                       "the query if the body is not JSON");
+    for (uint32_t i = 0; i < req->query.count; i++) {
+        struct bytes name = req->query.items[i].name;
+        if (words_has(req->route->members, name))
+            return why_set(why, ERR_BAD_PARAMETER, "'%.*s' is only allowed in the query if the body is not JSON",
+                           (int)name.len, (const char *)name.data);
+    }
     const struct jvalue *value = NULL;
     enum err err = jvalue_parse(req->body, 1, &req->arena, &value, why);
     if (err == OK) {
