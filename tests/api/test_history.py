@@ -93,6 +93,20 @@ def test_wait_reports_a_deleted_message(daemon):
     equal((seqs(page), page["deleted"]), ([], [{"start_seq": 1, "end_seq": 3}]))
 
 
+def test_wait_passes_skipped_seqs(daemon):
+    """After a restore, each channel ends with such seqs. A client that asks after its last message must not spin."""
+    client, channel = Client(daemon), (4, "skips")
+    client.send(channel)
+    client.post(f"{path_of(channel)}/messages:batch", {"messages": [{"skipped": {"start_seq": 2, "end_seq": 9}}]}, expect=200)
+    started = time.monotonic()
+    page = client.page(channel, "after_seq=1&wait=300ms")
+    check(time.monotonic() - started > 0.25, "it has not waited")
+    equal((seqs(page), page["deleted"], page["last_seq"]), ([], [], 9))
+    timer = later(0.1, lambda: Client(daemon).send(channel))
+    equal(seqs(client.page(channel, "after_seq=1&wait=30s")), [10])
+    timer.join()
+
+
 def test_wait_is_checked(daemon):
     client, path = Client(daemon), path_of((4, "x")) + "/messages"
     for query in ["wait=25s", "after_seq=1&wait=", "after_seq=1&wait=soon", "after_seq=1&wait=46s",

@@ -499,7 +499,12 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     for (uint32_t i = 0; i < page->messages_count; i++)
         if (page->messages[i].body.edits != 0 && state->position.history == node_history(http_node(req->http)))
             state->position.scan_index = MAX(state->position.scan_index, page->applied_index);
-    state->must_answer |= page->last_seq >= state->query.from_seq;
+    if (state->wait_ms != 0 && page->last_seq >= state->query.from_seq) {
+        if (page->messages_count + page->deleted_count + page->damaged_count > 0)
+            state->must_answer = true;
+        else /* these seqs are skipped: wait for a later one */
+            state->query.from_seq = page->last_seq + 1;
+    }
     return OK;
 }
 
