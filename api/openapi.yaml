@@ -6977,6 +6977,10 @@ components:
           format: int64
           description: 'with `version`: the time of the last edit, in ms since 1970'
           example: 1767225600000
+        expires_at:
+          type: integer
+          format: int64
+          description: As in Message.
         payload: {}
         payload_encoding:
           $ref: '#/components/schemas/Encoding'

@@ -21,7 +21,7 @@ def test_feed_begins_now_and_continues(daemon):
         client.send(room, "before")
         stream = Tail(daemon, target, accept, ndjson)
         for channel in ((5, room[1]), (4, "not in the feed"), room):
-            client.send(channel, "new")
+            client.send(channel, "new", ttl="1h")
         check(stream.find(lambda name, _: name == "message"))
         gone = client.delete(f"{path_of(room)}/messages?start_seq=1&end_seq=2", expect=200).json
         check(stream.find(lambda *_: told(stream, "delete") and stream.events[-1][0] == "cursor"))
