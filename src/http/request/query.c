@@ -144,8 +144,12 @@ enum err query_texts(const struct query *query, struct fields ret, struct why *w
 enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms, struct why *why)
 {
     struct bytes text;
-    if (!query_find(query, name, &text) || times_parse(text, now_ms, ret_ms))
+    if (!query_find(query, name, &text))
         return OK;
-    return why_set(why, ERR_BAD_PARAMETER,
-                   "'%s' must be an RFC 3339 time, milliseconds since 1970, or a duration before now like -1h", name);
+    if (!times_parse(text, now_ms, ret_ms))
+        return why_set(why, ERR_BAD_PARAMETER,
+                       "'%s' must be an RFC 3339 time, milliseconds since 1970, or a duration before now like -1h",
+                       name);
+    *ret_ms = MAX(*ret_ms, 1);
+    return OK;
 }

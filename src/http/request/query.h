@@ -38,7 +38,8 @@ MUST_USE enum err query_text(const struct query *query, const char *name, size_t
                              struct why *why);
 /* Likewise for each field of a record that has only texts. */
 MUST_USE enum err query_texts(const struct query *query, struct fields ret, struct why *why);
-/* Accepts what times_parse does. Durations like -1h count from now_ms. */
+/* Accepts what times_parse does. Durations like -1h count from now_ms. Returns 1 for the time 0, which
+ * means "no bound" in queries. */
 MUST_USE enum err query_time(const struct query *query, const char *name, uint64_t now_ms, uint64_t *ret_ms,
                              struct why *why);
 
