@@ -827,7 +827,8 @@ paths:
       summary: Sends single messages to any channels for as long as the connection lasts.
       description: >-
         Send `Connection: Upgrade` and `Upgrade: ndjson`, without a body. After the reply 101, both directions carry
-        lines of JSON. Each line of the client is a message as in `POST /v1/messages:batch`. Each is answered in order,
+        lines of JSON. Each line of the client is a message as in `POST /v1/messages:batch`. It cannot be a hole, or
+        have `message_seq`, `version`, `edited_at` or `expires_at`. Each line is answered in order,
         with what its item in the reply of a batch would be, as soon as the message is stored or refused. The last line
         has `done`, and a `code` if the server ended the stream. Messages that are not answered before it were not
         stored.
@@ -3399,7 +3400,7 @@ paths:
               end_msg_seq: 2
       responses:
         '200':
-          description: The messages are deleted. With `dry_run`, nothing is deleted.
+          description: The messages are deleted.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -4439,7 +4440,7 @@ components:
               format: int64
         skipped:
           description: >-
-            Ranges of seqs that were never used, because a restore continued after them. They are neither in
+            Ranges of seqs that were never used, because of a restore, a forgotten channel or an import. They are neither in
             message_count nor in deleted_count.
           type: array
           items:
@@ -7819,7 +7820,7 @@ components:
     ttl:
       name: ttl
       in: query
-      description: For a raw body. As `ttl` of a JSON body.
+      description: As in `NewMessage`. Only allowed if the body is not JSON.
       schema:
         type: string
       example: 24h
@@ -7876,7 +7877,8 @@ components:
       in: query
       description: >-
         Number that the client gave the message. For a send, only allowed if the body is not JSON. A read without
-        `from_uid` searches 10,000 messages, the newest first; `next_cursor` continues with older ones.
+        `from_uid` searches 10,000 messages, the newest first; `next_cursor` continues with older ones. With
+        `from_uid`, it finds only messages that arrived within `dedup.window_hours`, or a little earlier.
       schema:
         type: string
         minLength: 1
@@ -7981,7 +7983,7 @@ components:
     until:
       name: until
       in: query
-      description: Only items before this time, in the same formats as `since`.
+      description: Only items up to this time, inclusive, in the same formats as `since`.
       schema:
         type: string
     consistency:
