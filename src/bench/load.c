@@ -20,7 +20,6 @@
 #include <errno.h>
 #include <event2/event.h>
 #include <fcntl.h>
-#include <math.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -84,21 +83,6 @@ static enum err resolve(const char *text, struct load_target *target, struct why
     return OK;
 }
 
-static void fill_popularity(struct load *load)
-{
-    size_t count = load->head->channels;
-    double sum = 0;
-    if (load->options->skew == 0 || load->is_preload)
-        return;
-    load->popularity = alloc_array(count, sizeof(*load->popularity));
-    for (size_t i = 0; i < count; i++) {
-        sum += 1 / pow((double)(i + 1), load->options->skew);
-        load->popularity[i] = sum;
-    }
-    for (size_t i = 0; i < count; i++)
-        load->popularity[i] /= sum;
-}
-
 /* The length of each room follows from the number of stored messages. */
 static enum err init_chat(struct load *load, struct why *why)
 {
@@ -123,7 +107,6 @@ enum err load_init(struct load *load, const struct bench_options *options, const
     load->targets_count = options->targets.count;
     load->targets = alloc_array(load->targets_count, sizeof(*load->targets));
     client_url_append_encoded(&load->encoded_prefix, bytes_of_string(head->prefix));
-    fill_popularity(load);
     for (size_t i = 0; i < load->targets_count; i++) {
         enum err err = resolve(options->targets.items[i], &load->targets[i], why);
         if (err != OK)
@@ -143,7 +126,6 @@ void load_done(struct load *load)
     for (size_t i = 0; i < load->targets_count; i++)
         free(load->targets[i].channels);
     free(load->targets);
-    free(load->popularity);
     chat_done(&load->chat);
     buf_done(&load->encoded_prefix);
     tls_free(load->tls);

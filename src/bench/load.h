@@ -92,7 +92,6 @@ struct load {
     struct tls *tls;                   /* owned; NULL: no target uses TLS */
     size_t targets_count;
     struct buf encoded_prefix;               /* owned; of channel ids in paths */
-    double *popularity;                      /* owned; cumulative; NULL: uniform */
     atomic_uint_fast64_t *last_seqs;         /* borrowed; highest acknowledged seq of each channel */
     atomic_uint_fast64_t next_delete, taken; /* taken: requests started, for --count */
     struct worker *workers;                  /* owned */

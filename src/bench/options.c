@@ -32,7 +32,6 @@ struct raw_flags {
     FLAG("patience", 0, TIME, &(options)->patience_ms, "TIME", "with --rate: skip requests that find no free connection for TIME (default: never)"), \
     FLAG("impatient", 0, SWITCH, &(options)->is_impatient, NULL, "retry refused requests after 50 ms, ignoring Retry-After"), \
     FLAG("channels", 0, NUMBER, &(options)->channels, "N", "number of channels (default: 64; in chat, 200000)", .min = 1, .max = 10000000, .is_given = &(raw)->has_channels), \
-    FLAG("skew", 0, REAL, &(options)->skew, "S", "Zipf exponent of channel popularity (default: 0, uniform)"), \
     FLAG("leaders", 0, SWITCH, &(options)->uses_leaders, NULL, "each client uses only channels that its target leads, so that no request is forwarded"), \
     FLAG("channel-type", 0, NUMBER, &(options)->channel_type, "N", "type of the channels (default: 2)", .max = 255), \
     FLAG("prefix", 0, TEXT, &(options)->prefix, "TEXT", "prefix of channel ids (default: unique to each run)"), \
@@ -206,9 +205,9 @@ static enum err check_chat(const struct bench_options *options, const struct raw
     }
     if (options->journal != NULL || options->is_verify || options->is_verify_local)
         return why_set(why, ERR_BAD_PARAMETER, "--journal and --verify are not supported for chat");
-    if (raw->has_size || raw->has_preload || raw->encoding != NULL || options->skew != 0 || options->uses_leaders)
+    if (raw->has_size || raw->has_preload || raw->encoding != NULL || options->uses_leaders)
         return why_set(why, ERR_BAD_PARAMETER,
-                       "--size, --encoding, --preload, --skew and --leaders are not supported for chat");
+                       "--size, --encoding, --preload and --leaders are not supported for chat");
     if (options->stored != 0 && options->prefix == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "--stored needs the --prefix of the earlier runs");
     if (options->stored == 0 && options->mix.append == 0)
@@ -226,8 +225,8 @@ static enum err check(const struct bench_options *options, const struct raw_flag
     if (options->prefix != NULL && (strpbrk(options->prefix, " \t\r\n\"\\") != NULL || options->prefix[0] == '\0' ||
                                     strlen(options->prefix) > 100))
         return why_set(why, ERR_BAD_PARAMETER, "--prefix must have 1 to 100 bytes, without spaces and quotes");
-    if (options->uses_leaders && (options->skew != 0 || options->workload == BENCH_DELETE))
-        return why_set(why, ERR_BAD_PARAMETER, "--leaders is not supported with --skew, or for the workload delete");
+    if (options->uses_leaders && options->workload == BENCH_DELETE)
+        return why_set(why, ERR_BAD_PARAMETER, "--leaders is not supported for the workload delete");
     if (options->patience_ms != 0 && options->rate == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--patience needs --rate");
     if (options->rate != 0 && options->workload == BENCH_STREAM)

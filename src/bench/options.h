@@ -36,7 +36,6 @@ struct bench_options {
     bool is_impatient;    /* ignore Retry-After */
     uint64_t channels, channel_type;
     bool uses_leaders; /* each client uses only channels that its target leads */
-    double skew;       /* Zipf's exponent; 0: uniform */
     uint64_t size, batch, page_limit, delete_size, preload;
     bool is_base64, has_numbers; /* has_numbers: send a client_msg_no */
     const char *consistency;     /* NULL: the server's default */

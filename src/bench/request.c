@@ -102,19 +102,7 @@ static uint32_t pick_channel(struct load *load, const struct connection *connect
         return target->channels[rng_below(rng, target->channels_count)];
     if (load->options->workload == BENCH_CHAT)
         return chat_room(&load->chat, rng_next(rng));
-    uint32_t count = (uint32_t)load->head->channels;
-    if (load->popularity == NULL)
-        return (uint32_t)rng_below(rng, count);
-    double wanted = (double)(rng_next(rng) >> 11) / 9007199254740992.0;
-    uint32_t low = 0, high = count - 1;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (load->popularity[middle] < wanted)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)rng_below(rng, load->head->channels);
 }
 
 static void begin_append(struct load *load, struct connection *connection, uint32_t channel, uint32_t messages)

@@ -31,16 +31,6 @@ void flag_list_done(struct flag_list *list)
     list->count = 0;
 }
 
-static enum err set_real(const struct flag *flag, const char *text, struct why *why)
-{
-    char *end = NULL;
-    double value = strtod(text, &end);
-    if (end == text || *end != '\0' || !(value >= 0) || value > 1e15)
-        return why_set(why, ERR_BAD_PARAMETER, "--%s must be a number, not '%.60s'", flag->name, text);
-    *(double *)flag->target = value;
-    return OK;
-}
-
 static enum err set_number(const struct flag *flag, const char *text, struct why *why)
 {
     uint64_t value = 0;
@@ -88,9 +78,6 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
         break;
     case FLAG_NUMBER:
         err = set_number(flag, text, why);
-        break;
-    case FLAG_REAL:
-        err = set_real(flag, text, why);
         break;
     case FLAG_TIME:
         err = set_time(flag, text, why);

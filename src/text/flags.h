@@ -13,7 +13,6 @@ enum flag_kind {
     FLAG_NUMBER,   /* uint64_t, from min to max */
     FLAG_TIME,     /* uint64_t, milliseconds: 250ms, 10s, 5m, 2h */
     FLAG_MAY_TIME, /* the same with an optional value: --wait or --wait=10s */
-    FLAG_REAL,     /* double >= 0 */
     FLAG_LIST      /* struct flag_list: comma-separated, may be repeated */
 };
 

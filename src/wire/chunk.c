@@ -12,7 +12,7 @@
 #include "wire/config.h"
 #include "wire/frame.h"
 
-enum { ROW_BYTES_MIN = 3, HEAD_MAX_BYTES = 8192 };
+enum { HEAD_MAX_BYTES = 8192 };
 
 size_t chunk_max_value_bytes(void)
 {

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "http/cluster/backups.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/cluster/handlers.h"
@@ -37,7 +36,9 @@ static json_t *backup_json(const struct node_backup *backup)
 
 /* ---- the list: of all nodes ------------------------------------------------------------------ */
 
-struct node_backups backups_take_answer(struct request *req, struct node_call *call)
+/* Reads a node's list of backups into the arena of the request, and frees the answer. If the node did not answer,
+ * call->err is set and the list is empty. */
+static struct node_backups take_answer(struct request *req, struct node_call *call)
 {
     struct node_backups ret = {.count = 0};
     if (call->err == OK && !node_backups_answer_decode(blob_bytes(call->answer), &req->arena, &ret))
@@ -53,7 +54,7 @@ static const struct node_backups *backups_take(struct request *req, struct why *
     if (node_list_backups(http_node(req->http), &req->arena, &ret[0], why) != OK)
         ret = NULL;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        struct node_backups backups = backups_take_answer(req, &req->calls[i]);
+        struct node_backups backups = take_answer(req, &req->calls[i]);
         if (ret != NULL)
             ret[i + 1] = backups;
     }

@@ -145,10 +145,3 @@ class Behind:
         """The same for catch-ups that began, whether they ended or not."""
         return [line.split(" mode=")[1].split()[0]
                 for line in self.third.log_text(starts=1).splitlines() if "catch-up accepted" in line]
-
-    def revive(self, nodes=None):
-        """Restarts the nodes that have stopped, without failpoints, and returns them."""
-        ended = [n for n in nodes or self.cluster.nodes if not n.is_running()]
-        for node in ended:
-            node.start()
-        return ended

@@ -22,8 +22,8 @@ START_TEST(test_values)
     enum bench_command command;
     struct why why = {0};
     enum err err = parse(&options,
-                         WORDS("batch", "-c", "16", "--batch=200", "-t", "a:1,b", "--duration", "500ms", "--skew",
-                               "1.1", "--encoding", "base64", "--threads", "64"),
+                         WORDS("batch", "-c", "16", "--batch=200", "-t", "a:1,b", "--duration", "500ms", "--encoding",
+                               "base64", "--threads", "64"),
                          &command, &why);
     ck_assert_msg(err == OK, "%s", why.text);
     ck_assert_int_eq(command, BENCH_RUN);
@@ -33,7 +33,7 @@ START_TEST(test_values)
     ck_assert_uint_eq(options.batch, 200);
     ck_assert_uint_eq(options.duration_ms, 500);
     ck_assert_uint_eq(options.preload, 0);
-    ck_assert(options.skew == 1.1 && options.is_base64);
+    ck_assert(options.is_base64);
     ck_assert_uint_eq(options.targets.count, 2);
     ck_assert_str_eq(options.targets.items[0], "http://a:1");
     ck_assert_str_eq(options.targets.items[1], "http://b:5001");

@@ -45,7 +45,7 @@ struct node {
     struct mutex lock;
     struct cond wake;
     struct thread loop;
-    bool ends, serving;
+    bool ends;
     struct list calls;
     struct map *channels;
     struct fake_channel *newest_channel;
@@ -803,8 +803,8 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     snprintf(ret->cluster_id, sizeof(ret->cluster_id), "fake");
     ret->self = 1;
     ret->slots_total = FAKE_SLOTS;
-    ret->slots_with_leader = node->serving ? FAKE_SLOTS : 0;
-    ret->serving = node->serving;
+    ret->slots_with_leader = FAKE_SLOTS;
+    ret->serving = true;
     ret->slots_full = node->slots_full;
     ret->slots_replaying = node->slots_replaying;
     ret->revision = 3; /* as in make_placement */
@@ -971,7 +971,6 @@ struct node *fake_node_new(void)
     cond_init(&node->released);
     list_init(&node->calls);
     node->channels = map_new();
-    node->serving = true;
     node->slot_leader = 1;
     node->jobs = jobs_new(1, 7);
     arena_init(&node->arena);
@@ -1081,13 +1080,6 @@ void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_c
 {
     mutex_lock(&node->lock);
     node->consumers[slot] = *part;
-    mutex_unlock(&node->lock);
-}
-
-void fake_node_set_serving(struct node *node, bool serving)
-{
-    mutex_lock(&node->lock);
-    node->serving = serving;
     mutex_unlock(&node->lock);
 }
 

@@ -42,8 +42,7 @@ void fake_node_read_elsewhere(struct node *node, node_id id);
 void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_consumer *part);
 void fake_node_set_replaying(struct node *node, uint32_t slots);
 void fake_node_set_full(struct node *node, uint32_t slots); /* refuse appends */
-void fake_node_set_serving(struct node *node, bool serving);
-uint64_t fake_node_started(struct node *node);  /* number of calls, also those in progress */
-uint64_t fake_node_commands(struct node *node); /* number of commands that were applied */
+uint64_t fake_node_started(struct node *node);              /* number of calls, also those in progress */
+uint64_t fake_node_commands(struct node *node);             /* number of commands that were applied */
 
 #endif

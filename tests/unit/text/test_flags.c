@@ -9,7 +9,6 @@ struct targets {
     bool is_on, has_number, has_maybe;
     const char *text;
     uint64_t number, time_ms, maybe_ms;
-    double real;
     struct flag_list list;
 };
 
@@ -29,7 +28,6 @@ static enum err parse(struct targets *to, char **argv, const char **words, size_
          .is_given = &to->has_number},
         {.name = "time", .kind = FLAG_TIME, .target = &to->time_ms},
         FLAG("time-zone", 0, TEXT, &to->text, "ZONE", ""),
-        {.name = "real", .kind = FLAG_REAL, .target = &to->real},
         {.name = "list", .kind = FLAG_LIST, .target = &to->list},
         {.name = "maybe", .letter = 'm', .kind = FLAG_MAY_TIME, .target = &to->maybe_ms, .is_given = &to->has_maybe}};
     int argc = 0;
@@ -48,12 +46,11 @@ START_TEST(test_forms)
     const char *words[2];
     size_t count = 0;
     struct why why = {0};
-    enum err err = parse(&to,
-                         WORDS("one", "-o", "--text=a=b", "-n", "7", "--time", "2m", "--real=0.5", "--list", "a,b",
-                               "--list=c", "--", "--two"),
-                         words, &count, &why);
+    enum err err = parse(
+        &to, WORDS("one", "-o", "--text=a=b", "-n", "7", "--time", "2m", "--list", "a,b", "--list=c", "--", "--two"),
+        words, &count, &why);
     ck_assert_msg(err == OK, "%s", why.text);
-    ck_assert(to.is_on && to.has_number && to.real == 0.5);
+    ck_assert(to.is_on && to.has_number);
     ck_assert_str_eq(to.text, "a=b");
     ck_assert_uint_eq(to.number, 7);
     ck_assert_uint_eq(to.time_ms, 120000);
@@ -81,7 +78,6 @@ START_TEST(test_refusals)
                                           {"--number", "-1", "must be a whole number"},
                                           {"--number=", NULL, "must be a whole number"},
                                           {"--time", "5y", "must be a time"},
-                                          {"--real", "x", "must be a number"},
                                           {"--numbr", "1", "did you mean '--number'?"},
                                           {"--secret=s", NULL, "flag '--secret'; see --help"},
                                           {"--zone", NULL, "did you mean '--time-zone'?"},
