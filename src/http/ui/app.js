@@ -434,6 +434,11 @@ async function newestDeletes(filter = "limit=1000") {
   }
 }
 
+function messagesText(records) {
+  if (records.length === 1 && records[0].replaced_version) return "edit of version " + records[0].replaced_version;
+  return count(records.reduce((sum, record) => sum + record.deleted_count, 0));
+}
+
 function rangesText(record) {
   const texts = record.ranges.slice(0, 4).map(([start, end]) => start === end ? String(start) : start + "–" + end);
   return texts.join(", ") + (record.ranges.length > 4 ? " and " + (record.ranges.length - 4) + " more" : "");
@@ -493,8 +498,7 @@ async function drawDeletes() {
     { name: "Time (UTC)", of: (row) => time(row.record.deleted_at) },
     { name: "Channel", class: "wrap", of: (row) => channelLink(row.record) },
     { name: "Seqs", class: "wrap", of: (row) => rangesText(row.record) },
-    { name: "Messages", class: "num", of: (row) => row.record.replaced_version
-      ? "edit of version " + row.record.replaced_version : count(row.record.deleted_count) },
+    { name: "Messages", class: "num", of: (row) => messagesText([row.record]) },
   ], shown, "No deletes in the last year."));
 }
 
@@ -607,7 +611,7 @@ async function drawChannel() {
   const isPlaced = ["from", "before", "after"].includes(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
     read(path), read(path + "/messages?limit=20" + (isPlaced ? "&" + side + "_seq=" + at : "")), read(path + "/deletes?limit=1000")]);
-  const ranges = deletes.deletes.flatMap((d) => d.ranges).concat(page.deleted.map((d) => [d.start_seq, d.end_seq]));
+  const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted.map((d) => [d.start_seq, d.end_seq]));
   const seqs = page.messages.map((m) => m.message_seq), first = seqs.length ? seqs[0] : 0, last = seqs.length ? seqs.at(-1) : 0;
   const go = (name, where, usable) => el("button", { type: "button", "data-key": "go-" + name, disabled: !usable,
     on: { click: () => { location.hash = here + where; } } }, name);
@@ -659,7 +663,7 @@ async function drawAudit() {
     { name: "Reason", class: "wrap", of: ([d]) => d.reason || "–" },
     { name: "Channel", class: "wrap", of: channelsOf },
     { name: "Seqs", class: "wrap", of: (row) => row.length === 1 ? rangesText(row[0]) : "" },
-    { name: "Messages", class: "num", of: (row) => count(row.reduce((sum, d) => sum + d.deleted_count, 0)) },
+    { name: "Messages", class: "num", of: messagesText },
     { name: "Delete", of: (row) => row.length === 1 ? row[0].delete_id : plural(row.length, "delete") },
     { name: "Request", of: ([d]) => d.request_id },
   ], rowsOf(found.deletes), "No matching deletes."), found.more ? el("p", { class: "muted" }, "Only 500 deletes" + (found.since ? " of the last " + found.since : "") + " are shown. Narrow the filter.") : null);
