@@ -7,6 +7,7 @@ higher than that of the second third, by more than a factor and a minimum increa
 ignored, because caches still fill up. Windows in which a node was started are ignored as well,
 except for the disk.
 """
+import collections
 import os
 import statistics
 import time
@@ -15,7 +16,7 @@ WINDOWS = 24
 FIGURES = {  # name: (unit, divisor, factor, minimum increase)
     "memory": ("MiB", 1 << 20, 1.3, 24 << 20),
     "descriptors": ("", 1, 1.3, 24),
-    "threads": ("", 1, 1.3, 4),
+    "threads": ("", 1, 1.3, 64),  # a node starts so many readers as it needs them: NODE_READERS_MAX
     "disk": ("MiB", 1 << 20, 1.5, 32 << 20),
     "processor": ("ms/s", 1, 2, 50),
 }
@@ -64,6 +65,7 @@ class Watch:
         self.boots = {node.id: {} for node in nodes}    # node -> window -> starts seen in it
         self.used = {}                                  # node -> (its start, time, processor time) of the last sample
         self.calls = {}                                 # (kind, window) -> [seconds]
+        self.load = collections.Counter()               # window -> calls
         self.outcomes = {}                              # (kind, outcome) -> count
 
     def window(self):
@@ -86,6 +88,7 @@ class Watch:
         key = (kind, outcome)
         self.outcomes[key] = self.outcomes.get(key, 0) + 1
         if outcome == "done":
+            self.load[self.window()] += 1
             kept = self.calls.setdefault((kind, self.window()), [])
             kept += [seconds] * (len(kept) < LATENCIES)
 
@@ -111,10 +114,12 @@ class Watch:
 
     def drifted(self):
         """A sentence for each value that grew beyond its limit."""
-        found = []
+        found, load = [], self.thirds({at: count for at, count in dict(self.load).items() if at < WINDOWS})
         for node in self.nodes:
             for figure, (unit, divisor, factor, least) in FIGURES.items():
                 pair = self.thirds(self.series(node.id, figure))
+                if figure == "processor" and load:  # there are more calls when the machine is less busy
+                    factor *= max(1, load[1] / load[0])
                 if pair and pair[1] > pair[0] * factor and pair[1] - pair[0] > least:
                     found.append(f"{figure} of node {node.id} grew from {pair[0] / divisor:.0f} to "
                                  f"{pair[1] / divisor:.0f} {unit}".rstrip())
