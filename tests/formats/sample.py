@@ -51,11 +51,16 @@ class Feed(Copy):
     def __init__(self, node, cursor=None, query=""):
         super().__init__(query)
         self.events, self.state = [], {"cursor": cursor} if cursor else {}
-        wait_until(lambda: self.follow(node), PATIENCE, "the feed has caught up")
+        self.covered = 0  # number of events before the last cursor
+
+        def has_caught_up():
+            del self.events[self.covered:]  # they come again if a stream has ended early
+            return self.follow(node)
+        wait_until(has_caught_up, PATIENCE, "the feed has caught up")
 
     def take(self, kind, data):
         if kind == "cursor":
-            self.state = data
+            self.state, self.covered = data, len(self.events)
         else:
             if kind == "forget":
                 data["channel_numbers"][-1].pop()  # it ends with the last entry of the log
