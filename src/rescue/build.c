@@ -3,7 +3,7 @@
  * the order of log indexes:
  *
  *   ..A      the state of the source, copied
- *   A+1..L   entries of its log, at their own indexes
+ *   A+1..L   entries of its log, or of a newer one (choose_log), at their own indexes
  *   ..J      deletes of the journal that are still missing, at their own indexes, so their ids do not change
  *   H+2^28.. (H: highest known index) deletes of the journal whose index has another entry in the log, which was
  *            never committed; jobs and limits of the journal; entries after a lost one; retries of the journal;
@@ -52,16 +52,15 @@ struct build {
 
 /* ---- entries after a lost one ---------------------------------------------------------------------- */
 
-/* Whether the restore applies this entry from the log of the chosen source. */
+/* Whether the copied state has this entry, or the restore applies it from the chosen log. */
 static bool is_in_chosen(const struct build *build, const struct raftlog_entry *entry)
 {
-    int number = build->report->slots[build->slot].source;
-    if (number < 0)
+    const struct rescue_slot_report *slot = &build->report->slots[build->slot];
+    if (slot->source < 0)
         return false;
-    const struct rescue_source *chosen = &build->options->sources[number];
-    const struct rescue_slot *slot = &chosen->slots[build->slot];
-    if (entry->index <= slot->applied.index || entry->index > build->report->slots[build->slot].log_end)
-        return entry->index <= slot->applied.index;
+    const struct rescue_source *chosen = &build->options->sources[slot->log_source];
+    if (entry->index <= slot->applied || entry->index > slot->log_end)
+        return entry->index <= slot->applied;
     struct store_value value;
     struct raftlog_entry own;
     store_value_init(&value);
@@ -81,14 +80,23 @@ static bool was_replaced(const struct build *build, const struct raftlog_entry *
 typedef enum err on_intact(struct build *build, uint64_t index, const struct command *command, void *arg,
                            struct why *why);
 
+/* Whether a recovery could not use the log of this source, although it is newer than the chosen one. */
+static bool is_ahead(const struct build *build, const struct rescue_source *source)
+{
+    int chosen = build->report->slots[build->slot].log_source;
+    return !build->options->needs_journal && chosen >= 0 &&
+           rescue_is_newer(&source->slots[build->slot], &build->options->sources[chosen].slots[build->slot]);
+}
+
 /* Visits the commands that the log of a source has after a lost entry or after log_end, and that are not applied from
- * the chosen source. */
+ * the chosen log. */
 static enum err visit_intact(struct build *build, const struct rescue_source *source, on_intact *visit, void *arg,
                              struct why *why)
 {
     const struct rescue_slot_report *slot = &build->report->slots[build->slot];
-    bool is_chosen = source - build->options->sources == slot->source;
-    uint64_t after = is_chosen ? slot->log_end : source->slots[build->slot].log_index;
+    const struct rescue_slot *own = &source->slots[build->slot];
+    bool is_chosen = source - build->options->sources == slot->log_source;
+    uint64_t after = is_chosen ? slot->log_end : is_ahead(build, source) ? own->log_base : own->log_index;
     uint64_t end = store_log_end(source->store, build->slot);
     struct store_value value;
     struct arena arena;
@@ -147,12 +155,12 @@ static void find_log_end(struct build *build)
     struct rescue_slot_report *report = &build->report->slots[build->slot];
     if (report->source < 0)
         return;
-    const struct rescue_source *source = &build->options->sources[report->source];
+    const struct rescue_source *source = &build->options->sources[report->log_source];
     const struct rescue_slot *slot = &source->slots[build->slot];
     report->log_end = slot->log_index;
     struct raftlog_state hard = {0};
     enum err err = store_get_hard_state(source->store, build->slot, &hard);
-    uint64_t committed = MAX(slot->applied.index, err == OK ? hard.commit : 0);
+    uint64_t committed = MAX(report->applied, MAX(slot->applied.index, err == OK ? hard.commit : 0));
     if (deletes_after(build, committed) && !MUTANT(restore_trusts_sends))
         report->log_end = MIN(committed, slot->log_index);
 }
@@ -211,33 +219,40 @@ static void find_gaps(struct build *build, uint32_t number)
         add_unknown(slot, 0, UINT64_MAX);
 }
 
-/* A source has promised entries that are lost. They may be deletes, unless the chosen source or the journal reaches as
- * far. */
+/* How many entries up to (term, index) neither the chosen log nor the journal has. */
+static uint64_t count_beyond(const struct build *build, uint32_t number, uint64_t term, uint64_t index)
+{
+    const struct rescue_slot_report *slot = &build->report->slots[number];
+    const struct rescue_slot *chosen = &build->options->sources[slot->log_source].slots[number];
+    uint32_t from = 0, to = 0;
+    journal_slot(build->journal, number, &from, &to);
+    uint64_t known = term > chosen->log_term ? slot->applied : chosen->log_index;
+    known = MAX(known, from == to ? 0 : build->journal->records[to - 1].log_index);
+    return term >= chosen->log_term && index > known ? index - known : 0;
+}
+
+/* A source has promised entries that are lost, or its log is newer than the chosen one. These entries may be deletes. */
 static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, struct why *why)
 {
     const struct rescue_options *options = build->options;
     struct rescue_slot_report *slot = &build->report->slots[number];
-    uint32_t from = 0, to = 0;
-    bool is_suspect = false;
+    uint64_t lost = 0;
     if (slot->source < 0 || options->needs_journal)
         return OK;
-    const struct rescue_slot *chosen = &options->sources[slot->source].slots[number];
-    enum err err = store_get_suspect(options->sources[slot->source].store, number, &is_suspect);
-    if (err != OK)
-        return why_set(why, err, "cannot read slot %u in '%s'", number, options->sources[slot->source].dir);
-    journal_slot(build->journal, number, &from, &to);
-    uint64_t journal_end = from == to ? 0 : build->journal->records[to - 1].log_index;
-    uint64_t lost = is_suspect ? UINT64_MAX : 0;
-    for (uint32_t i = 0; i < options->sources_count; i++) {
+    for (int i = 0; i < (int)options->sources_count; i++) {
         const struct rescue_source *source = &options->sources[i];
-        struct promise_row promise;
-        if (source->is_backup || strcmp(source->slots[number].state, "suspect") != 0)
-            continue;
-        promise_get(store_promise(source->store), number, &promise);
-        uint64_t known = promise.last_term > chosen->log_term ? chosen->applied.index : chosen->log_index;
-        known = MAX(journal_end, known);
-        if (promise.last_term >= chosen->log_term && promise.last_index > known && promise.last_index - known > lost)
-            lost = promise.last_index - known;
+        const struct rescue_slot *own = &source->slots[number];
+        struct promise_row promise = {0};
+        bool is_suspect = false, is_chosen = i == slot->source || i == slot->log_source;
+        enum err err = is_chosen ? store_get_suspect(source->store, number, &is_suspect) : OK;
+        if (err != OK)
+            return why_set(why, err, "cannot read slot %u in '%s'", number, source->dir);
+        if (own->has_lost_log && !source->is_backup && store_promise(source->store) != NULL)
+            promise_get(store_promise(source->store), number, &promise);
+        uint64_t promised = count_beyond(build, number, promise.last_term, promise.last_index);
+        uint64_t logged =
+            MUTANT(recover_ignores_newer_log) ? 0 : count_beyond(build, number, own->log_term, own->log_index);
+        lost = is_suspect ? UINT64_MAX : MAX(lost, MAX(promised, logged));
     }
     add_unknown(slot, 0, lost);
     *has_lost |= lost > 0;
@@ -329,11 +344,10 @@ static enum err judge_gaps(struct build *build, bool has_lost, struct why *why)
 
 static enum err apply_log(struct build *build, const struct rescue_source *source, struct why *why)
 {
-    const struct rescue_slot *slot = &source->slots[build->slot];
     struct rescue_slot_report *report = &build->report->slots[build->slot];
-    struct store_iter *iter = store_iter_entries(source->store, build->slot, slot->applied.index + 1, report->log_end);
+    uint64_t next = report->applied + 1;
+    struct store_iter *iter = store_iter_entries(source->store, build->slot, next, report->log_end);
     enum err err = OK;
-    uint64_t next = slot->applied.index + 1;
     while (err == OK && store_iter_next(iter) && !MUTANT(restore_no_tail)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         if (row->index != next++) {
@@ -936,13 +950,12 @@ static enum err build_slot(struct build *build, struct why *why)
     const struct rescue_source *source = report->source < 0 ? NULL : &build->options->sources[report->source];
     uint64_t known = highest(build);
     enum err err = OK;
-    build->index = source == NULL ? 0 : source->slots[build->slot].applied.index;
+    build->index = report->applied;
     build->mark = newest_mark(build);
-    report->applied = build->index;
     if (build->index > 0)
         err = copy_slot(source->msg, build->msg, build->store, build->slot, why);
     if (err == OK && source != NULL)
-        err = apply_log(build, source, why);
+        err = apply_log(build, &build->options->sources[report->log_source], why);
     uint64_t log_end = build->index;
     if (err == OK)
         err = forgotten_open(build->msg, build->store, build->journal, build->slot, report->applied, &build->forgotten,
@@ -1014,11 +1027,45 @@ static enum err check_missing(const struct build *build, struct why *why)
     return err;
 }
 
+/* Whether the log of the source has this position, and so the entries after it. */
+static bool continues(const struct rescue_source *source, uint32_t number, const struct row_applied *applied)
+{
+    const struct rescue_slot *slot = &source->slots[number];
+    if (applied->index <= slot->log_base || applied->index > slot->log_index)
+        return applied->index == slot->log_base && applied->term == slot->log_base_term;
+    struct store_value value;
+    struct raftlog_entry entry;
+    store_value_init(&value);
+    /* find_lost counts the entries of a log that is not used */
+    bool ret =
+        store_get_entry(source->store, number, applied->index, &value, &entry) == OK && entry.term == applied->term;
+    store_value_done(&value);
+    return ret;
+}
+
+/* A replica that is quarantined or in an install has no state to copy, but it can have acknowledged later entries than
+ * all others. */
+static void choose_log(const struct rescue_options *options, uint32_t number, struct rescue_slot_report *slot)
+{
+    const struct row_applied *applied = &options->sources[slot->source].slots[number].applied;
+    slot->applied = applied->index;
+    for (uint32_t i = 0; i < options->sources_count && !options->needs_journal && !MUTANT(recover_needs_state); i++) {
+        const struct rescue_source *source = &options->sources[i];
+        if (rescue_is_newer(&source->slots[number], &options->sources[slot->log_source].slots[number]) &&
+            continues(source, number, applied))
+            slot->log_source = (int)i;
+    }
+}
+
 static enum err choose_sources(struct build *build, struct why *why)
 {
     const struct rescue_options *options = build->options;
-    for (uint32_t i = 0; i < build->report->slots_count; i++)
-        build->report->slots[i].source = rescue_best(options->sources, options->sources_count, i);
+    for (uint32_t i = 0; i < build->report->slots_count; i++) {
+        struct rescue_slot_report *slot = &build->report->slots[i];
+        slot->source = slot->log_source = rescue_best(options->sources, options->sources_count, i);
+        if (slot->source >= 0)
+            choose_log(options, i, slot);
+    }
     return check_missing(build, why);
 }
 

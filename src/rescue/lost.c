@@ -58,33 +58,45 @@ static void find_members(const struct rescue_source *sources, uint32_t count, st
     }
 }
 
-static bool has_majority(const struct rescue_source *sources, uint32_t count, uint32_t slot, const node_id *voters,
-                         uint8_t voters_count)
+static bool can_vote(const struct rescue_source *source, uint32_t slot, const node_id *voters, uint8_t voters_count)
+{
+    return is_in(voters, voters_count, source->identity.node_id) && !source->slots[slot].has_lost_log &&
+           !cluster_identity_is_none(&source->cluster);
+}
+
+/* No replica votes for a log that is older than its own. */
+static bool can_elect(const struct rescue_source *sources, uint32_t count, uint32_t slot,
+                      const struct rescue_slot *leader, const node_id *voters, uint8_t voters_count)
 {
     uint32_t found = 0;
     for (uint32_t i = 0; i < count; i++)
-        found += is_in(voters, voters_count, sources[i].identity.node_id) && !sources[i].slots[slot].has_lost_log &&
-                 !cluster_identity_is_none(&sources[i].cluster);
+        found += can_vote(&sources[i], slot, voters, voters_count) && !rescue_is_newer(&sources[i].slots[slot], leader);
     return found > voters_count / 2u;
 }
 
-/* Whether the sources that can vote are a quorum of the slot, by the newest configuration that any of them knows. */
+/* Whether the sources can elect a leader of the slot, by the newest configuration that any of them knows. */
 static bool has_quorum(const struct rescue_source *sources, uint32_t count, uint32_t number)
 {
     const struct rescue_slot *newest = NULL;
     for (uint32_t i = 0; i < count; i++) {
         const struct rescue_slot *slot = &sources[i].slots[number];
-        if (slot->config.voters_count > 0 &&
-            (newest == NULL || slot->log_term > newest->log_term ||
-             (slot->log_term == newest->log_term && slot->log_index > newest->log_index)))
+        if (slot->config.voters_count > 0 && (newest == NULL || rescue_is_newer(slot, newest)))
             newest = slot;
     }
     if (newest == NULL)
         return false;
     const struct raft_config *config = &newest->config;
-    return has_majority(sources, count, number, config->voters, config->voters_count) &&
-           (config->voters_old_count == 0 ||
-            has_majority(sources, count, number, config->voters_old, config->voters_old_count));
+    for (uint32_t i = 0; i < count; i++) {
+        const struct rescue_slot *slot = &sources[i].slots[number];
+        bool can_lead = (strcmp(slot->state, "ok") == 0 || strcmp(slot->state, "empty") == 0) &&
+                        (can_vote(&sources[i], number, config->voters, config->voters_count) ||
+                         can_vote(&sources[i], number, config->voters_old, config->voters_old_count));
+        if (can_lead && can_elect(sources, count, number, slot, config->voters, config->voters_count) &&
+            (config->voters_old_count == 0 ||
+             can_elect(sources, count, number, slot, config->voters_old, config->voters_old_count)))
+            return true;
+    }
+    return false;
 }
 
 static enum err refuse_unnamed(const struct known *known, node_id id, struct why *why)

@@ -5,7 +5,7 @@
  * For each slot:
  *   - Copies the state from the source with the newest complete copy, and checks its rows, counts and digest.
  *   - Applies the entries of that source's log after its applied index, committed or not, because clients may have
- *     received a reply for them.
+ *     received a reply for them. A recovery takes them from a source without a complete copy, if its log is newer.
  *   - Applies the deletes of the journal (journal.h).
  *   - Raises the last seq of each channel by a margin, so that no seq is used twice. The skipped seqs do not count as
  *     deleted. Channels that no source knows will begin above the margin too.
@@ -35,6 +35,7 @@ enum {
 struct rescue_slot {
     struct row_applied applied;
     uint64_t last_delete;                    /* log index of its newest delete record; 0: none */
+    uint64_t log_base, log_base_term;        /* its log begins after this entry */
     uint64_t log_index, log_term, hard_term; /* end of its log; highest term it knew */
     const char *state;         /* "ok", "empty" (no data), "incomplete" (an install was in progress, or the
                         * replica was quarantined), "suspect" (its log lost acknowledged entries),
@@ -42,6 +43,12 @@ struct rescue_slot {
     bool has_lost_log;         /* it cannot vote, because its log has lost something or may have */
     struct raft_config config; /* the newest known configuration; empty if there is none, or "moved" */
 };
+
+/* Whether the log of a ends with a higher (term, index) than that of b. */
+static inline bool rescue_is_newer(const struct rescue_slot *a, const struct rescue_slot *b)
+{
+    return a->log_term > b->log_term || (a->log_term == b->log_term && a->log_index > b->log_index);
+}
 
 struct rescue_source {
     char *dir; /* owned */
@@ -104,11 +111,12 @@ struct rescue_options {
 
 struct rescue_slot_report {
     int source;                        /* -1: no source */
+    int log_source;                    /* whose log continues the state of `source`; usually the same */
     uint64_t applied, entries;         /* copied up to this index; number of log entries applied
                                         * afterwards */
     uint64_t deletes;                  /* deletes of the journal that were applied */
     uint64_t first_edit;               /* log index of the first of these that was an edit; 0: none */
-    uint64_t log_end;                  /* the log of the source is applied up to this index */
+    uint64_t log_end;                  /* that log is applied up to this index */
     uint64_t dropped;                  /* messages in intact log entries after that: they are not applied */
     uint64_t channels, base_index;     /* number of raised channels; index before the first entry
                                         * of the new log */
@@ -145,7 +153,8 @@ MUST_USE enum err rescue_fill(const struct rescue_options *options, const struct
 /* ---- lost majority ----------------------------------------------------------------------------------- */
 
 /* Checks the list of lost nodes before a recovery. Together with the sources, it must name every node of the cluster,
- * and some slot must have lost its majority. Replicas whose log has lost something do not count, so `lost` may be empty.
+ * and some slot must have lost its majority. Replicas whose log has lost something do not count, and neither do
+ * those that would vote for no complete copy. So `lost` may be empty.
  * Errors: ERR_BAD_PARAMETER  a node is missing in `lost`, or is not lost; why names it
  *         ERR_CONFLICT       every slot still has a majority: there is nothing to recover */
 MUST_USE enum err rescue_check_lost(const struct rescue_source *sources, uint32_t count, const node_id *lost,

@@ -60,6 +60,8 @@ static enum err read_slot(struct rescue_source *source, uint32_t number, struct 
     if (err == OK && row.state != BACKUP_SLOT_MOVED)
         err = read_config(source->store, number, &slot->config, why);
     if (err == OK)
+        err = store_log_bounds(source->store, number, &slot->log_base, &slot->log_base_term, &(uint64_t){0});
+    if (err == OK)
         err = store_get_suspect(source->store, number, &slot->has_lost_log);
     if (err != OK)
         return why_set(why, err, "cannot read slot %u in '%s'", number, source->dir);
@@ -313,9 +315,7 @@ int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t nu
         const struct rescue_slot *slot = &sources[i].slots[number];
         if (!is_whole(slot) || is_left(newest, &sources[i], number))
             continue;
-        const struct rescue_slot *other = best < 0 ? NULL : &sources[best].slots[number];
-        if (other == NULL || slot->log_term > other->log_term ||
-            (slot->log_term == other->log_term && slot->log_index > other->log_index))
+        if (best < 0 || rescue_is_newer(slot, &sources[best].slots[number]))
             best = (int)i;
     }
     return best;

@@ -261,11 +261,11 @@ static uint64_t covered_from(const struct rescue_run *run, slot_id slot, uint64_
 
 /* The last entry in the source's log that the cluster has applied as well. Later ones may have
  * been replaced. */
-static uint64_t common_index(struct rescue_run *run, slot_id slot, const struct rescue_source *source)
+static uint64_t common_index(struct rescue_run *run, slot_id slot, const struct rescue_source *source, uint64_t applied)
 {
     struct witness *witness = run->world->sim->witness;
     const struct rescue_slot *at = &source->slots[slot];
-    uint64_t common = at->applied.index;
+    uint64_t common = applied;
     struct store_iter *iter = store_iter_entries(source->store, slot, common + 1, at->log_index);
     while (store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
@@ -416,12 +416,13 @@ static void check_result(struct rescue_run *run, const struct rescue_report *rep
     for (slot_id slot = 0; slot < run->world->slots; slot++) {
         if (report->slots[slot].source < 0)
             continue;
-        const struct rescue_source *source = &run->sources[report->slots[slot].source];
-        uint64_t shared = common_index(run, slot, source), common = MIN(shared, report->slots[slot].log_end);
+        const struct rescue_source *source = &run->sources[report->slots[slot].log_source];
+        uint64_t applied = run->sources[report->slots[slot].source].slots[slot].applied.index;
+        uint64_t shared = common_index(run, slot, source, applied), common = MIN(shared, report->slots[slot].log_end);
         /* An entry may have been applied by a write that failed and is on the disk all the same. */
         bool is_exact =
             common == source->slots[slot].log_index && (common == 0 || witness_at(witness, slot, common)->is_applied);
-        uint64_t end, through = covered_from(run, slot, source->slots[slot].applied.index, &end);
+        uint64_t end, through = covered_from(run, slot, applied, &end);
         if (common < shared && !run->has_journal)
             world_fail(run->world, "I42: a recovery leaves out the entries after %llu in slot %u", LLU(common), slot);
         check_blocks(run, slot, source);

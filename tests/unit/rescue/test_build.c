@@ -902,6 +902,44 @@ START_TEST(intact_entries_after_a_lost_one_are_repeated_or_counted)
 }
 END_TEST
 
+/* Node 1 is behind. Node 2 is quarantined. Its log begins before the state of node 1, at it, or after it. */
+START_TEST(the_log_of_an_incomplete_replica_is_not_ignored)
+{
+    for (uint64_t base = 1; base <= 3; base++) {
+        struct case_of c;
+        case_init(&c);
+        for (node_id id = 1; id <= 2; id++) {
+            old_append(&c.old, A, "x", true);
+            old_append(&c.old, A, "x", true);
+            if (id == 1) {
+                old_close(&c.old);
+                old_open(&c.old, c.base, 2);
+            }
+        }
+        old_append(&c.old, A, "x", true);
+        old_delete(&c.old, A, 1, 1, true);
+        old_append(&c.old, A, "x", false);
+        struct store_batch *batch = store_batch_new(c.old.store);
+        store_put_slot_value(batch, old_slot(A), STORE_SLOT_QUARANTINE, bytes_of_string("1"));
+        store_compact_prefix(batch, old_slot(A), base, c.old.term);
+        ck_assert_ok(store_write(c.old.store, batch, true, why));
+        store_batch_free(batch);
+        old_close(&c.old);
+        c.sources = 2;
+        c.is_recovery = true;
+        c.has_journal = false;
+        if (base == 3) {
+            ck_assert_int_eq(build(&c), ERR_CONFLICT);
+            c.accept = true;
+        }
+        assert_built(&c);
+        ck_assert_str_eq(seqs_in(c.into, A), base == 3 ? "2/1002" : "2,3,4/1004");
+        ck_assert_uint_eq(c.report.dropped, base == 3);
+        case_done(&c);
+    }
+}
+END_TEST
+
 START_TEST(a_job_is_done_only_with_all_its_deletes)
 {
     struct case_of c;
@@ -1245,5 +1283,6 @@ Suite *suite_build(void)
                       an_intact_forget_is_repeated, a_channel_of_an_uncommitted_entry_is_forgotten,
                       an_uncommitted_send_escapes_no_delete, an_uncommitted_entry_revives_no_name,
                       an_entry_of_an_old_term_revives_no_name, a_channel_that_is_forgotten_during_the_export_stays_so,
-                      a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends);
+                      a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
+                      the_log_of_an_incomplete_replica_is_not_ignored);
 }

@@ -117,6 +117,22 @@ START_TEST(all_lost_nodes_are_named)
 }
 END_TEST
 
+/* Node 2 has the longer log, so it does not vote for node 1. */
+START_TEST(a_majority_needs_a_replica_that_can_lead)
+{
+    struct group g;
+    group_open(&g, 2);
+    uint32_t slot = old_slot("a");
+    ck_assert(rescue_is_newer(&g.sources[1].slots[slot], &g.sources[0].slots[slot]));
+    g.sources[0].slots[slot].state = "incomplete";
+    assert_lost(&g, "3", ERR_CONFLICT, "start them");
+    g.sources[0].slots[slot].state = "ok";
+    g.sources[1].slots[slot].state = "incomplete";
+    assert_lost(&g, "3", OK, "");
+    group_done(&g);
+}
+END_TEST
+
 /* In the slot of "a", node 1 keeps its configuration. In the other one, the voters change from 1, 2, 3 to 1, 4, 5. */
 START_TEST(a_joint_configuration_needs_both_majorities)
 {
@@ -218,5 +234,6 @@ Suite *suite_lost(void)
 {
     return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, rows_that_a_moved_slot_left_are_no_source,
                       all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
-                      a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source);
+                      a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source,
+                      a_majority_needs_a_replica_that_can_lead);
 }
