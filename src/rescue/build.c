@@ -22,6 +22,7 @@
 #include "base/arena.h"
 #include "base/map.h"
 #include "msg/msg.h"
+#include "msg/retention.h"
 #include "rescue/copy.h"
 #include "rescue/forgotten.h"
 #include "rescue/inherit.h"
@@ -565,19 +566,56 @@ static enum err delete_edited(struct build *build, const struct command *command
     return apply_command(build, &delete_, why);
 }
 
+static struct bytes channel_key(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
+{
+    assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
+    space[0] = channel.type;
+    memcpy(space + 1, channel.id.data, channel.id.len);
+    return bytes_of(space, 1 + channel.id.len);
+}
+
+/* sends: channel -> the time of its last intact send, owned. */
+static void note_sends(struct map *sends, const struct command *command)
+{
+    uint8_t key[1 + CHANNEL_ID_MAX_BYTES];
+    for (uint32_t i = 0; i < command->append.parts_count; i++)
+        free(map_put(sends, channel_key(command->append.parts[i].channel, key),
+                     alloc_copy(&command->time_ms, sizeof(command->time_ms))));
+}
+
+/* Whether max_idle has planned this command, and a send came before it. A send that the plan had seen would have spared the
+ * channel until later. */
+static bool was_cancelled(const struct map *sends, const struct command *command, bool had_no_effect)
+{
+    bool is_forget = command->kind == COMMAND_FORGET;
+    bool is_idle = (command->flags & COMMAND_PLANNED) != 0 &&
+                   (is_forget || (command->kind == COMMAND_DELETE && command->delete_.planned_for.last_seq != 0));
+    if (!is_idle || MUTANT(recover_repeats_cancelled))
+        return false;
+    uint8_t key[1 + CHANNEL_ID_MAX_BYTES];
+    const uint64_t *sent_ms =
+        map_find(sends, channel_key(is_forget ? command->forget.channel : command->delete_.channel, key));
+    uint64_t idle_ms = is_forget ? command->forget.max_idle_ms : command->delete_.planned_for.max_idle_ms;
+    return had_no_effect || (sent_ms != NULL && *sent_ms + MIN(idle_ms, MSG_IMPORT_MS) > command->time_ms);
+}
+
 /* Repeats an intact command under a new index. A send cannot be repeated: its seqs depend on the lost entry. The end of a
  * job is left out, because the lost entry may be one of its deletes; the job then runs again. Changes of retention are
  * repeated, so that a delete that was planned for other limits deletes nothing, as in the old cluster. */
 static enum err apply_intact(struct build *build, uint64_t index, const struct command *command, void *arg,
                              struct why *why)
 {
-    (void)arg;
+    struct map *sends = arg;
     if (is_in_journal(build, index))
         return OK; /* a second delete would create its channel again, if that was forgotten */
-    if (command->kind == COMMAND_FORGET && !MUTANT(recover_no_forget))
-        return forgotten_forget(build->forgotten, command->forget.channel, build->term, why);
     bool is_before_mark = build->mark != NULL && index <= build->mark->log_index;
     bool had_no_effect = is_before_mark && build->report->slots[build->slot].unknown_max == 0;
+    if (command->kind == COMMAND_APPEND)
+        note_sends(sends, command);
+    if (was_cancelled(sends, command, had_no_effect))
+        return OK;
+    if (command->kind == COMMAND_FORGET && !MUTANT(recover_no_forget))
+        return forgotten_forget(build->forgotten, command->forget.channel, build->term, why);
     if (command->kind == COMMAND_EDIT)
         return had_no_effect ? OK : delete_edited(build, command, why);
     if (command->kind == COMMAND_RULES)
@@ -644,14 +682,6 @@ static enum err apply_retries(struct build *build, struct why *why)
         return OK;
     return msg_replay_retries(build->msg, build->slot, ++build->index, build->term, state->retries,
                               state->retries_count, why);
-}
-
-static struct bytes channel_key(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
-{
-    assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
-    space[0] = channel.type;
-    memcpy(space + 1, channel.id.data, channel.id.len);
-    return bytes_of(space, 1 + channel.id.len);
 }
 
 static enum err set_limits(struct build *build, const struct msg_limits *limits, struct why *why)
@@ -973,8 +1003,11 @@ static enum err build_slot(struct build *build, struct why *why)
         err = apply_jobs(build, log_end, why);
     if (err == OK)
         err = apply_limits(build, log_end, why);
-    for (uint32_t i = 0; err == OK && i < build->options->sources_count; i++)
-        err = visit_intact(build, &build->options->sources[i], apply_intact, NULL, why);
+    for (uint32_t i = 0; err == OK && i < build->options->sources_count; i++) {
+        struct map *sends = map_new();
+        err = visit_intact(build, &build->options->sources[i], apply_intact, sends, why);
+        map_free(sends, free);
+    }
     if (err == OK)
         err = put_rules(build, &build->rules, why);
     if (err == OK && !MUTANT(restore_keeps_confirmed))

@@ -29,6 +29,15 @@ static const char *name_b(void)
     abort();
 }
 
+/* Another channel in the slot of A. */
+static const char *name_c(void)
+{
+    static char name[] = "c0";
+    while (old_slot(name) != old_slot(A))
+        name[1]++;
+    return name;
+}
+
 struct case_of {
     char *base; /* owned */
     char dirs[3][600];
@@ -865,6 +874,44 @@ START_TEST(an_intact_expiry_is_repeated_without_the_sends_before_it)
 }
 END_TEST
 
+/* The recovery drops the send. An early one was seen by the plan, and a late one has cancelled it. */
+START_TEST(what_a_send_has_cancelled_is_not_repeated)
+{
+    enum { IDLE_MS = 5000, EARLY = 0, LATE, LATE_AND_LOST, VARIANTS };
+    for (int variant = 0; variant < VARIANTS; variant++) {
+        struct case_of c;
+        const struct range range = {1, variant == EARLY ? 3 : 2};
+        const struct retention_rule rule = {.name = bytes_of_string("idle"), .limits.max_idle_ms = IDLE_MS};
+        struct command limit = {.kind = COMMAND_RULES,
+                                .rules = {.rules = {.revision = 1, .items = &rule, .count = 1}, .is_copy = true}};
+        struct command idle = {.kind = COMMAND_DELETE,
+                               .flags = COMMAND_PLANNED,
+                               .delete_ = {.channel = channel_of(A),
+                                           .ranges = &range,
+                                           .ranges_count = 1,
+                                           .planned_for = {.max_idle_ms = IDLE_MS, .last_seq = range.end}}};
+        case_init(&c);
+        old_append(&c.old, A, "x", true);
+        old_append(&c.old, A, "x", true);
+        old_enter(&c.old, old_slot(A), &limit, true);
+        c.old.time_ms += IDLE_MS;
+        old_append(&c.old, variant == LATE_AND_LOST ? A : name_c(), "LOST", false);
+        if (variant != LATE_AND_LOST)
+            old_append(&c.old, A, "x", false);
+        c.old.time_ms += variant == EARLY ? IDLE_MS : 0;
+        old_enter(&c.old, old_slot(A), &idle, false);
+        old_close(&c.old);
+        damage_log(&c, "LOST");
+        c.is_recovery = c.accept = true;
+        c.has_journal = variant == LATE_AND_LOST;
+        mark_all(&c, 20);
+        assert_built(&c);
+        ck_assert_str_eq(seqs_in(c.into, A), variant == EARLY ? "/1003" : "1,2/1002");
+        case_done(&c);
+    }
+}
+END_TEST
+
 START_TEST(intact_entries_after_a_lost_one_are_repeated_or_counted)
 {
     struct case_of c;
@@ -1040,15 +1087,6 @@ START_TEST(a_channel_of_an_uncommitted_entry_is_forgotten)
     case_done(&c);
 }
 END_TEST
-
-/* Another channel in the slot of A. */
-static const char *name_c(void)
-{
-    static char name[] = "c0";
-    while (old_slot(name) != old_slot(A))
-        name[1]++;
-    return name;
-}
 
 /* The old cluster has forgotten the channel. The log of the source names it again, in entries of a deposed leader. */
 START_TEST(an_uncommitted_entry_revives_no_name)
@@ -1284,5 +1322,5 @@ Suite *suite_build(void)
                       an_uncommitted_send_escapes_no_delete, an_uncommitted_entry_revives_no_name,
                       an_entry_of_an_old_term_revives_no_name, a_channel_that_is_forgotten_during_the_export_stays_so,
                       a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
-                      the_log_of_an_incomplete_replica_is_not_ignored);
+                      the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated);
 }
