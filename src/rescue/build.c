@@ -253,7 +253,7 @@ static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, 
         uint64_t promised = count_beyond(build, number, promise.last_term, promise.last_index);
         uint64_t logged =
             MUTANT(recover_ignores_newer_log) ? 0 : count_beyond(build, number, own->log_term, own->log_index);
-        lost = is_suspect ? UINT64_MAX : MAX(lost, MAX(promised, logged));
+        lost = is_suspect || source->is_outdated ? UINT64_MAX : MAX(lost, MAX(promised, logged));
     }
     add_unknown(slot, 0, lost);
     *has_lost |= lost > 0;

@@ -39,7 +39,8 @@ struct rescue_slot {
     uint64_t log_index, log_term, hard_term; /* end of its log; highest term it knew */
     const char *state;         /* "ok", "empty" (no data), "incomplete" (an install was in progress, or the
                         * replica was quarantined), "suspect" (its log lost acknowledged entries),
-                        * "moved" (to other nodes), "removed" (the node was removed from the cluster) */
+                        * "moved" (to other nodes), "removed" (the node was removed from the cluster),
+                        * "outdated" (an old copy of the data directory, beside other sources) */
     bool has_lost_log;         /* it cannot vote, because its log has lost something or may have */
     struct raft_config config; /* the newest known configuration; empty if there is none, or "moved" */
 };
@@ -61,6 +62,7 @@ struct rescue_source {
     struct rescue_slot *slots; /* owned; identity.slot_count */
     struct members table;      /* owned; the newest member table that it has; revision 0: none */
     bool is_removed;           /* the node was removed, by this source or another one */
+    bool is_outdated;          /* its node has learned that this is an old copy of its data */
 };
 
 /* Opens data directories of stopped nodes, or backups, and reads their state. On success, the
@@ -79,8 +81,8 @@ void rescue_close(struct rescue_source *sources, uint32_t count);
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* The source with the newest member table; NULL if none has one. */
 const struct rescue_source *rescue_newest_table(const struct rescue_source *sources, uint32_t count);
-/* ERR_BAD_PARAMETER: a source belongs to a node that was removed from the cluster. It must not
- * be used. */
+/* ERR_BAD_PARAMETER: a source belongs to a node that was removed from the cluster, or it is an old copy and not the
+ * only source. It must not be used. */
 MUST_USE enum err rescue_refuse_removed(const struct rescue_source *sources, uint32_t count, struct why *why);
 
 /* Prints a table as text, or one JSON object. */

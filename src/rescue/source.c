@@ -102,7 +102,7 @@ static enum err read_table(struct rescue_source *source, enum store_slot_key key
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Whether the node was removed from the cluster before it stopped. */
+/* Whether the node was removed from the cluster before it stopped, or refused for its old data directory. */
 static enum err read_tombstone(struct rescue_source *source)
 {
     struct store_value value;
@@ -110,6 +110,8 @@ static enum err read_tombstone(struct rescue_source *source)
     store_value_init(&value);
     enum err err = store_get_slot_value(source->store, NULL, 0, STORE_SLOT_TOMBSTONE, &value, &text);
     source->is_removed = err == OK && bytes_is_equal(text, bytes_of_string("removed"));
+    source->is_outdated =
+        err == OK && bytes_is_equal(text, bytes_of_string("outdated")) && !MUTANT(recover_trusts_old_copy);
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -192,7 +194,7 @@ const struct rescue_source *rescue_newest_table(const struct rescue_source *sour
 }
 
 /* A node that was removed while it was down does not know it, but others do. Its data lacks all
- * later deletes. */
+ * later deletes. So does an old copy, which can have the highest term, because it has run alone. */
 static void find_removed(struct rescue_source *sources, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -201,19 +203,29 @@ static void find_removed(struct rescue_source *sources, uint32_t count)
             const struct members_row *row = members_find(&sources[k].table, source->identity.node_id);
             source->is_removed |= row != NULL && row->state == MEMBERS_REMOVED;
         }
-        for (uint32_t slot = 0; source->is_removed && slot < source->identity.slot_count; slot++)
-            source->slots[slot].state = "removed";
+        for (uint32_t slot = 0; slot < source->identity.slot_count; slot++) {
+            source->slots[slot].has_lost_log |= source->is_outdated;
+            if (source->is_removed || (source->is_outdated && count > 1))
+                source->slots[slot].state = source->is_removed ? "removed" : "outdated";
+        }
     }
 }
 
 enum err rescue_refuse_removed(const struct rescue_source *sources, uint32_t count, struct why *why)
 {
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         if (sources[i].is_removed)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'%s' belongs to node %llu, which was removed from the cluster, and lacks "
                            "all later deletes: do not use it",
                            sources[i].dir, (unsigned long long)sources[i].identity.node_id);
+        if (sources[i].is_outdated && count > 1)
+            return why_set(
+                why, ERR_BAD_PARAMETER,
+                "'%s' is an old copy of the data of node %llu, and lacks all later deletes: name the newest copy, "
+                "or count the node as lost",
+                sources[i].dir, (unsigned long long)sources[i].identity.node_id);
+    }
     return OK;
 }
 

@@ -987,6 +987,32 @@ START_TEST(the_log_of_an_incomplete_replica_is_not_ignored)
 }
 END_TEST
 
+START_TEST(an_old_copy_is_the_last_resort)
+{
+    struct case_of c;
+    case_init(&c);
+    old_append(&c.old, A, "x", true);
+    struct store_batch *batch = store_batch_new(c.old.store);
+    store_put_slot_value(batch, 0, STORE_SLOT_TOMBSTONE, bytes_of_string("outdated"));
+    ck_assert_ok(store_write(c.old.store, batch, true, why));
+    store_batch_free(batch);
+    old_close(&c.old);
+    old_open(&c.old, c.base, 2);
+    old_close(&c.old);
+    c.is_recovery = true;
+    c.has_journal = false;
+    ck_assert_int_eq(build(&c), ERR_CONFLICT);
+    c.accept = true;
+    c.sources = 2;
+    ck_assert_int_eq(build(&c), ERR_BAD_PARAMETER);
+    ck_assert_ptr_nonnull(strstr(c.why.text, "old copy"));
+    c.sources = 1;
+    assert_built(&c);
+    ck_assert_str_eq(seqs_in(c.into, A), "1/1001");
+    case_done(&c);
+}
+END_TEST
+
 START_TEST(a_job_is_done_only_with_all_its_deletes)
 {
     struct case_of c;
@@ -1322,5 +1348,6 @@ Suite *suite_build(void)
                       an_uncommitted_send_escapes_no_delete, an_uncommitted_entry_revives_no_name,
                       an_entry_of_an_old_term_revives_no_name, a_channel_that_is_forgotten_during_the_export_stays_so,
                       a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
-                      the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated);
+                      the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated,
+                      an_old_copy_is_the_last_resort);
 }
