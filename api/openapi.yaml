@@ -1880,7 +1880,8 @@ paths:
         Streams the messages, edits and deletes of all channels that match, until the client disconnects or the node stops.
       description: >-
         A client that applies the events in their order has the same messages as the cluster, however old its cursor
-        was. Events come at least once: store a message in place of any with the same channel and seq. The messages of a
+        was. Only a restore can break this, if it loses a delete or an edit that the client got ahead of its cursor.
+        Events come at least once: store a message in place of any with the same channel and seq. The messages of a
         channel come in the order of their seqs. A delete can come before older messages. A message is not sent if its
         delete was acknowledged before the node read it, and never after its delete. The stream continues at any node.
         A slot that cannot be read is listed in `unavailable_slots`, and the other slots continue. A client that reads
