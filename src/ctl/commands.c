@@ -116,7 +116,7 @@ const struct ctl_command ctl_commands[] = {
     {"backup replace", "[NAME]", 0, 1, " node wait yes ",
      "make and verify a backup on each node, then remove its older backups",
      ctl_run_backup_replace, false},
-    {"backup verify", "BACKUP", 1, 1, " no-wait wait ", "read a backup and check all its data",
+    {"backup verify", "BACKUP", 1, 1, " no-wait wait ", "read a backup of the node that answers, and check all its data",
      ctl_run_backup_verify, false},
     {"backup download", "BACKUP", 1, 1, " node file ",
      "write a backup as a tar archive; certificates list it from then on, also if the node removes it",

@@ -8,12 +8,14 @@ import pathlib
 import random
 import signal
 import socket
+import ssl
 import subprocess
 import sys
+import tempfile
 import threading
 
-from ..cluster.lib import (LETHED, LETHE_BENCH, NEXT, NO_REPLY, ROOT, STEADY, Failure, Runner, TemporaryCluster, ask,
-                           check, run, tests_in, wait_until)
+from ..cluster.lib import (LETHECTL, LETHED, LETHE_BENCH, NEXT, NO_REPLY, ROOT, STEADY, Failure, Runner,
+                           TemporaryCluster, ask, check, run, tests_in, wait_until)
 from . import ctl, offsite
 from .script_cluster import SCRIPT, ScriptCluster
 
@@ -40,7 +42,7 @@ def pid_file(cluster, node):
 class Scripted:
     """A server that answers from a list and records its requests."""
 
-    def __init__(self, *answers):
+    def __init__(self, *answers, tls=None):
         self.answers, self.requests = list(answers), []
         outer = self
 
@@ -69,6 +71,8 @@ class Scripted:
                 pass
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
         self.name = f"127.0.0.1:{self.server.server_address[1]}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
@@ -135,6 +139,33 @@ def test_other_servers():
         check(last.requests[1:] == [("GET", "/v1/nodes", "", "Bearer s3cret")], f"{last.requests}")
         code, _, err = ops("rolling-restart", "--command", "true", server=refusing.name)
         check(code == 1 and "503 no_leader" in err, f"{code} {err}")
+
+
+def test_servers_with_tls():
+    """an announced address has the scheme of the given ones, and the command gets none"""
+    with tempfile.TemporaryDirectory(prefix="lethe-ops-") as folder:
+        run([os.path.join(ROOT, "scripts", "make-certs"), folder, "ops", "1"])
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(f"{folder}/node-1.crt", f"{folder}/node-1.key")
+        ready = [(200, {})] * 2
+        with Scripted(*ready, tls=tls) as second, Scripted(
+                (200, {"name": "lethe", "node": 1}), (200, {"nodes": [{"id": 2, "http_address": second.name}]}), *ready,
+                tls=tls) as first:
+            code, _, err = ops("rolling-restart", "--wait", "0", "--command", 'echo "$SERVER" >&2',
+                               server=f"https://{first.name}", LETHE_CACERT=f"{folder}/ca.crt")
+            check(code == 0 and err.split() == [first.name, second.name], f"{code} {err}")
+
+
+def test_a_list_names_the_nodes_that_refuse():
+    """as they do at the announced address if they have http.admin_listen"""
+    def node(number, jobs):
+        return [(200, {"node": number}), (200, {}), jobs]
+
+    with Scripted(*node(2, (403, {}))) as second, Scripted(
+            (200, {"nodes": [{"id": 1}, {"id": 2, "http_address": second.name}]}),
+            *node(1, (200, {"jobs": []}))) as first:
+        code, _, err = run([LETHECTL, "job", "list", "--server", first.name], 60, True)
+        check(code == 1 and "node 2: /v1/jobs: status 403" in err, f"{code} {err}")
 
 
 def test_failed_up_leaves_nothing_running():

@@ -166,10 +166,12 @@ int ctl_survey_collect(struct ctl_survey *survey, const char *path, const char *
     int status = 0;
     client_reply_init(&reply);
     for (size_t i = 0; i < survey->nodes_count; i++) {
-        const struct ctl_node *node = &survey->nodes[i];
+        struct ctl_node *node = &survey->nodes[i];
         json_t *root = NULL;
+        node->status = 0;
         if (!node->has_server || ask(survey, node->server, path, NULL, &reply, NULL) != OK)
             continue;
+        node->status = reply.status;
         if (status == 0 || reply.status == 200)
             status = reply.status;
         if (reply.status == 200 && jtree_parse(buf_bytes(&reply.body), &root, NULL) == OK)
@@ -197,6 +199,11 @@ int ctl_survey_list(struct ctl *ctl, const char *path, const char *name, json_t 
         if (!node->has_server)
             code = ctl_fail(CTL_UNREACHABLE, "node %llu: %.*s", (unsigned long long)node->id, (int)node->problem.len,
                             (const char *)node->problem.data);
+        else if (status == 200 && node->status == 0)
+            code = ctl_fail(CTL_UNREACHABLE, "node %llu: %s: no answer", (unsigned long long)node->id, path);
+        else if (status == 200 && node->status != 200)
+            code = ctl_fail(ctl_code_of_status(node->status), "node %llu: %s: status %d", (unsigned long long)node->id,
+                            path, node->status);
     }
     ctl_survey_free(survey);
     return code;

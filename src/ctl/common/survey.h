@@ -14,6 +14,7 @@ struct ctl_node {
     size_t server;   /* index of its server; only with has_server */
     bool has_server; /* it was reached */
     bool is_ready;
+    int status; /* of its reply to the last ctl_survey_collect; 0: none */
     char version[32];
     struct buf problem; /* why it is not ready */
 };

@@ -28,6 +28,7 @@ struct overview {
     json_t *alarms, *jobs;     /* owned; NULL: unknown */
     json_t *overdue;           /* likewise */
     int alarms_status, jobs_status, overdue_status;
+    size_t alarms_silent, jobs_silent; /* nodes whose list is missing */
     struct totals totals;
     size_t ready, alarms_count;
     uint64_t slots_total, led, degraded;
@@ -78,6 +79,14 @@ static void judge(struct overview *overview)
                            overview->degraded == 0 && overview->alarms_count == 0;
 }
 
+static size_t count_silent(const struct ctl_survey *survey)
+{
+    size_t ret = 0;
+    for (size_t i = 0; i < survey->nodes_count; i++)
+        ret += survey->nodes[i].status != 200;
+    return ret;
+}
+
 static int overview_take(struct ctl *ctl, struct overview *overview)
 {
     *overview = (struct overview){.ctl = ctl};
@@ -91,7 +100,9 @@ static int overview_take(struct ctl *ctl, struct overview *overview)
         qsort(overview->totals.lagging, overview->totals.lagging_count, sizeof(*overview->totals.lagging),
               compare_lagging);
     overview->alarms_status = ctl_survey_collect(overview->survey, "/v1/alarms", "alarms", &overview->alarms);
+    overview->alarms_silent = count_silent(overview->survey);
     overview->jobs_status = ctl_survey_collect(overview->survey, "/v1/jobs", "jobs", &overview->jobs);
+    overview->jobs_silent = count_silent(overview->survey);
     overview->overdue_status = ctl_survey_collect(overview->survey, "/v1/alarms", "overdue", &overview->overdue);
     judge(overview);
     return CTL_OK;
@@ -275,9 +286,6 @@ static void print_overview(const struct overview *overview, struct buf *out)
 {
     const struct ctl_survey *survey = overview->survey;
     char time[CLOCK_TEXT_SIZE];
-    size_t silent = 0;
-    for (size_t i = 0; i < survey->nodes_count; i++)
-        silent += !survey->nodes[i].has_server;
     clock_format(clock_wall_ms(), time);
     buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(survey->cluster, "cluster_id", "-"),
                jtree_get_text(survey->cluster, "version", "-"), time, overview->is_healthy ? "healthy" : "NOT HEALTHY");
@@ -286,8 +294,8 @@ static void print_overview(const struct overview *overview, struct buf *out)
                (unsigned long long)overview->led, (unsigned long long)overview->degraded);
     print_replicas(&overview->totals, out);
     print_sums(overview->slots, out);
-    print_list("alarms", overview->alarms_status, overview->alarms, NULL, silent, out);
-    print_list("jobs", overview->jobs_status, overview->jobs, "running", silent, out);
+    print_list("alarms", overview->alarms_status, overview->alarms, NULL, overview->alarms_silent, out);
+    print_list("jobs", overview->jobs_status, overview->jobs, "running", overview->jobs_silent, out);
     print_overdue(overview, out);
     buf_append_string(out, "\n");
     print_nodes(overview, out);
