@@ -13,6 +13,15 @@ def test_placement(daemon):
     equal(client.post("/v1/admin/placement", {"dry_run": True}, expect=200).json["moves"], [], "moves of a plan")
 
 
+def test_the_number_of_replicas_stays(_daemon):
+    with Daemon() as daemon:
+        check("cluster.replica_count" not in daemon.log_text())
+        daemon.arguments += ["--cluster-replica-count", "5"]
+        daemon.restart()
+        equal(Client(daemon).get("/v1/cluster", expect=200).json["replica_count"], 3)
+        equal(daemon.log_text().count("'cluster.replica_count' has no effect"), 1)
+
+
 def test_changes_are_refused(daemon):
     client = Client(daemon)
     for body in ({}, {"name": "4"}, {"name": "a.b", "address": "h:1"}, {"name": "4", "address": 1}, {"name": 4, "address": "h:1"},

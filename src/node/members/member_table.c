@@ -413,6 +413,10 @@ static void update_peers(struct node *node)
             peer->slots += (row->learner && row->state == MEMBERS_ACTIVE) || members_has(&table->places[k], row->id);
     }
     memcpy(membership->notes, notes, sizeof(notes));
+    if (table->replica_count != node->replica_count_shown && table->replica_count != node->options.replica_count) {
+        log_warn("node", "'cluster.replica_count' has no effect: the cluster keeps the number with which it began",
+                 "replicas=%u configured=%" PRIu64, (unsigned)table->replica_count, node->options.replica_count);
+    }
     mutex_lock(&node->view_lock);
     memcpy(node->peers, peers, count * sizeof(*peers));
     node->peers_count = count;
