@@ -181,10 +181,14 @@ MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes 
  * In doubt: false. For an append it reads rows only for messages of blocked users that have a client_msg_no. It does not
  * wait for a table. */
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
-/* Whether an encoded command is an append or an edit that has a retry of a deleted text, or a text of a blocked user,
- * now. In doubt: true. */
-bool msg_has_retry(struct msg *msg, uint32_t slot, struct bytes encoded);
-/* An append, divided into such messages and the rest. */
+/* What an encoded command that is not applied yet may leave in the Raft log. In ascending order. */
+enum msg_unstored {
+    MSG_UNSTORED_NONE,
+    MSG_UNSTORED_REFUSED, /* a payload that would be refused now, or that an earlier entry can make fail */
+    MSG_UNSTORED_RETRY    /* a retry of a deleted text, or a text of a blocked user; also in doubt */
+};
+enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded);
+/* An append, divided into such retries and the rest. */
 struct msg_screened {
     struct msg_result *result; /* owned; of all messages, without slot, log index and term */
     struct blob *rest; /* owned; the command to propose. NULL: nothing would be stored, and result is complete */

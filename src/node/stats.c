@@ -275,7 +275,14 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     struct purge_time time = purge_get_time(group, call->replicas.delete_index);
     item->purged_ms = time.time_ms;
     item->is_bound = time.is_bound;
-    if (purge_awaits_retry(group, call->priv.asked->log_end)) { /* it is not known of which delete */
+    enum purge_unstored unstored = purge_find_unstored(group, call->priv.asked->log_end);
+    /* A refused payload does not hasten the purge of the delete itself. */
+    bool is_purged = call->replicas.delete_index != 0 && item->purged >= call->replicas.delete_index;
+    if (is_purged && unstored == PURGE_REFUSED)
+        purge_want_refused(group);
+    if (is_purged && unstored == PURGE_CLEAN && call->replicas.attests)
+        purge_end_excuse(group);
+    if (unstored == PURGE_RETRY || (is_purged && unstored == PURGE_REFUSED)) { /* it is not known of which delete */
         item->purged = 0;
         reason = "retry";
     }

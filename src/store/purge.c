@@ -12,8 +12,7 @@ void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_ke
     buf_put_le64(&buf, mark.log_index);
     buf_put_le64(&buf, mark.time_ms);
     store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, buf_bytes(&buf));
-    if (kind != STORE_SLOT_REMAINS)
-        store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
+    store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
     buf_done(&buf);
 }
 

@@ -166,12 +166,13 @@ enum store_slot_key {
     STORE_SLOT_ANCESTORS,     /* the histories before the restores of the slot */
     STORE_SLOT_CONSUMERS,     /* the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
-    STORE_SLOT_RESTORED       /* this restored replica has not yet deleted what is due, and serves no reads */
+    STORE_SLOT_RESTORED,      /* this restored replica has not yet deleted what is due, and serves no reads */
+    STORE_SLOT_REFUSED        /* mark: the Raft log has any other payload that was not stored */
 };
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
 /* A mark says that files of this node have bytes that must be purged, and that no delete record leads to. They are gone
  * when the slot is purged up to the log index. Marks are not replicated. Each one replaces the last of its kind, and
- * STORE_SLOT_REMAINS. That key alone is for a payload in the Raft log that was not stored. */
+ * STORE_SLOT_REMAINS. */
 void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark);
 
 /* ---- other nodes ---------------------------------------------------------------------------- */

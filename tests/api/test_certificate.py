@@ -143,3 +143,22 @@ def test_certificate_lists_a_backup_with_a_retry(_daemon):
         equal(client.post(f"{path}/messages", message, expect=200).json["deleted"], True)
         found = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
         equal([one["id"] for one in found["backups"]], ["retried"])
+
+
+def test_certificate_waits_for_refused_payloads(_daemon):
+    """No node can tell that they have the deleted text."""
+    with Daemon() as daemon:
+        client = Client(daemon)
+        path, text = path_of((2, "room")), "erased"
+        client.post(f"{path}/messages", {"payload": "other", "client_msg_no": "taken"}, expect=201)
+        client.post(f"{path}/messages", {"payload": text}, expect=201)
+        delete = client.delete(f"{path}/messages/2?erase=1", expect=200).json["delete_id"]
+        certified(client, delete)
+        for name, more in (("condition", {"expected_last_seq": 1}), ("reused", {"client_msg_no": "taken"})):
+            check(client.post(f"{path}/messages", {"payload": text, **more}).status >= 400, name)
+            back_up(client, name)
+            client.get(f"/v1/deletes/{delete}/certificate", expect=409)
+            certified(client, delete)
+        back_up(client, "after")
+        found = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
+        equal(sorted(one["id"] for one in found["backups"]), ["condition", "reused"])

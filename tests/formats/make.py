@@ -201,6 +201,7 @@ def second_life(site, story, cluster, out, sample):
     story.change("d")
     for question in retries("d"):  # before the purge, because they cause one
         story.ask(*question)
+    story.node.ask("POST", "/v1/channels/2/d-room/messages", {"payload": "gone", "expected_last_seq": 0}, expect=412)
 
     name = next(name for name in (f"certified-{i}" for i in range(99)) if slot_of(name, SLOTS) == 0)
     path = story.fill(name, "stays", "gone", "gone before an edit", {"payload": "gone", "from_uid": "eve"})

@@ -377,11 +377,8 @@ static void mark_unstored(struct msg *msg, uint32_t slot, const struct entry *en
         has_refused |= plan->results[i].err != OK;
         has_deleted |= append_is_retry(&plan->results[i]);
     }
-    /* A refused line of an import may have any text that its channel has had, whatever its error is. */
-    for (uint32_t p = 0; has_refused && plan->originals != NULL && p < entry->command->append.parts_count; p++)
-        has_deleted |= plan->parts[p].head->row.deleted_count > 0 || plan->parts[p].head->row.edited_count > 0;
     if ((has_refused || has_deleted) && !MUTANT(unstored_stays))
-        store_put_mark(msg->batch, slot, has_deleted ? STORE_SLOT_RETRIED : STORE_SLOT_REMAINS,
+        store_put_mark(msg->batch, slot, has_deleted ? STORE_SLOT_RETRIED : STORE_SLOT_REFUSED,
                        (struct row_mark){entry->index, entry->command->time_ms});
 }
 

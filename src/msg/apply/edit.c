@@ -144,7 +144,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     }
     /* No delete record leads to the payload of a refused edit. That of a duplicate is purged with its message. */
     if (result->err != OK && !MUTANT(refused_edit_stays))
-        store_put_mark(msg->batch, slot->id, is_retry(result, edit) ? STORE_SLOT_RETRIED : STORE_SLOT_REMAINS,
+        store_put_mark(msg->batch, slot->id, is_retry(result, edit) ? STORE_SLOT_RETRIED : STORE_SLOT_REFUSED,
                        (struct row_mark){entry->index, entry->command->time_ms});
     if ((entry->command->flags & COMMAND_ERASE) != 0 && result->delete_index > slot->state.erase)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, result->delete_index);

@@ -215,25 +215,40 @@ bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
     return ret;
 }
 
-bool msg_has_retry(struct msg *msg, uint32_t slot, struct bytes encoded)
+static bool may_be_refused(const struct command_append *append, const struct msg_result *foreseen)
 {
-    bool is_retry = false;
-    if (command_kind_of(encoded) == COMMAND_EDIT)
-        return foresee_edit(msg, slot, encoded, &(enum err){OK}, &is_retry) != OK || is_retry;
+    for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++)
+        if (part->has_expected_last_seq || part->has_expected_delete_version || part->originals != NULL)
+            return true;
+    for (uint32_t i = 0; i < foreseen->appends_count; i++)
+        if (foreseen->appends[i].err != OK)
+            return true;
+    return false;
+}
+
+enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded)
+{
+    bool has_retry = false;
+    if (command_kind_of(encoded) == COMMAND_EDIT) {
+        enum err err = foresee_edit(msg, slot, encoded, &(enum err){OK}, &has_retry);
+        return err != OK || has_retry ? MSG_UNSTORED_RETRY : MSG_UNSTORED_REFUSED;
+    }
     if (command_kind_of(encoded) != COMMAND_APPEND)
-        return false;
+        return MSG_UNSTORED_NONE;
     struct msg reader;
     struct command command;
     struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
     struct msg_result *result = msg_result_new(COMMAND_APPEND);
-    bool has_retry = false;
     reader_open(&reader, msg->store);
     enum err err = command_decode(encoded, &reader.arena, &command, NULL);
     if (err == OK)
         err = screen_foresee(msg, &reader, &state, &command.append, result, &has_retry);
+    enum msg_unstored ret = err != OK || has_retry                    ? MSG_UNSTORED_RETRY
+                            : may_be_refused(&command.append, result) ? MSG_UNSTORED_REFUSED
+                                                                      : MSG_UNSTORED_NONE;
     reader_close(&reader);
     msg_result_free(result);
-    return err != OK || has_retry;
+    return ret;
 }
 
 struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes encoded)

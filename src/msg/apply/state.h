@@ -249,7 +249,7 @@ bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct com
 void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit);
 bool append_is_retry(const struct msg_append_result *result); /* its payload may be one that was deleted */
 bool append_is_mismatch(const struct command_part *part, const struct head *head); /* its conditions do not hold */
-/* Fills ret->appends for the messages that would not be stored now. *ret_has_retry: as msg_has_retry */
+/* Fills ret->appends for the messages that would not be stored now. *ret_has_retry: see append_is_retry */
 MUST_USE enum err screen_foresee(const struct msg *msg, struct msg *reader, struct slot *slot,
                                  const struct command_append *append, struct msg_result *ret, bool *ret_has_retry);
 /* As msg_screen. */

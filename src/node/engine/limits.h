@@ -88,12 +88,14 @@ enum {
     NODE_COLLECT_LOOK_MS = 10000,      /* interval at which a leader looks for old delete records */
     NODE_COLLECT_MAX_RECORDS = 10000,  /* read each time */
     NODE_BACKUP_SWEEP_MS = 600 * 1000, /* interval at which a node looks for expired backups */
+    NODE_BACKUP_APPLY_US = 2000000,    /* a backup waits this long until the entries in its copy are applied */
     NODE_PURGE_WAIT_MS = 10000,        /* a purge waits this long for members to receive log entries */
     NODE_PURGE_RETRY_MS = 500,         /* and looks again after this time whether old files are gone */
     NODE_PURGE_PAUSE_MS = 60000,       /* after an error */
     NODE_PURGE_DROPPED_MS = 60000,     /* the messages of a removed replica are purged after this time */
     NODE_PURGE_RANGES_MAX = 100000,    /* ranges of keys in a pass; a slot with more than its share is purged whole */
     NODE_SCREEN_MS = 600000, /* once a retry has delayed a certificate, none is logged until they pause so long */
+    NODE_EXCUSE_MS = 600000, /* after a purge for refused payloads, later ones are excused; certificates state it */
     NODE_UNAPPLIED_MAX_BYTES = 1 << 20, /* of entries that are searched for retries before a node signs */
     NODE_PURGE_COUNT_MAX = 5000,        /* delete records that are read per second after a start */
     NODE_USER_FORGETS = 500,            /* channels that a job forgets in one step */

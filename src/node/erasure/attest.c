@@ -86,8 +86,9 @@ struct job_view {
     struct certificate_job job;      /* from the first slot that knows it */
     struct certificate_slot *slots;
     struct certificate_statement statement;
-    uint32_t unknown;     /* slots here that do not know the job */
-    const char *leftover; /* why rows of removed replicas may still be in the files; NULL: there are none */
+    enum purge_unstored unstored; /* the highest of the slots */
+    uint32_t unknown;             /* slots here that do not know the job */
+    const char *leftover;         /* why rows of removed replicas may still be in the files; NULL: there are none */
 };
 
 static void add_slot(struct job_view *view, const struct group *group, const struct row_user_deletion *row)
@@ -127,8 +128,8 @@ static const char *judge(struct job_view *view, struct group *group, const struc
         return "cancelled";
     if (purged < row->changed_index && !MUTANT(attest_job_early))
         return blocked_by == NULL ? "not purged yet" : blocked_by;
-    if (purge_awaits_retry(group, asked->log_end))
-        return "retry";
+    enum purge_unstored unstored = purge_find_unstored(group, asked->log_end);
+    view->unstored = MAX(view->unstored, unstored);
     struct purge_time time = purge_get_time(group, row->changed_index);
     if (time.time_ms > view->statement.purged_ms) {
         view->statement.purged_ms = time.time_ms;
@@ -167,6 +168,19 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
     return err == OK ? done : err;
 }
 
+/* All slots are purged and excused together. One by one, there might always be a slot with a new refusal. */
+static const char *judge_unstored(const struct job_view *view)
+{
+    for (uint32_t i = 0; i < view->statement.slots_count; i++) {
+        struct group *group = &view->node->groups[view->slots[i].slot];
+        if (view->unstored == PURGE_CLEAN)
+            purge_end_excuse(group);
+        else if (view->unstored == PURGE_REFUSED)
+            purge_want_refused(group);
+    }
+    return view->unstored >= PURGE_REFUSED ? "retry" : NULL;
+}
+
 static enum err look_at_slots(struct job_view *view, struct bytes job, struct why *why)
 {
     struct node *node = view->node;
@@ -189,6 +203,7 @@ static enum err look_at_slots(struct job_view *view, struct bytes job, struct wh
     if (reason == NULL && view->statement.consumers.count > CONSUMERS_MAX)
         reason = "consumers are being created and removed";
     reason = reason == NULL ? view->leftover : reason;
+    reason = reason == NULL ? judge_unstored(view) : reason;
     return reason == NULL ? OK : why_set(why, ERR_CONFLICT, "%s", reason);
 }
 

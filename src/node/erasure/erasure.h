@@ -42,10 +42,19 @@ struct purge_asked {
 };
 /* For `count` slots from `first` on. The caller frees the array. */
 struct purge_asked *purge_ask(struct node *node, slot_id first, uint32_t count);
-/* Whether the Raft log may have got a deleted message once more since the last purge, also in an entry that is
- * not applied, up to the index `last`. When it is applied, this begins a purge, and keeps further retries out of the
- * log. An entry whose rows are not in memory counts as a retry. */
-bool purge_awaits_retry(struct group *group, raft_index last);
+/* The payloads that the Raft log has got since the last purge, and that were not stored. In ascending order. */
+enum purge_unstored {
+    PURGE_CLEAN,   /* there is none */
+    PURGE_EXCUSED, /* all have come after a recent call of purge_want_refused */
+    PURGE_REFUSED, /* any of them may be a deleted text: call purge_want_refused, and sign nothing */
+    PURGE_RETRY    /* one is a retry of a deleted text: sign nothing */
+};
+/* Also looks at the entries that are not applied, up to the index `last`. One whose rows are not in memory counts as a
+ * retry. If a retry is applied, this begins a purge, and keeps further retries out of the log. */
+enum purge_unstored purge_find_unstored(struct group *group, raft_index last);
+/* Purges the entries that the log has now. Refused payloads in later ones are then excused for NODE_EXCUSE_MS. */
+void purge_want_refused(struct group *group);
+void purge_end_excuse(struct group *group); /* the node has signed without needing it */
 /* Deletes up to this log index are purged from all files of this node; 0: none. *ret_blocked_by: what the
  * purge of later deletes waits for (static string), or NULL. */
 raft_index purge_get(const struct group *group, const char **ret_blocked_by);
@@ -56,7 +65,7 @@ bool purge_has_removed_rows(const struct group *group);
 void purge_load(struct group *group); /* reads what is purged, if the slot has not been looked at yet */
 /* Signs that the delete is purged here, if that is so. item has the answers of the two functions for it. */
 void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item);
-/* Reads the rows that purge_awaits_retry needs, and unless delete_index is 0, those of purge_attest. Thread: any */
+/* Reads the rows that purge_find_unstored needs, and unless delete_index is 0, those of purge_attest. Thread: any */
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
 /* Reads the rows that purge_attest_job needs in all slots, as a reads_function. Thread: any */
 void purge_read_for_job(struct node *node, slot_id slot, uint64_t arg);

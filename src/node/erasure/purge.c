@@ -19,6 +19,11 @@
  * Some bytes belong to no delete: payloads that were logged and never stored, expired records of retries, and rows that
  * an install has replaced. Whoever leaves them writes a mark (store_put_mark), which is purged like a delete.
  *
+ * Any payload that was not stored may be a deleted text, so a node does not call a delete purged while its log has one: it
+ * purges first. The leader can keep known retries out of the log meanwhile, but not other refused requests: a condition
+ * can fail because of an entry that is not applied yet. So that these cannot delay a certificate for ever, those that come
+ * after the request are excused until NODE_EXCUSE_MS after that purge.
+ *
  * What is due follows from the store alone: the delete log, the jobs, the marks, and the position of the last purge. Events only say
  * which slots to read first. Each slot is also read in turn, whatever has happened.
  *
@@ -60,9 +65,11 @@ struct purge_slot {
     raft_index log_to;           /* the Raft log is removed up to this entry */
     /* Deletes up to old_end were applied before this process counted them. Their records are read up to `counted`. */
     raft_index counted, old_end;
-    raft_index mark_read_at; /* the applied index when the last mark was read */
-    raft_index old_mark;     /* the last mark that this process found at its start; earlier ones may be old */
-    raft_index wanted;       /* a request waits for the purge of this mark */
+    raft_index mark_read_at;   /* the applied index when the last mark was read */
+    raft_index old_mark;       /* the last mark that this process found at its start; earlier ones may be old */
+    raft_index wanted;         /* a request waits for the purge of this mark */
+    raft_index refused_to;     /* a request waits for the purge of the refused payloads up to this entry */
+    uint64_t excuses_until_ms; /* until then, later ones delay no request (monotonic time) */
     bool has_read_mark;
     bool is_loaded, is_counting;
     bool has_old;                     /* some of these deletes are not purged: the size of their messages is unknown */
@@ -152,7 +159,8 @@ void purge_dropped(struct group *group)
     if (MUTANT(purge_members_only))
         return;
     slot->purged = slot->times.count = 0;
-    slot->wanted = slot->old_mark = 0;
+    slot->wanted = slot->refused_to = slot->old_mark = 0;
+    slot->excuses_until_ms = 0;
     slot->dropped_ms = group->node->now_ms;
     slot->is_loaded = slot->is_dropped = true;
     slot->is_taken = false;
@@ -168,6 +176,7 @@ static void put_mark(struct group *group, enum store_slot_key kind, raft_index i
 /* Any of them may be a retry. */
 void purge_discarded(struct group *group, raft_index from)
 {
+    slot_of(group)->refused_to = MIN(slot_of(group)->refused_to, from);
     if (!MUTANT(discarded_stays))
         put_mark(group, STORE_SLOT_RETRIED, from);
 }
@@ -329,28 +338,32 @@ static enum err add_marks(struct group *group, struct purge_slot *slot, uint64_t
     slot->old_mark = slot->has_read_mark ? slot->old_mark : mark.log_index;
     slot->has_read_mark = true;
     slot->mark_read_at = group->applied;
-    if (mark.log_index == 0)
+    bool is_asked = MIN(slot->refused_to, group->applied) > slot->purged;
+    if (mark.log_index == 0 && !is_asked)
         return OK;
+    mark.time_ms = mark.log_index == 0 ? node_time_ms(group->node) : mark.time_ms;
     uint64_t since_ms = known_since_ms != 0 ? known_since_ms : MAX(mark.time_ms, 1);
     slot->since_ms = slot->since_ms == 0 ? since_ms : MIN(slot->since_ms, since_ms);
     slot->is_undated |= slot->old_mark > slot->purged;
-    slot->is_urgent |= slot->wanted > slot->purged;
+    slot->is_urgent |= is_asked || slot->wanted > slot->purged;
     return OK;
 }
 
-/* Whether an entry up to `last` that is in the files, and not applied, may be a retry. */
-static bool has_unapplied_retry(struct node *node, slot_id slot, raft_index applied, raft_index last)
+/* What the entries up to `last` that are in the files, and not applied, may leave. */
+static enum msg_unstored foresee_unapplied(struct node *node, slot_id slot, raft_index applied, raft_index last)
 {
     struct store_value value;
-    uint64_t end = MIN(store_log_end(node->store, slot), last), bytes = 0;
-    bool ret = false;
+    uint64_t end = MUTANT(attest_despite_unapplied) ? 0 : MIN(store_log_end(node->store, slot), last), bytes = 0;
+    enum msg_unstored ret = MSG_UNSTORED_NONE;
     store_value_init(&value);
-    for (raft_index i = applied + 1; !ret && i <= end && !MUTANT(attest_despite_unapplied); i++) {
+    for (raft_index i = applied + 1; ret != MSG_UNSTORED_RETRY && i <= end; i++) {
         struct raftlog_entry entry;
-        ret = bytes > NODE_UNAPPLIED_MAX_BYTES || store_get_entry(node->store, slot, i, &value, &entry) != OK;
-        if (!ret && entry.kind == RAFT_ENTRY_DATA) {
+        if (bytes > NODE_UNAPPLIED_MAX_BYTES || store_get_entry(node->store, slot, i, &value, &entry) != OK) {
+            ret = MSG_UNSTORED_RETRY;
+        } else if (entry.kind == RAFT_ENTRY_DATA) {
+            enum msg_unstored one = msg_foresee_unstored(node->msg, slot, entry.payload);
             bytes += entry.payload.len;
-            ret = msg_has_retry(node->msg, slot, entry.payload);
+            ret = MAX(ret, one);
         }
     }
     store_value_done(&value);
@@ -365,30 +378,65 @@ struct purge_asked *purge_ask(struct node *node, slot_id first, uint32_t count)
     return ret;
 }
 
-bool purge_awaits_retry(struct group *group, raft_index last)
+/* The log index of the mark; 0: it is purged. A mark can be ahead of the applied entries: it counts as far as the log goes. */
+static enum err find_unpurged(struct group *group, enum store_slot_key kind, raft_index *ret)
 {
-    struct purge_slot *slot = slot_of(group);
     struct row_mark mark = {0};
-    if (slot->purged == 0 || MUTANT(attest_despite_retry))
-        return false;
-    enum err err = store_get_mark(group->node->store, group->slot, STORE_SLOT_RETRIED, &mark);
+    enum err err = store_get_mark(group->node->store, group->slot, kind, &mark);
     if (err == ERR_CORRUPT)
         damage_found(group->node, group->slot);
     else if (err != OK)
         node_fail(group->node, err, "cannot read what is to be purged");
-    /* A mark can be ahead of the applied entries. It counts as far as the log goes. */
-    bool is_marked = MIN(mark.log_index, MAX(group->last.index, group->applied)) > slot->purged;
-    if (is_marked) {
-        slot->wanted = MAX(MIN(mark.log_index, group->applied), slot->wanted);
+    *ret = MIN(mark.log_index, MAX(group->last.index, group->applied)) > slot_of(group)->purged ? mark.log_index : 0;
+    return err;
+}
+
+enum purge_unstored purge_find_unstored(struct group *group, raft_index last)
+{
+    struct purge_slot *slot = slot_of(group);
+    raft_index retried, refused;
+    if (slot->purged == 0 || MUTANT(attest_despite_retry))
+        return PURGE_CLEAN;
+    if (find_unpurged(group, STORE_SLOT_RETRIED, &retried) != OK ||
+        find_unpurged(group, STORE_SLOT_REFUSED, &refused) != OK)
+        return PURGE_RETRY;
+    if (retried != 0) {
+        slot->wanted = MAX(MIN(retried, group->applied), slot->wanted);
         slot->is_changed = true;
         route_screen_retries(group);
+        return PURGE_RETRY;
     }
-    if (err != OK || is_marked)
-        return true;
     bool was_forbidden = store_forbid_waiting(true);
-    bool ret = has_unapplied_retry(group->node, group->slot, group->applied, last) || store_would_have_waited();
+    enum msg_unstored unapplied = foresee_unapplied(group->node, group->slot, group->applied, last);
+    bool is_known = !store_would_have_waited();
     store_forbid_waiting(was_forbidden);
-    return ret;
+    if (!is_known || unapplied == MSG_UNSTORED_RETRY)
+        return PURGE_RETRY;
+    if ((refused == 0 && unapplied == MSG_UNSTORED_NONE) || MUTANT(attest_despite_refused))
+        return PURGE_CLEAN;
+    return group->node->now_ms < slot->excuses_until_ms ? PURGE_EXCUSED : PURGE_REFUSED;
+}
+
+static void excuse(struct node *node, struct purge_slot *slot)
+{
+    slot->excuses_until_ms = MUTANT(refused_starves) ? 0 : node->now_ms + NODE_EXCUSE_MS;
+}
+
+void purge_want_refused(struct group *group)
+{
+    struct purge_slot *slot = slot_of(group);
+    slot->is_changed = true;
+    if (slot->refused_to > slot->purged) /* a point that moves might never be reached */
+        return;
+    slot->refused_to = MAX(group->last.index, group->applied);
+    if (slot->refused_to <= slot->purged)
+        excuse(group->node, slot);
+}
+
+void purge_end_excuse(struct group *group)
+{
+    if (!MUTANT(excuse_outlasts_refusals))
+        slot_of(group)->excuses_until_ms = 0;
 }
 
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index)
@@ -396,8 +444,10 @@ void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_inde
     struct row_applied applied;
     struct arena arena;
     store_last_applied(node->store, slot, &applied);
-    (void)has_unapplied_retry(node, slot, applied.index, UINT64_MAX);
+    (void)foresee_unapplied(node, slot, applied.index, UINT64_MAX);
     enum err err = store_get_mark(node->store, slot, STORE_SLOT_RETRIED, &(struct row_mark){0});
+    if (err == OK)
+        err = store_get_mark(node->store, slot, STORE_SLOT_REFUSED, &(struct row_mark){0});
     arena_init(&arena);
     if (err == OK && delete_index != 0)
         err = msg_get_delete(node->msg, slot, delete_index, &arena, &(struct msg_delete_record){0}, NULL);
@@ -704,6 +754,8 @@ static void save_done(struct disk_task *task)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct purge_slot *slot = &purge->slots[i];
         if (slot->is_taken) {
+            if (slot->purged < slot->refused_to && slot->refused_to <= slot->target)
+                excuse(node, slot);
             slot->purged = slot->target;
             slot->is_dropped = slot->is_urgent = false;
             slot->since_ms = slot->known_ms = 0;

@@ -310,27 +310,34 @@ static enum err prune(struct node *node, const char *successor, struct why *why)
 
 /* ---- the jobs: background thread ------------------------------------------------------------- */
 
-/* An entry that the copy has not applied has left no mark yet. In doubt: true. */
-static bool has_unapplied_retry(struct node *node, uint32_t slot, const struct backup_slot *copy)
+/* An entry leaves its mark when it is applied. */
+static bool has_applied(struct node *node, uint32_t slot, const struct backup_slot *copy)
 {
-    struct store_value value;
-    bool ret = false;
-    store_value_init(&value);
-    for (uint64_t i = copy->applied.index + 1; !ret && i <= copy->log_index; i++) {
-        struct raftlog_entry entry;
-        ret = store_get_entry(node->store, slot, i, &value, &entry) != OK ||
-              (i == copy->log_index && entry.term != copy->log_term) || /* they were replaced meanwhile */
-              (entry.kind == RAFT_ENTRY_DATA && msg_has_retry(node->msg, slot, entry.payload));
-    }
-    store_value_done(&value);
-    return ret;
+    struct row_applied applied;
+    return copy->log_index <= copy->applied.index ||
+           (store_get_applied(node->store, NULL, slot, &applied) == OK && applied.index >= copy->log_index);
 }
 
-bool backups_copy_has_retry(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged)
+bool backups_copy_has_unstored(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged)
 {
-    struct row_mark mark;
-    return has_unapplied_retry(node, slot, copy) ||
-           store_get_mark(node->store, slot, STORE_SLOT_RETRIED, &mark) != OK || mark.log_index > purged;
+    struct row_mark retried, refused;
+    return !has_applied(node, slot, copy) || store_get_mark(node->store, slot, STORE_SLOT_RETRIED, &retried) != OK ||
+           store_get_mark(node->store, slot, STORE_SLOT_REFUSED, &refused) != OK || retried.log_index > purged ||
+           (refused.log_index > purged && !MUTANT(backup_hides_refused));
+}
+
+/* A payload that was not stored may be that of any earlier message of its slot. */
+static void look_for_unstored(struct node *node, const struct backup_manifest *made)
+{
+    struct backups *backups = node->backups;
+    uint64_t until_us = node_now_us(node) + NODE_BACKUP_APPLY_US;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        while (!has_applied(node, i, &made->slots[i]) && node_now_us(node) < until_us &&
+               node->world.pause_us(node->world.arg, NODE_BACKUP_APPLY_US / 100))
+            continue;
+        if (backups_copy_has_unstored(node, i, &made->slots[i], backups->purged[i]))
+            backups->purged[i] = 0;
+    }
 }
 
 /* Until this call the record has zeros, also after a crash: the copy may have anything, for example a retry. */
@@ -365,9 +372,7 @@ static enum err make(struct node *node, struct why *why)
         err = backup_make(node->store, catalog->dir, backups->id, record->created_ms, &manifest, why);
     if (err != OK)
         return err;
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        if (backups_copy_has_retry(node, i, &manifest.slots[i], backups->purged[i]))
-            backups->purged[i] = 0;
+    look_for_unstored(node, &manifest);
     mutex_lock(&catalog->lock);
     set_purged(node, record, &manifest);
     mutex_unlock(&catalog->lock);

@@ -20,9 +20,9 @@ void backups_free(struct backups *backups);
 void backups_run(struct node *node);    /* each turn: starts a queued job */
 void backups_second(struct node *node); /* each second: removes expired backups when that is due */
 void backups_end(struct node *node);    /* the node stops: ends the running job soon */
-/* Whether the Raft log of a copy that has ended may have got a deleted message once more after the purge up to the log
+/* Whether the Raft log of a copy that has ended may have got a payload that was not stored, after the purge up to the log
  * index `purged`. In doubt: true. Thread: any */
-bool backups_copy_has_retry(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged);
+bool backups_copy_has_unstored(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged);
 /* Answers NODE_JOB_ASK_BACKUPS_WITH; newest first, in arena. Errors: ERR_BAD_FORMAT */
 MUST_USE enum err backups_with_deletes(struct node *node, struct bytes question, struct arena *arena,
                                        struct node_backups *ret, struct why *why);

@@ -246,7 +246,7 @@ static struct msg_result *apply_screened(struct rig *rig, uint32_t slot, const s
     ck_assert_ptr_nonnull(screened);
     if (screened->rest != NULL) {
         struct command rest;
-        ck_assert(!msg_has_retry(rig->msg, slot, blob_bytes(screened->rest)));
+        ck_assert(msg_foresee_unstored(rig->msg, slot, blob_bytes(screened->rest)) != MSG_UNSTORED_RETRY);
         ck_assert_ok(command_decode(blob_bytes(screened->rest), &rig->arena, &rest, why));
         struct msg_result *of_rest = rig_apply(rig, slot, &rest);
         msg_screened_add(screened, of_rest);

@@ -77,7 +77,7 @@ START_TEST(payloads_of_refused_edits_are_marked)
     (void)edit(&rig, 1, 1, "second");
     ck_assert(!is_marked(&rig, STORE_SLOT_REMAINS));
     (void)edit(&rig, 1, 1, "a rival");
-    ck_assert(is_marked(&rig, STORE_SLOT_REMAINS) && !is_marked(&rig, STORE_SLOT_RETRIED));
+    ck_assert(is_marked(&rig, STORE_SLOT_REFUSED) && !is_marked(&rig, STORE_SLOT_RETRIED));
     (void)edit(&rig, 1, 2, "third");
     (void)edit(&rig, 1, 1, "second");
     ck_assert(is_marked(&rig, STORE_SLOT_RETRIED));

@@ -85,7 +85,7 @@ static bool has_retry(struct rig *rig, const struct line *lines, uint32_t count)
 {
     struct blob *encoded = command_encode(command_of(lines, count));
     rig_flush(rig);
-    bool ret = msg_has_retry(rig->msg, the_slot(), blob_bytes(encoded));
+    bool ret = msg_foresee_unstored(rig->msg, the_slot(), blob_bytes(encoded)) == MSG_UNSTORED_RETRY;
     blob_unref(encoded);
     return ret;
 }
@@ -172,7 +172,10 @@ START_TEST(a_repeated_import_revives_nothing)
     assert_import(&rig, "seq_taken", LINES(TEXT("b", 4, 900)));
     ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
     assert_import(&rig, "seq_mismatch", LINES(TEXT("b", 20, 50))); /* and with another seq */
-    ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
+    struct row_mark refused;
+    rig_flush(&rig);
+    ck_assert_int_eq(store_get_mark(rig.store, the_slot(), STORE_SLOT_REFUSED, &refused), OK);
+    ck_assert_uint_eq(refused.log_index, rig.index[the_slot()]);
     (void)rig_delete(&rig, "room", 3, 3);
     const struct bytes user = message_of("a", NULL).from_uid;
     const struct command forget = {

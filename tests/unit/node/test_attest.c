@@ -422,8 +422,115 @@ START_TEST(a_backup_knows_a_retry_that_is_not_applied)
     send_named(&rig, true);
     ck_assert_int_eq(backup_read_slot(store, 0, &after, NULL), OK);
     ck_assert_uint_eq(after.applied.index, before.applied.index);
-    ck_assert(!backups_copy_has_retry(node, 0, &before, before.applied.index));
-    ck_assert(backups_copy_has_retry(node, 0, &after, before.applied.index));
+    ck_assert(!backups_copy_has_unstored(node, 0, &before, before.applied.index));
+    ck_assert(backups_copy_has_unstored(node, 0, &after, before.applied.index));
+    rig_free(&rig);
+}
+END_TEST
+
+/* The erased text without its client_msg_no, and with a condition that fails. */
+static void send_refused(struct rig *rig, slot_id slot)
+{
+    char name[16];
+    unsigned number = 0;
+    do
+        snprintf(name, sizeof(name), "c%u", number++);
+    while (channel_slot(test_channel(name), SLOTS) != slot);
+    const struct message_body message = {.from_uid = bytes_of_string("u1"), .payload = bytes_of_string("text")};
+    const struct command_part part = {.channel = test_channel(name),
+                                      .has_expected_last_seq = true,
+                                      .expected_last_seq = 99,
+                                      .messages = &message,
+                                      .messages_count = 1};
+    struct blob *command = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, slot, command, 9000), OK);
+    test_wait(rig->world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    ck_assert_int_eq(call.call.result->appends[0].err, ERR_SEQ_MISMATCH);
+    test_call_done(&call);
+}
+
+/* The second round shows that nothing stays excused once the refusals have ended. */
+START_TEST(nodes_do_not_sign_while_they_have_a_refused_payload)
+{
+    struct rig rig = rig_with_erased_message();
+    struct certificate found;
+    struct arena arena;
+    arena_init(&arena);
+    for (int round = 0; round < 2; round++) {
+        send_refused(&rig, 0);
+        world_run(rig.world, 1000);
+        for (node_id node = 1; node <= NODES; node++)
+            expect_refusal(&rig, node, ERR_CONFLICT, "retry");
+        world_run(rig.world, PURGE_MS);
+        ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    }
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+START_TEST(a_follower_does_not_sign_while_it_has_logged_a_refused_payload)
+{
+    struct rig rig = rig_with_erased_message();
+    node_id follower = rig.leader % NODES + 1;
+    uint64_t applied = test_state(rig.world, follower).applied_index;
+    send_refused(&rig, 0);
+    world_crash(rig.world, rig.leader, MEMDISK_KEEP_ALL);
+    ck_assert_uint_eq(test_state(rig.world, follower).applied_index, applied);
+    rig.leader = follower;
+    expect_refusal(&rig, follower, ERR_CONFLICT, "retry");
+    rig_free(&rig);
+}
+END_TEST
+
+static uint64_t count_purges(const struct rig *rig)
+{
+    struct node_metrics metrics;
+    node_get_metrics(world_node(rig->world, rig->leader), &metrics);
+    return metrics.purges_total;
+}
+
+/* They come in one slot after the other. A retry is never excused, and a refusal only for some time. */
+START_TEST(constant_refusals_do_not_prevent_a_certificate)
+{
+    struct rig rig = rig_with_erased_message();
+    struct certificate found;
+    struct certificate_part part;
+    struct why why;
+    struct arena arena;
+    arena_init(&arena);
+    uint64_t purges = count_purges(&rig);
+    for (slot_id i = 0; i < 60; i++) {
+        send_refused(&rig, i % SLOTS);
+        world_run(rig.world, 500);
+        for (node_id node = 1; node <= NODES; node++)
+            (void)ask(&rig, node, &arena, &part, &why);
+    }
+    send_refused(&rig, 0);
+    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    ck_assert_uint_le(count_purges(&rig), purges + 2); /* the second: slots that had nothing to purge at first */
+    send_named(&rig, true);
+    expect_refusal(&rig, rig.leader, ERR_CONFLICT, "retry");
+    world_run(rig.world, NODE_EXCUSE_MS);
+    send_refused(&rig, 0);
+    expect_refusal(&rig, rig.leader, ERR_CONFLICT, "retry");
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
+START_TEST(a_backup_knows_a_refused_payload)
+{
+    struct rig rig = rig_with_erased_message();
+    struct node *node = world_node(rig.world, rig.leader);
+    struct backup_slot copy = {0};
+    send_refused(&rig, 0);
+    world_run(rig.world, 1000);
+    ck_assert_int_eq(backup_read_slot(rig.world->machines[rig.leader].store, 0, &copy, NULL), OK);
+    ck_assert(backups_copy_has_unstored(node, 0, &copy, copy.applied.index - 1));
+    ck_assert(!backups_copy_has_unstored(node, 0, &copy, copy.applied.index));
     rig_free(&rig);
 }
 END_TEST
@@ -575,16 +682,18 @@ END_TEST
 
 Suite *suite_attest(void)
 {
-    return UNIT_SUITE("attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots,
-                      nodes_sign_a_job_when_they_have_purged_all_slots, nodes_do_not_sign_while_they_have_a_retry,
-                      a_follower_does_not_sign_while_it_has_logged_a_retry, a_backup_knows_a_retry_that_is_not_applied,
-                      the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
-                      the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
-                      the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
-                      the_rows_of_the_certificate_of_a_job_are_read_again,
-                      a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
-                      the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
-                      constant_retries_do_not_prevent_a_certificate,
-                      retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
-                      the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
+    return UNIT_SUITE(
+        "attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots, nodes_sign_a_job_when_they_have_purged_all_slots,
+        nodes_do_not_sign_while_they_have_a_retry, a_follower_does_not_sign_while_it_has_logged_a_retry,
+        a_backup_knows_a_retry_that_is_not_applied, the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
+        the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
+        the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
+        the_rows_of_the_certificate_of_a_job_are_read_again,
+        a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
+        the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
+        constant_retries_do_not_prevent_a_certificate, nodes_do_not_sign_while_they_have_a_refused_payload,
+        a_follower_does_not_sign_while_it_has_logged_a_refused_payload, constant_refusals_do_not_prevent_a_certificate,
+        a_backup_knows_a_refused_payload, retries_among_new_messages_do_not_prevent_a_certificate,
+        a_cancelled_job_is_not_signed, the_time_of_a_purge_survives_later_ones_and_a_restart,
+        old_purge_times_become_bounds);
 }
