@@ -155,8 +155,8 @@ static enum err next_break(struct view *view, struct breaks *at)
 }
 
 /* Finds the lowest seq such that the visible messages through it have at least `excess` bytes; 0: none. It stops earlier
- * if these have many edits. */
-static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq, struct why *why)
+ * if these have many edits, and then sets *due_ms to 0. */
+static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq, uint64_t *due_ms, struct why *why)
 {
     enum { EDITS_MAX = 2000 };
     uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
@@ -177,6 +177,8 @@ static enum err find_bytes(struct view *view, uint64_t excess, uint64_t *ret_seq
         }
         if (run + at.bytes >= excess || at.edits_count == EDITS_MAX)
             *ret_seq = at.seqs.end;
+        if (*ret_seq != 0 && run + at.bytes < excess)
+            *due_ms = 0;
         excess -= run + at.bytes;
         from = at.seqs.end + 1;
         base = at.at_end;
@@ -198,7 +200,7 @@ static enum err by_bytes(struct plan *plan, struct why *why)
     uint64_t bytes = bytes_in(plan->view), end = 0;
     if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
         return OK;
-    enum err err = find_bytes(plan->view, bytes - plan->limits.max_bytes, &end, why);
+    enum err err = find_bytes(plan->view, bytes - plan->limits.max_bytes, &end, &plan->due_ms, why);
     want(plan, end, "max_bytes", true);
     return err;
 }

@@ -265,6 +265,31 @@ START_TEST(a_look_that_leaves_work_says_so)
 }
 END_TEST
 
+START_TEST(a_look_that_stops_at_many_edits_says_so)
+{
+    enum { EDITS = 2100 };
+    struct rig rig;
+    begin(&rig);
+    rig_fill(&rig, "room", EDITS);
+    for (uint64_t seq = 1; seq <= EDITS; seq++) {
+        const struct command edit = {
+            .kind = COMMAND_EDIT,
+            .edit = {
+                .channel = channel_of("room"), .seq = seq, .expected_version = 1, .payload = bytes_of_string("y")}};
+        msg_result_free(rig_apply(&rig, room_slot(), &edit));
+    }
+    set_rule(&rig, 1, (struct retention){.max_bytes = 10}, 0);
+    struct msg_expired_channel first = look(&rig, START_MS, false);
+    ck_assert_uint_le(first.due.due_ms, START_MS);
+    ck_assert(carry_out(&rig, first));
+    struct msg_expired_channel rest = look(&rig, START_MS, false);
+    ck_assert_uint_eq(rest.due.due_ms, START_MS + MSG_AGAIN_MS);
+    ck_assert(carry_out(&rig, rest));
+    ck_assert_uint_eq(look(&rig, START_MS, false).commands_count, 0);
+    rig_close(&rig);
+}
+END_TEST
+
 /* The same channel stands for several ones. */
 START_TEST(a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others)
 {
@@ -292,6 +317,7 @@ Suite *suite_expiry(void)
     return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_step_of_the_clocks_ends_no_ttl,
                       an_idle_channel_loses_against_a_send, a_rule_that_has_changed_does_nothing_by_an_old_plan,
                       a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
-                      a_look_that_leaves_work_says_so, a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
+                      a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
+                      a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
                       an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
 }
