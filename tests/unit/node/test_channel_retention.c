@@ -434,6 +434,28 @@ START_TEST(names_wait_while_messages_are_late)
 }
 END_TEST
 
+START_TEST(a_restore_under_a_clock_that_is_ahead_does_not_suspend_max_idle)
+{
+    struct world *world = test_world(1, NULL);
+    const struct retention_rule rule = {.name = bytes_of_string("all"), .limits.max_idle_ms = 10 * MINUTE_MS};
+    const struct command command = {
+        .kind = COMMAND_RULES,
+        .rules.rules = {.revision = 1, .restored_ms = INT64_MAX / 4, .items = &rule, .count = 1}};
+    struct test_call call;
+    (void)test_send(world, 1, "x");
+    world_run(world, 20 * MINUTE_MS);
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command_encode(&command), 1000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert(call.call.err == OK && call.call.result->has_set_rules);
+    test_call_done(&call);
+    world_run(world, 9 * MINUTE_MS);
+    ck_assert_uint_eq(test_count(world, 1), 1);
+    world_run(world, 2 * MINUTE_MS);
+    ck_assert_uint_eq(test_count(world, 1), 0);
+    world_free(world);
+}
+END_TEST
+
 /* Its background jobs do not run. */
 static void start_as_restored(struct world *world)
 {
@@ -601,5 +623,6 @@ Suite *suite_retention(void)
                       names_wait_while_messages_are_late, a_restored_slot_is_read_when_nothing_is_due,
                       late_expiry_is_overdue, sends_do_not_keep_a_restored_slot_from_being_read,
                       a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
-                      expiry_without_the_clocks_of_a_majority_is_overdue);
+                      expiry_without_the_clocks_of_a_majority_is_overdue,
+                      a_restore_under_a_clock_that_is_ahead_does_not_suspend_max_idle);
 }
