@@ -64,6 +64,25 @@ static int compare_lists(const void *a, const void *b)
     return one->node < two->node ? -1 : 1;
 }
 
+static bool is_down(struct request *req, node_id id)
+{
+    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    node_get_cluster(http_node(req->http), cluster);
+    for (uint32_t i = 0; i < cluster->peers_count; i++)
+        if (cluster->peers[i].id == id)
+            return !cluster->peers[i].up;
+    return true;
+}
+
+/* ERR_BUSY: the node cannot be reached, or it is too slow. */
+static const char *why_unsigned(struct request *req, const struct node_call *call)
+{
+    return call->err == ERR_BUSY && is_down(req, call->job.node) ? "node_down"
+           : call->err == ERR_BUSY || call->err == ERR_CONFLICT  ? call->why.text
+           : call->err == ERR_OUTCOME_UNKNOWN                    ? "no_answer"
+                                                                 : err_slug(call->err);
+}
+
 /* Each node has answered which of its backups can have the messages. */
 static enum err set_lists(struct request *req, struct certificate *certificate, struct why *why)
 {
@@ -76,7 +95,7 @@ static enum err set_lists(struct request *req, struct certificate *certificate, 
         node_call_free_result(call);
         if (call->err != OK)
             err = why_set(why, ERR_CONFLICT, "the backups of node %u are not known: %s", (unsigned)call->job.node,
-                          call->err == ERR_CONFLICT ? call->why.text : err_slug(call->err));
+                          why_unsigned(req, call));
     }
     qsort(lists, req->calls_count, sizeof(*lists), compare_lists);
     certificate->lists = lists;
@@ -178,14 +197,6 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
 
 /* ---- jobs that delete the messages of a user --------------------------------------------------- */
 
-static const char *why_unsigned(const struct node_call *call)
-{
-    return call->err == ERR_CONFLICT          ? call->why.text
-           : call->err == ERR_BUSY            ? "node_down"
-           : call->err == ERR_OUTCOME_UNKNOWN ? "no_answer"
-                                              : err_slug(call->err);
-}
-
 static void refuse_job(struct request *req, const struct buf *missing, bool is_unknown)
 {
     struct why why;
@@ -214,7 +225,7 @@ static void job_answered(struct request *req)
         refused += call->err == ERR_CONFLICT;
         if (call->err != OK)
             buf_printf(&missing, "%snode %u (%s)", missing.len == 0 ? "" : ", ", (unsigned)call->job.node,
-                       why_unsigned(call));
+                       why_unsigned(req, call));
     }
     if (missing.len == 0 && count > 0)
         reply_parts(req, parts, count, cluster);

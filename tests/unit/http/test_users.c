@@ -228,8 +228,19 @@ START_TEST(exports_can_be_resumed)
 }
 END_TEST
 
+START_TEST(a_slow_node_is_not_called_down)
+{
+    start();
+    fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);
+    ck_assert_int_eq(ask("GET", "/v1/jobs/user-0123456789abcdef/certificate"), 409);
+    ck_assert_msg(client_has(&client, "node 1 (told to fail)"), "%s", client.body);
+    stop();
+}
+END_TEST
+
 Suite *suite_users(void)
 {
     return UNIT_SUITE("users", 60, counts, refuses_bad_requests, begins_a_job_in_all_slots,
-                      a_job_that_waits_names_the_nodes, slots_without_a_leader, exports_can_be_resumed);
+                      a_job_that_waits_names_the_nodes, slots_without_a_leader, exports_can_be_resumed,
+                      a_slow_node_is_not_called_down);
 }
