@@ -413,6 +413,7 @@ struct node_cluster {
     uint64_t revision;      /* of the member table; 0: it never changed */
     uint32_t feature_level; /* that the cluster uses */
     uint32_t replica_count; /* of each slot, if there are enough nodes */
+    uint64_t kept_from_ms;  /* earlier records of deletes and jobs have expired, and may be gone */
     uint32_t peers_count;
     struct node_peer peers[NODE_MEMBERS_MAX];
     uint32_t removed_count;

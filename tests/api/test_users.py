@@ -3,7 +3,7 @@
 import time
 import urllib.parse
 
-from ..cluster.lib import STEADY, TemporaryCluster, check, equal, retry, wait_job, wait_until
+from ..cluster.lib import STEADY, Daemon, TemporaryCluster, check, equal, retry, wait_job, wait_until
 from .lib import Client, seqs
 from .test_access import Guarded, logged, make_token
 
@@ -229,3 +229,21 @@ def test_tokens_and_logs(_daemon):
                f"operator=app method=DELETE {users} status=403", "/block status=403",
                f"operator=gdpr method=DELETE {users} job={job} status=202 result=ok")
         check("Winston" not in it.daemon.log_text(), "the log has the name")
+
+
+def test_a_job_expires_as_a_whole(_daemon):
+    """One slot removes its record of a job before the others. That does not make the job a failed one."""
+    with Daemon("--storage-ballast-bytes", "0", "--delete-log-retention-days", "0") as daemon:
+        client, room = Client(daemon), (2, "room")
+        client.send(room)
+        job = wait_job(client, "/v1/jobs/" + client.delete(user("ann") + "/messages", expect=202).json["id"])
+        equal(job["state"], "done")
+        client.delete("/v1/channels/2/room", expect=200)
+
+        def is_gone():
+            client.post("/v1/admin/delete-log/collect", {}, expect=200)
+            reply = client.get(f"/v1/jobs/{job['id']}")
+            check(reply.status == 404 or reply.json["state"] == "done", reply)
+            return reply.status == 404
+        wait_until(is_gone, 60, "the job expires")
+        equal(client.get("/v1/jobs", expect=200).json["jobs"], [])

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/alloc.h"
 #include "http/cluster/job_view.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
@@ -185,6 +186,25 @@ static enum node_job_state state_of(const struct user_jobs *jobs, const struct j
                                                        : NODE_JOB_DONE;
 }
 
+/* Each slot removes its record of a job together with a later delete, so some keep it much longer than others. The rest of
+ * an old job would look like a job that has failed. A block keeps all records. */
+static void drop_expired(struct request *req, struct user_jobs *jobs)
+{
+    if (jobs->unread > 0)
+        return;
+    struct node_cluster *cluster = alloc(sizeof(*cluster));
+    uint32_t kept = 0;
+    node_get_cluster(http_node(req->http), cluster);
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *job = &jobs->jobs[i];
+        if (job->parts[RUNNING] > 0 || parts_known(job) == jobs->scan.end || job->first.blocks ||
+            job->began_ms >= cluster->kept_from_ms)
+            jobs->jobs[kept++] = *job;
+    }
+    jobs->count = kept;
+    free(cluster);
+}
+
 /* A slot without a record of the job: the request that began it did not reach the slot, or the record has expired. */
 static const char *detail_of(struct request *req, const struct user_jobs *jobs, const struct job *job)
 {
@@ -263,7 +283,8 @@ static int newest_first(const void *a, const void *b)
 
 static void add_to_list(struct request *req)
 {
-    const struct user_jobs *jobs = req->state;
+    struct user_jobs *jobs = req->state;
+    drop_expired(req, jobs);
     if (jobs->count > 0)
         qsort(jobs->jobs, jobs->count, sizeof(*jobs->jobs), newest_first);
     for (uint32_t i = 0; i < jobs->count && i < LISTED_MAX; i++) {
@@ -283,8 +304,9 @@ void user_jobs_list(struct request *req, struct job_list *list)
 
 /* ---- a single job ----------------------------------------------------------------------------- */
 /* Replies with an error, unless the job was found. */
-static bool is_missing(struct request *req, const struct user_jobs *jobs)
+static bool is_missing(struct request *req, struct user_jobs *jobs)
 {
+    drop_expired(req, jobs);
     if (jobs->count > 0)
         return false;
     if (jobs->unread > 0) {
@@ -300,7 +322,7 @@ static bool is_missing(struct request *req, const struct user_jobs *jobs)
 
 static void access_read(struct request *req)
 {
-    const struct user_jobs *jobs = req->state;
+    struct user_jobs *jobs = req->state;
     if (!is_missing(req, jobs))
         jobs->allowed(req);
 }
@@ -410,7 +432,7 @@ void user_jobs_show(struct request *req, uint64_t number)
 
 static void cancel(struct request *req)
 {
-    const struct user_jobs *jobs = req->state;
+    struct user_jobs *jobs = req->state;
     if (is_missing(req, jobs))
         return;
     enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
