@@ -211,6 +211,7 @@ static void publish_gauges(struct node *node, struct node_metrics *ret)
         if (node->groups[i].role == RAFT_LEADER)
             user_deletions_get_overdue(&node->groups[i], ret);
     checks_get_overdue(node, ret);
+    members_get_overdue(node, ret);
     jobs_get_overdue(node->job_table, node->now_ms, ret);
 }
 
@@ -503,8 +504,8 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->boot = identity->boot;
     ret->draining = atomic_load(&node->draining);
     ret->rejection = node_rejection(node);
-    mutex_lock(&node->view_lock);
     ret->kept_from_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
+    mutex_lock(&node->view_lock);
     uint64_t now_ms = node_now_us(node) / 1000; /* under the lock, so that no contact is later */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;

@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "node/calls/calls.h"
 #include "node/engine/disk.h"
+#include "node/engine/limits.h"
 #include "node/jobs/backup.h"
 #include "node/members/state.h"
 #include "sys/log.h"
@@ -646,8 +647,33 @@ void members_tick(struct node *node)
     grow_tick(node);
 }
 
+static void watch_operation(struct node *node)
+{
+    struct membership *membership = node->membership;
+    bool is_owed =
+        node->groups[0].role == RAFT_LEADER && membership->table.operation.state == MEMBERS_OPERATION_RUNNING;
+    uint32_t settled = announce_count_settled(node);
+    owed_set(&membership->operation, node->now_ms, is_owed && settled == membership->settled ? "moving" : NULL);
+    membership->settled = settled;
+}
+
+void members_get_overdue(const struct node *node, struct node_metrics *ret)
+{
+    const struct membership *membership = node->membership;
+    int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct slot_membership *slot = &membership->slots[i];
+        if (slot->settled != membership->table.revision)
+            overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
+        if (slot->stale.blocked_by != NULL)
+            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms,
+                          slot->stale.blocked_by);
+    }
+}
+
 void members_second(struct node *node)
 {
+    watch_operation(node);
     balance_second(node);
     change_second(node);
     grow_second(node);

@@ -29,6 +29,7 @@ void members_start(struct node *node); /* after the groups are booted */
 void members_free(struct node *node);
 void members_tick(struct node *node);
 void members_second(struct node *node);
+void members_get_overdue(const struct node *node, struct node_metrics *ret);
 
 /* Whether the data directory belongs to no cluster yet. If so, this node must not vote, store entries or answer reads. */
 bool members_is_blank(const struct node *node);

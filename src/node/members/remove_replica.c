@@ -30,7 +30,7 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
-enum { ASK_MS = 3000, ASK_TIMEOUT_MS = 2000, ASKING_MAX = 8 };
+enum { ASK_MS = 3000, ASK_TIMEOUT_MS = 2000, ASKING_MAX = 8, STALE_MS = 30000 };
 
 static bool is_placed_elsewhere(const struct group *group)
 {
@@ -258,6 +258,14 @@ bool replica_is_leaving(const struct group *group)
     return membership_of(group)->removal != REMOVAL_NONE || group->state == REPLICA_REMOVING;
 }
 
+/* Then it misses deletes, and no leader reports that. */
+static bool is_stale(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    return status.stale_ticks > STALE_MS / group->node->options.tick_ms;
+}
+
 void removal_second(struct node *node)
 {
     bool may_remove = true; /* one per second: RocksDB rewrites tables after it */
@@ -266,6 +274,7 @@ void removal_second(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
+        owed_set(&slot->stale, node->now_ms, is_removable(group) && is_stale(group) ? "moving" : NULL);
         if (!is_removable(group)) {
             slot->removal = REMOVAL_NONE;
             continue;

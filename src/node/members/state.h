@@ -5,6 +5,7 @@
 
 #include "node/engine/engine.h"
 #include "node/engine/reads.h"
+#include "node/engine/overdue.h"
 #include "node/members/members.h"
 #include "node/members/placement.h"
 #include "wire/identity.h"
@@ -33,6 +34,7 @@ struct slot_membership {
     uint8_t removal; /* enum removal */
     bool is_asking;  /* the leader was asked, and has not answered yet */
     uint64_t confirmed_ms, asked_ms;
+    struct owed stale;      /* the replica is to be removed, and no leader keeps it up to date */
     struct raft_pos commit; /* REMOVAL_DUE: the last entry that the leader had committed */
 
     node_id handed_to; /* balance.c handed leadership to this node; 0: the result is known */
@@ -100,6 +102,9 @@ struct membership {
     node_id suspect;
     uint64_t suspect_probe; /* number of the open question; 0: none */
     uint32_t suspect_turn;
+
+    struct owed operation; /* on the leader of slot 0: since the number of settled slots last changed, */
+    uint32_t settled;      /* and this number */
 
     uint64_t started_ms;
     uint64_t probes;    /* sent since the start */

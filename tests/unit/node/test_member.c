@@ -850,6 +850,44 @@ START_TEST(a_change_that_cannot_finish_can_be_cancelled)
 }
 END_TEST
 
+static uint32_t count_moving(struct world *world, enum node_work work)
+{
+    uint32_t ret = 0;
+    for (node_id id = 1; id <= 4; id++) {
+        struct node_metrics metrics;
+        node_get_metrics(world_node(world, id), &metrics);
+        ret += metrics.overdue[work].ms > 0 && strcmp(metrics.overdue[work].blocked_by, "moving") == 0;
+    }
+    return ret;
+}
+
+/* Node 4 was down while its slots moved away. It keeps its old replicas as long as these slots wait for node 5. */
+START_TEST(a_change_that_stalls_is_overdue)
+{
+    struct world *world = member_world(5, 4, 43);
+    fill(world, 1, 2);
+    world_stop(world, 4);
+    world_run(world, 10000);
+    (void)change(world, 1, doing(NODE_MEMBER_DRAIN, 4), NULL);
+    wait_through(world);
+    test_start(world, 5);
+    (void)change(world, 1, adding(5, 0), NULL);
+    world_stop(world, 5);
+    world->options.node.erase_deadline_ms = 60000;
+    test_start(world, 4);
+    world_run(world, 3 * 60000);
+    ck_assert_uint_eq(count_moving(world, NODE_WORK_PURGE), 1);
+    ck_assert_uint_eq(count_moving(world, NODE_WORK_JOB), 0);
+    world_run(world, 59 * 60000);
+    ck_assert_uint_eq(count_moving(world, NODE_WORK_JOB), 1);
+    test_start(world, 5);
+    wait_through(world);
+    world_run(world, 30000);
+    ck_assert_uint_eq(count_moving(world, NODE_WORK_PURGE) + count_moving(world, NODE_WORK_JOB), 0);
+    world_free(world);
+}
+END_TEST
+
 static const struct node_operation *earlier_of(struct node_placement *placement, uint64_t revision)
 {
     for (uint32_t i = 0; i < placement->earlier_count; i++)
@@ -1157,6 +1195,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, an_upgrade_is_finalized_when_all_nodes_are_new);
     tcase_add_test(tcase, a_node_without_a_replica_passes_a_compaction_on);
     tcase_add_test(tcase, a_change_that_cannot_finish_can_be_cancelled);
+    tcase_add_test(tcase, a_change_that_stalls_is_overdue);
     tcase_add_test(tcase, two_changes_in_a_row_both_finish);
     tcase_add_test(tcase, adding_a_learner_finishes_when_it_has_all_slots);
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
