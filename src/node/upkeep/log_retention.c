@@ -162,6 +162,12 @@ static void end_long_catchups(struct group *group)
 
 /* ---- removing it ----------------------------------------------------------------------------- */
 
+/* The log is about to be reset, and the Raft core will not know its entries any more. */
+static bool is_replaced(const struct group *group)
+{
+    return group->state == REPLICA_INSTALLING || (group->state == REPLICA_REMOVING && !MUTANT(compacts_while_removed));
+}
+
 static void remove_configs(struct group *group, raft_index to)
 {
     /* The newest configuration at or before the new base stays: it is the one that the log begins with. */
@@ -178,7 +184,7 @@ static void remove_configs(struct group *group, raft_index to)
 /* Removes entries through `to` with the next batch. Returns false if these are fewer than `least`. */
 static bool compact_through(struct group *group, raft_index to, raft_index least)
 {
-    assert(!raft_log_is_compacting(group) && group->state != REPLICA_INSTALLING);
+    assert(!raft_log_is_compacting(group) && !is_replaced(group));
     assert(to <= group->durable_applied || MUTANT(compact_past_applied));
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
@@ -209,9 +215,9 @@ static raft_index find_old(struct group *group)
 {
     const char *why;
     raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
-    if (old == 0 || (group->state != REPLICA_INSTALLING && limit_target(group, old, &why) >= old))
+    if (old == 0 || (!is_replaced(group) && limit_target(group, old, &why) >= old))
         return old;
-    if (group->state != REPLICA_INSTALLING && old > group->durable_applied && old <= group->applied) {
+    if (!is_replaced(group) && old > group->durable_applied && old <= group->applied) {
         flush_want(group->node);
         return 0;
     }
@@ -224,7 +230,7 @@ static raft_index find_old(struct group *group)
 void raft_log_save_commit(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (group->commit > upkeep->commit) {
+    if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) { /* the removal writes a later one */
         store_put_hard_state(disk_batch(group->node), group->slot,
                              &(struct raftlog_state){group->term, group->vote, group->commit});
         upkeep->commit = group->commit;
@@ -236,7 +242,7 @@ void raft_log_second(struct group *group, uint64_t time_ms)
     raft_log_save_commit(group);
     raft_index old = find_old(group), damaged = upkeep_of(group)->damaged;
     old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
-    if (raft_log_is_compacting(group) || group->last.index == group->base.index || group->state == REPLICA_INSTALLING)
+    if (raft_log_is_compacting(group) || group->last.index == group->base.index || is_replaced(group))
         return;
     mark_applied(group, time_ms);
     end_long_catchups(group);
@@ -310,7 +316,7 @@ const char *raft_log_shorten(struct group *group, raft_index to, bool is_patient
     const char *why;
     if (to <= group->base.index)
         return NULL;
-    if (group->state == REPLICA_INSTALLING)
+    if (is_replaced(group))
         return "installing";
     if (raft_log_is_compacting(group))
         return "raft_log";
@@ -379,7 +385,7 @@ void raft_log_continue(struct group *group)
     struct slot_upkeep *upkeep = upkeep_of(group);
     while (!list_is_empty(&upkeep->compacts) && upkeep->compacting == 0) {
         struct node_call *call = WAITER_OF(list_first(&upkeep->compacts));
-        const char *why = group->state == REPLICA_INSTALLING ? "installing" : NULL;
+        const char *why = is_replaced(group) ? "installing" : NULL;
         if (why != NULL || call->priv.index <= group->base.index) {
             answer(group, call, why);
             continue;
