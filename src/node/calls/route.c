@@ -182,7 +182,9 @@ void route_transfer(struct group *group, struct node_call *call)
         waiter_finish(node, call, OK, NULL);
         return;
     }
-    enum err err = call->transfer.to == 0 ? ERR_CONFLICT : raft_transfer(group->raft, call->transfer.to);
+    /* The slot takes no command while a transfer runs. */
+    enum err err =
+        node_peer_is_up(node, call->transfer.to) ? raft_transfer(group->raft, call->transfer.to) : ERR_CONFLICT;
     if (err != OK) {
         bool is_unfit = err == ERR_IGNORED || err == ERR_CONFLICT;
         waiter_finish(node, call, is_unfit ? ERR_CONFLICT : err, is_unfit ? text : NULL);
