@@ -1675,6 +1675,7 @@ paths:
       tags:
       - admin
       summary: Transfers the leadership of a slot. The reply is sent when the new leader has been elected.
+      description: The reply is 409 if the node is down, or cannot lead the slot.
       parameters:
       - $ref: '#/components/parameters/slot_number'
       - $ref: '#/components/parameters/pretty'
@@ -2381,7 +2382,7 @@ paths:
       operationId: verifyBackup
       tags:
       - admin
-      summary: Starts to read a backup completely and to recompute the digest of each slot.
+      summary: Starts to read a backup of this node completely and to recompute the digest of each slot.
       parameters:
       - name: backup_id
         in: path
@@ -2888,8 +2889,8 @@ paths:
       - admin
       summary: >-
         Completes an upgrade. The cluster then uses the features of the new version, and nodes with an older
-        version are refused. The reply is 409 while a node runs an older version. For a node that is down, its
-        last known version counts.
+        version are refused. The reply is 409 while a node runs an older version, and if there is nothing to
+        finalize. For a node that is down, its last known version counts.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -2950,7 +2951,7 @@ paths:
       operationId: listAlarms
       tags:
       - admin
-      summary: Lists the active alarms of this node.
+      summary: Lists the alarms of this node.
       description: >-
         `nospace`, `slow_disk` and `clock_wrong` end when their cause is gone. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
@@ -5451,6 +5452,7 @@ components:
         log_bytes:
           type: integer
           format: int64
+          description: an estimate for the entries from before the start of the node
         delete_log_floor:
           type:
           - integer
