@@ -247,3 +247,11 @@ def test_a_job_expires_as_a_whole(_daemon):
             return reply.status == 404
         wait_until(is_gone, 60, "the job expires")
         equal(client.get("/v1/jobs", expect=200).json["jobs"], [])
+
+
+def test_the_access_log_has_no_user_of_a_request_without_a_route(_daemon):
+    with Daemon("--log-access=true") as daemon:
+        daemon.ask("DELETE", "/v1/users/Winston", expect=405)
+        daemon.ask("DELETE", "/v1/users/Winston/message", expect=404)
+        wait_until(lambda: "status=404" in daemon.log_text() and "status=405" in daemon.log_text(), 60, "both are logged")
+        check("Winston" not in daemon.log_text(), "the log has the name")

@@ -249,6 +249,8 @@ static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SI
 {
     if (req->route != NULL && strstr(req->route->path, "{from_uid}") != NULL)
         return req->route->path;
+    if (bytes_has_prefix(req->target, bytes_of_string("/v1/users/"))) /* it has no route */
+        return "/v1/users/{from_uid}";
     const uint8_t *query = req->target.len == 0 ? NULL : memchr(req->target.data, '?', req->target.len);
     size_t len = query == NULL ? req->target.len : (size_t)(query - req->target.data);
     if (len >= LOG_QUOTE_SIZE)
