@@ -21,7 +21,7 @@
  *
  * Any payload that was not stored may be a deleted text, so a node does not call a delete purged while its log has one: it
  * purges first. The leader can keep known retries out of the log meanwhile, but not other refused requests: a condition
- * can fail because of an entry that is not applied yet. So that these cannot delay a certificate for ever, those that come
+ * can fail because of an entry that is not applied yet. So that these cannot prevent a certificate, those that come
  * after the request are excused until NODE_EXCUSE_MS after that purge.
  *
  * What is due follows from the store alone: the delete log, the jobs, the marks, and the position of the last purge. Events only say
