@@ -62,7 +62,7 @@ struct rescue_source {
     struct rescue_slot *slots; /* owned; identity.slot_count */
     struct members table;      /* owned; the newest member table that it has; revision 0: none */
     bool is_removed;           /* the node was removed, by this source or another one */
-    bool is_outdated;          /* its node has learned that this is an old copy of its data */
+    bool is_outdated;          /* it is an old copy of its node's data, by this source or another one */
 };
 
 /* Opens data directories of stopped nodes, or backups, and reads their state. On success, the

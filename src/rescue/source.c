@@ -193,6 +193,43 @@ const struct rescue_source *rescue_newest_table(const struct rescue_source *sour
     return newest;
 }
 
+static bool is_only_voter(const struct rescue_source *source)
+{
+    bool ret = true;
+    for (uint32_t i = 0; i < source->identity.slot_count; i++) {
+        const struct raft_config *config = &source->slots[i].config;
+        ret &=
+            config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == source->identity.node_id;
+    }
+    return ret;
+}
+
+static bool has_applied(const struct rescue_source *source)
+{
+    bool ret = false;
+    for (uint32_t i = 0; i < source->identity.slot_count; i++)
+        ret |= source->slots[i].applied.index > 0;
+    return ret;
+}
+
+/* Whether the other node would refuse this directory as an old copy: it has met a start that the directory lacks, or has
+ * entries from a node that still believes that it is alone. A row that cannot be read proves nothing. */
+static bool is_old_for(const struct rescue_source *source, const struct rescue_source *other)
+{
+    const struct store_identity *own = &source->identity;
+    struct row_peer met;
+    if (other == source || other->is_backup || MUTANT(recover_needs_tombstone) ||
+        store_get_peer(other->store, own->node_id, &met) != OK || met.incarnation != own->incarnation)
+        return false;
+    if (met.boot > own->boot)
+        return true;
+    uint64_t since = own->boot - met.boot;
+    if (since < own->starts_count && memcmp(own->starts[since], met.nonce, sizeof(met.nonce)) != 0)
+        return true;
+    return is_only_voter(source) && has_applied(other) &&
+           store_get_peer(source->store, other->identity.node_id, &met) == ERR_NOT_FOUND;
+}
+
 /* A node that was removed while it was down does not know it, but others do. Its data lacks all
  * later deletes. So does an old copy, which can have the highest term, because it has run alone. */
 static void find_removed(struct rescue_source *sources, uint32_t count)
@@ -202,6 +239,7 @@ static void find_removed(struct rescue_source *sources, uint32_t count)
         for (uint32_t k = 0; k < count && !source->is_backup && !cluster_identity_is_none(&source->cluster); k++) {
             const struct members_row *row = members_find(&sources[k].table, source->identity.node_id);
             source->is_removed |= row != NULL && row->state == MEMBERS_REMOVED;
+            source->is_outdated |= is_old_for(source, &sources[k]);
         }
         for (uint32_t slot = 0; slot < source->identity.slot_count; slot++) {
             source->slots[slot].has_lost_log |= source->is_outdated;

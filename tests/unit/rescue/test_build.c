@@ -1013,6 +1013,36 @@ START_TEST(an_old_copy_is_the_last_resort)
 }
 END_TEST
 
+/* Node 2 has met a start of node 1. */
+START_TEST(another_node_shows_that_a_copy_is_old)
+{
+    enum { SAME, LATER_START, OTHER_START, ALONE, CASES };
+    for (int which = SAME; which < CASES; which++) {
+        struct case_of c;
+        case_init(&c);
+        const struct store_identity *one = store_identity(c.old.store);
+        struct row_peer met = {.incarnation = one->incarnation, .boot = one->boot + (which == LATER_START)};
+        memcpy(met.nonce, one->starts[0], sizeof(met.nonce));
+        met.nonce[0] ^= which == OTHER_START;
+        for (uint32_t i = 0; which == ALONE && i < OLD_SLOTS; i++)
+            old_config(&c.old, i, &(struct raft_config){.voters_count = 1, .voters = {1}});
+        old_close(&c.old);
+        old_open(&c.old, c.base, 2);
+        struct store_batch *batch = store_batch_new(c.old.store);
+        store_put_peer(batch, 1, &met);
+        ck_assert_ok(store_write(c.old.store, batch, true, why));
+        store_batch_free(batch);
+        old_close(&c.old);
+        c.sources = 2;
+        c.is_recovery = true;
+        c.has_journal = false;
+        ck_assert_int_eq(build(&c), which == SAME ? OK : ERR_BAD_PARAMETER);
+        ck_assert(which == SAME || strstr(c.why.text, "old copy") != NULL);
+        case_done(&c);
+    }
+}
+END_TEST
+
 START_TEST(a_job_is_done_only_with_all_its_deletes)
 {
     struct case_of c;
@@ -1349,5 +1379,5 @@ Suite *suite_build(void)
                       an_entry_of_an_old_term_revives_no_name, a_channel_that_is_forgotten_during_the_export_stays_so,
                       a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
                       the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated,
-                      an_old_copy_is_the_last_resort);
+                      an_old_copy_is_the_last_resort, another_node_shows_that_a_copy_is_old);
 }
