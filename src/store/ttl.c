@@ -54,8 +54,9 @@ static enum err visit_range(struct store *store, const struct store_snapshot *sn
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
         struct row_ttl row;
-        err = decode(iter->key, iter->value, &row);
-        if (err != OK || !visit(arg, &row))
+        enum err decoded = decode(iter->key, iter->value, &row);
+        err = decoded == OK ? err : decoded;
+        if (decoded == OK ? !visit(arg, &row) : decoded != ERR_CORRUPT)
             break;
     }
     enum err closed = ops->iter_close(iter);

@@ -25,7 +25,7 @@ MUST_USE enum err store_find_ttl(struct store *store, const struct store_snapsho
 
 typedef bool store_ttl_visitor(void *arg, const struct row_ttl *row); /* returns whether to continue */
 /* Visits the rows of a channel from from_ms on, the earliest first. channel NULL: all rows of the slot.
- * Errors: as store_iter_done */
+ * Errors: as store_iter_done. A damaged row is left out, and is reported at the end */
 MUST_USE enum err store_visit_ttls(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    const struct channel *channel, uint64_t from_ms, store_ttl_visitor *visit,
                                    void *arg);

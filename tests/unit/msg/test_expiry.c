@@ -2,6 +2,8 @@
 /* Rules, ttls and idle channels: what is planned, and which plans lose their effect. */
 #include "msg/retention.h"
 #include "rig.h"
+#include "store/layout.h"
+#include "store/raw.h"
 #include "store/ttl.h"
 #include "unit.h"
 
@@ -100,6 +102,26 @@ START_TEST(each_message_goes_at_its_own_ttl)
     struct msg_page page = rig_page(&rig, "room", 0, 0, 10, false);
     ck_assert(page.messages_count == 2 && page.messages[0].seq == 1 && page.messages[1].seq == 3);
     rig_check(&rig, room_slot());
+    rig_close(&rig);
+}
+END_TEST
+
+START_TEST(a_damaged_ttl_does_not_keep_later_messages)
+{
+    struct rig rig;
+    begin(&rig);
+    send_with_ttl(&rig, 10);
+    send_with_ttl(&rig, 10);
+    rig_flush(&rig);
+    struct store_key key;
+    struct store_batch *batch = store_batch_new(rig.store);
+    key_ttl(&key, room_slot(), channel_of("room"), START_MS + 5000, 1);
+    store_batch_put_raw(batch, STORE_DELETE_LOG, key_bytes(&key), bytes_of_string("\1damaged!"));
+    ck_assert_ok(store_write(rig.store, batch, false, NULL));
+    store_batch_free(batch);
+    struct msg_expired_channel item = look(&rig, START_MS + 20000, false);
+    ck_assert(item.is_damaged && carry_out(&rig, item));
+    ck_assert_uint_eq(rig_page(&rig, "room", 0, 0, 10, false).messages_count, 0);
     rig_close(&rig);
 }
 END_TEST
@@ -319,5 +341,6 @@ Suite *suite_expiry(void)
                       a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
                       a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
                       a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
+                      a_damaged_ttl_does_not_keep_later_messages,
                       an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
 }
