@@ -318,10 +318,19 @@ static enum err read_jobs(const struct group *group, const struct purge_slot *sl
     return store_iter_done(iter);
 }
 
-/* *ret is zero if the mark is purged. A mark can be ahead of the applied entries: it counts as far as a pass can go. */
-static enum err read_mark(const struct group *group, enum store_slot_key kind, struct row_mark *ret)
+/* No install repairs a mark. So a damaged one is replaced by one that covers the whole log. */
+static enum err get_mark(struct group *group, enum store_slot_key kind, struct row_mark *ret)
 {
     enum err err = store_get_mark(group->node->store, group->slot, kind, ret);
+    if (err == ERR_CORRUPT)
+        put_mark(group, kind, MAX(group->last.index, group->applied));
+    return err;
+}
+
+/* *ret is zero if the mark is purged. A mark can be ahead of the applied entries: it counts as far as a pass can go. */
+static enum err read_mark(struct group *group, enum store_slot_key kind, struct row_mark *ret)
+{
+    enum err err = get_mark(group, kind, ret);
     ret->log_index = MIN(ret->log_index, group->applied);
     if (ret->log_index <= slot_of(group)->purged)
         *ret = (struct row_mark){0};
@@ -382,7 +391,7 @@ struct purge_asked *purge_ask(struct node *node, slot_id first, uint32_t count)
 static enum err find_unpurged(struct group *group, enum store_slot_key kind, raft_index *ret)
 {
     struct row_mark mark = {0};
-    enum err err = store_get_mark(group->node->store, group->slot, kind, &mark);
+    enum err err = get_mark(group, kind, &mark);
     if (err == ERR_CORRUPT)
         damage_found(group->node, group->slot);
     else if (err != OK)
@@ -541,6 +550,8 @@ static void look(struct group *group, uint64_t *max_records)
     struct purge_slot *slot = slot_of(group);
     struct why why = {0};
     enum err err = slot->is_loaded ? OK : load_position(group, slot);
+    if (err == ERR_CORRUPT) /* no other replica has this position: the whole slot is purged again */
+        purge_dropped(group);
     if (err == OK && !replica_is_complete(group)) { /* it has no rows, or some of them */
         uint64_t time_ms = node_time_ms(group->node);
         uint64_t age_ms = slot->since_ms != 0 && slot->since_ms < time_ms ? time_ms - slot->since_ms : 0;
