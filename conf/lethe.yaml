@@ -107,7 +107,7 @@ cluster:
   # Maximum rate at which this node sends data to replicas that cannot catch up from the log. 0: it follows the size of the store, and is at least 32 MiB.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #catchup_bytes_per_second: 0
-  # Interval between consistency checks of the slots that this node leads. 0: no checks.
+  # Interval between consistency checks of the slots that this node leads. 0s: no checks.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 0ms to 3650d. Applied by a reload (SIGHUP).
   #check_interval: 1d
 

@@ -106,7 +106,7 @@ struct config_list {
       "Maximum rate at which this node sends data to replicas that cannot catch up from the log. " \
       "0: it follows the size of the store, and is at least 32 MiB.") \
     NODE(check_interval_ms, "cluster.check_interval", TIME, 24 * CONFIG_HOUR_MS, 0, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
-      "Interval between consistency checks of the slots that this node leads. 0: no checks.") \
+      "Interval between consistency checks of the slots that this node leads. 0s: no checks.") \
     NODE(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the CA certificates that sign the certificates of the nodes.") \
     NODE(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
