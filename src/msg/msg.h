@@ -187,7 +187,9 @@ enum msg_unstored {
     MSG_UNSTORED_REFUSED, /* a payload that would be refused now, or that an earlier entry can make fail */
     MSG_UNSTORED_RETRY    /* a retry of a deleted text, or a text of a blocked user; also in doubt */
 };
-enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded);
+/* earlier: notes of this function about the entries before, which are not applied either. Begin with an empty map. */
+struct map;
+enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded, struct map *earlier);
 /* An append, divided into such retries and the rest. */
 struct msg_screened {
     struct msg_result *result; /* owned; of all messages, without slot, log index and term */

@@ -226,9 +226,38 @@ static bool may_be_refused(const struct command_append *append, const struct msg
     return false;
 }
 
-enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded)
+/* The rows show neither a block nor a client_msg_no that is not applied. `earlier` has this key, and their dedup ids. */
+static const char block_note[] = "block";
+
+static void note_block(struct bytes encoded, struct map *earlier)
+{
+    struct arena arena;
+    struct command command;
+    arena_init(&arena);
+    if (command_decode(encoded, &arena, &command, NULL) != OK || command.user_deletion.blocks)
+        map_put(earlier, bytes_of_string(block_note), earlier);
+    arena_done(&arena);
+}
+
+static bool meets_earlier(const struct command_append *append, struct map *earlier)
+{
+    bool ret = map_find(earlier, bytes_of_string(block_note)) != NULL;
+    for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++) {
+        for (const struct message_body *one = part->messages; one < part->messages + part->messages_count; one++) {
+            if (one->client_msg_no.len == 0)
+                continue;
+            struct hash128 id = row_dedup_id(part->channel, one->from_uid, one->client_msg_no);
+            ret |= map_put(earlier, bytes_of(&id, sizeof(id)), earlier) != NULL;
+        }
+    }
+    return ret && !MUTANT(foresees_each_alone);
+}
+
+enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded, struct map *earlier)
 {
     bool has_retry = false;
+    if (command_kind_of(encoded) == COMMAND_USER_DELETION)
+        note_block(encoded, earlier);
     if (command_kind_of(encoded) == COMMAND_EDIT) {
         enum err err = foresee_edit(msg, slot, encoded, &(enum err){OK}, &has_retry);
         return err != OK || has_retry ? MSG_UNSTORED_RETRY : MSG_UNSTORED_REFUSED;
@@ -243,9 +272,11 @@ enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct by
     enum err err = command_decode(encoded, &reader.arena, &command, NULL);
     if (err == OK)
         err = screen_foresee(msg, &reader, &state, &command.append, result, &has_retry);
-    enum msg_unstored ret = err != OK || has_retry                    ? MSG_UNSTORED_RETRY
-                            : may_be_refused(&command.append, result) ? MSG_UNSTORED_REFUSED
-                                                                      : MSG_UNSTORED_NONE;
+    enum msg_unstored ret = MSG_UNSTORED_NONE;
+    if (err != OK || has_retry)
+        ret = MSG_UNSTORED_RETRY;
+    else if (meets_earlier(&command.append, earlier) || may_be_refused(&command.append, result))
+        ret = MSG_UNSTORED_REFUSED;
     reader_close(&reader);
     msg_result_free(result);
     return ret;

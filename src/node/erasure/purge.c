@@ -32,6 +32,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/map.h"
 #include "node/calls/calls.h"
 #include "node/engine/background.h"
 #include "node/engine/cluster_time.h"
@@ -364,17 +365,19 @@ static enum msg_unstored foresee_unapplied(struct node *node, slot_id slot, raft
     struct store_value value;
     uint64_t end = MUTANT(attest_despite_unapplied) ? 0 : MIN(store_log_end(node->store, slot), last), bytes = 0;
     enum msg_unstored ret = MSG_UNSTORED_NONE;
+    struct map *earlier = map_new();
     store_value_init(&value);
     for (raft_index i = applied + 1; ret != MSG_UNSTORED_RETRY && i <= end; i++) {
         struct raftlog_entry entry;
         if (bytes > NODE_UNAPPLIED_MAX_BYTES || store_get_entry(node->store, slot, i, &value, &entry) != OK) {
             ret = MSG_UNSTORED_RETRY;
         } else if (entry.kind == RAFT_ENTRY_DATA) {
-            enum msg_unstored one = msg_foresee_unstored(node->msg, slot, entry.payload);
+            enum msg_unstored one = msg_foresee_unstored(node->msg, slot, entry.payload, earlier);
             bytes += entry.payload.len;
             ret = MAX(ret, one);
         }
     }
+    map_free(earlier, NULL);
     store_value_done(&value);
     return ret;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Duplicates: retries, reused numbers, equal numbers in one batch, deletes, and expiry of
  * numbers. */
+#include "base/map.h"
 #include "rig.h"
 
 #include <stdio.h>
@@ -246,7 +247,9 @@ static struct msg_result *apply_screened(struct rig *rig, uint32_t slot, const s
     ck_assert_ptr_nonnull(screened);
     if (screened->rest != NULL) {
         struct command rest;
-        ck_assert(msg_foresee_unstored(rig->msg, slot, blob_bytes(screened->rest)) != MSG_UNSTORED_RETRY);
+        struct map *earlier = map_new();
+        ck_assert(msg_foresee_unstored(rig->msg, slot, blob_bytes(screened->rest), earlier) != MSG_UNSTORED_RETRY);
+        map_free(earlier, NULL);
         ck_assert_ok(command_decode(blob_bytes(screened->rest), &rig->arena, &rest, why));
         struct msg_result *of_rest = rig_apply(rig, slot, &rest);
         msg_screened_add(screened, of_rest);

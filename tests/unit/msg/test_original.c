@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Messages with original times and seqs, and holes. The simulator compares their results with a model. */
+#include "base/map.h"
 #include "transfer.h"
 #include "unit.h"
 
@@ -85,7 +86,9 @@ static bool has_retry(struct rig *rig, const struct line *lines, uint32_t count)
 {
     struct blob *encoded = command_encode(command_of(lines, count));
     rig_flush(rig);
-    bool ret = msg_foresee_unstored(rig->msg, the_slot(), blob_bytes(encoded)) == MSG_UNSTORED_RETRY;
+    struct map *earlier = map_new();
+    bool ret = msg_foresee_unstored(rig->msg, the_slot(), blob_bytes(encoded), earlier) == MSG_UNSTORED_RETRY;
+    map_free(earlier, NULL);
     blob_unref(encoded);
     return ret;
 }
