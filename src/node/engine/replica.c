@@ -50,6 +50,11 @@ bool replica_is_halted(const struct group *group)
     return is_in(group, BIT(HALTED) | BIT(DAMAGED));
 }
 
+bool replica_is_blank(const struct group *group)
+{
+    return group->last.index == 0 && group->applied == 0 && replica_is_complete(group);
+}
+
 bool replica_is_removed(const struct group *group)
 {
     return is_in(group, BIT(REMOVING) | BIT(REMOVED));

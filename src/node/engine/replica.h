@@ -25,6 +25,8 @@ static inline bool replica_is_absent(const struct group *group)
 bool replica_is_complete(const struct group *group);
 /* Committed entries are not applied, because one of them needs a damaged row. */
 bool replica_is_halted(const struct group *group);
+/* It has no row and no log entry, and was not removed either. An unfinished copy has rows, and has applied nothing. */
+bool replica_is_blank(const struct group *group);
 /* The rows are removed, or being removed. */
 bool replica_is_removed(const struct group *group);
 

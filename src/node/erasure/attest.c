@@ -143,7 +143,9 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
 {
     bool holds = atomic_load(&group->holds), is_known = false;
     if (!holds) {
-        view->leftover = group->applied != 0             ? "removing a replica"
+        bool has_data = group->state != REPLICA_REMOVED && !replica_is_blank(group);
+        has_data &= group->applied != 0 || !MUTANT(attest_despite_copy);
+        view->leftover = has_data                        ? "removing a replica"
                          : purge_has_removed_rows(group) ? "not purged yet"
                                                          : view->leftover;
         return OK;

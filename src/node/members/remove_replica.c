@@ -44,7 +44,7 @@ static bool is_placed_elsewhere(const struct group *group)
 
 static bool is_removable(const struct group *group)
 {
-    bool has_data = group->last.index > 0 || group->applied > 0 || !replica_is_complete(group);
+    bool has_data = !replica_is_blank(group);
     if (replica_is_removed(group))
         has_data = group->state == REPLICA_REMOVED && group->last.index > group->base.index;
     return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);

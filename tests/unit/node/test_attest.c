@@ -24,19 +24,30 @@ struct rig {
     node_id leader; /* of slot 0 */
 };
 
-static struct rig rig_new(void)
+static struct rig rig_of(uint32_t nodes)
 {
     struct rig rig = {.folder = unit_temp_dir(), .job = "user-1"};
     char path[4096];
     struct world_options options;
     snprintf(path, sizeof(path), "%s/key", rig.folder);
     ck_assert_int_eq(certificate_key_open(path, &rig.key, NULL), OK);
-    world_options_init(&options, NODES, 11);
+    world_options_init(&options, nodes, 11);
     options.node.slot_count = SLOTS;
+    if (nodes > NODES) { /* slots can move, and slowly */
+        options.has_handshakes = true;
+        options.node.replica_count = NODES;
+        options.node.catchup_chunk_rows = 1;
+        options.node.catchup_bytes_per_s = 1000;
+    }
     options.key = rig.key;
     rig.world = test_world_of(&options, &rig.leader);
     world_run(rig.world, 2000);
     return rig;
+}
+
+static struct rig rig_new(void)
+{
+    return rig_of(NODES);
 }
 
 static void rig_free(struct rig *rig)
@@ -485,6 +496,87 @@ START_TEST(a_follower_does_not_sign_while_it_has_logged_a_refused_payload)
 }
 END_TEST
 
+/* The first entry takes the client_msg_no of the second, or blocks its user. The follower applies neither. */
+START_TEST(a_follower_does_not_sign_while_it_has_logged_what_makes_a_send_fail)
+{
+    const struct command block = {.kind = COMMAND_USER_DELETION,
+                                  .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                    .job = bytes_of_string("user-2"),
+                                                    .selection.from_uid = bytes_of_string("u1"),
+                                                    .blocks = true}};
+    for (int blocks = 0; blocks < 2; blocks++) {
+        struct rig rig = rig_with_erased_message();
+        node_id follower = rig.leader % NODES + 1;
+        uint64_t applied = test_state(rig.world, follower).applied_index;
+        struct blob *commands[] = {blocks ? command_encode(&block) : test_append("c", "other", "n2"),
+                                   test_append("c", "text", "n2")};
+        struct test_call calls[2];
+        for (int i = 0; i < 2; i++)
+            ck_assert_int_eq(test_call_command(rig.world, rig.leader, &calls[i], 0, commands[i], 9000), OK);
+        test_wait(rig.world, &calls[1], 9000);
+        ck_assert_int_eq(calls[1].call.result->appends[0].err, blocks ? ERR_USER_BLOCKED : ERR_CLIENT_MSG_NO_REUSED);
+        for (int i = 0; i < 2; i++)
+            test_call_done(&calls[i]);
+        world_crash(rig.world, rig.leader, MEMDISK_KEEP_ALL);
+        ck_assert_uint_eq(test_state(rig.world, follower).applied_index, applied);
+        ck_assert_uint_eq(store_log_end(rig.world->machines[follower].store, 0), applied + 2);
+        rig.leader = follower;
+        expect_refusal(&rig, follower, ERR_CONFLICT, "retry");
+        rig_free(&rig);
+    }
+}
+END_TEST
+
+static void change_members(struct rig *rig, struct node_member_change change)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_member(rig->world, rig->leader, &call, &change, 5000), OK);
+    test_wait(rig->world, &call, 6000);
+    ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
+    test_call_done(&call);
+}
+
+/* The copy has messages and has applied no entry. It learns of no delete. */
+START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
+{
+    struct rig rig = rig_of(NODES + 1);
+    node_id receiver = 1;
+    world_run(rig.world, 5000);
+    while (world_node(rig.world, receiver)->groups[0].holds)
+        receiver++;
+    const struct node *node = world_node(rig.world, receiver);
+    for (int i = 0; i < 300; i++)
+        (void)test_send(rig.world, rig.leader, "text");
+    struct test_call call;
+    ck_assert_int_eq(test_call_admin(rig.world, rig.leader, &call, 0, NODE_CALL_COMPACT, 0, false, 9000), OK);
+    test_wait(rig.world, &call, 9000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+    node_id drained = 1;
+    while (drained == receiver || drained == rig.leader)
+        drained++;
+    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = drained});
+    uint64_t revision = node_members(world_node(rig.world, rig.leader))->operation.revision;
+    for (int i = 0; i < 1000 && node->groups[0].state != REPLICA_INSTALLING; i++)
+        world_run(rig.world, 20);
+    world_run(rig.world, 100);
+    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_CANCEL, .id = 1, .revision = revision});
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    world_run(rig.world, 8000);
+    ck_assert(node->groups[0].state == REPLICA_INSTALLING && node->groups[0].applied == 0);
+    expect_refusal(&rig, receiver, ERR_CONFLICT, "removing a replica");
+    world_run(rig.world, PURGE_MS);
+    struct certificate_part part;
+    struct why why;
+    struct arena arena;
+    arena_init(&arena);
+    for (node_id id = 1; id <= NODES + 1; id++)
+        ck_assert_msg(ask(&rig, id, &arena, &part, &why) == OK, "%s", why.text);
+    arena_done(&arena);
+    rig_free(&rig);
+}
+END_TEST
+
 static uint64_t count_purges(const struct rig *rig)
 {
     struct node_metrics metrics;
@@ -693,7 +785,8 @@ Suite *suite_attest(void)
         the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
         constant_retries_do_not_prevent_a_certificate, nodes_do_not_sign_while_they_have_a_refused_payload,
         a_follower_does_not_sign_while_it_has_logged_a_refused_payload, constant_refusals_do_not_prevent_a_certificate,
-        a_backup_knows_a_refused_payload, retries_among_new_messages_do_not_prevent_a_certificate,
-        a_cancelled_job_is_not_signed, the_time_of_a_purge_survives_later_ones_and_a_restart,
-        old_purge_times_become_bounds);
+        a_follower_does_not_sign_while_it_has_logged_what_makes_a_send_fail,
+        a_node_does_not_sign_while_it_has_a_cancelled_copy, a_backup_knows_a_refused_payload,
+        retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
+        the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
 }
