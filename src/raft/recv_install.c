@@ -37,15 +37,21 @@ static void refuse(struct raft *raft, const struct raft_packet *packet)
     reply->flags |= RAFT_REFUSED;
 }
 
+/* The rows were removed (a marker without a target), or the slot is returning to this node. No leader needs it for a
+ * commit, so it can wait for a later target. A voter must not: the leader may be unable to apply more without it. */
+static bool may_have_left(const struct raft *raft)
+{
+    return raft->installing && (raft->install.target.index == 0 || !member_is_voter(&raft->install.config, raft->self));
+}
+
 /* Whether this node can start the install. An unfinished full install has removed the old rows, so it needs another full
  * one. */
 static bool is_acceptable(const struct raft *raft, const struct raft_install *offer)
 {
     if (!raft->suspect && offer->target.index < raft->applied)
         return false; /* applied entries cannot be undone: the leader must first apply more */
-    /* A marker without a target: the rows were removed, and the base stands for what this node has acknowledged. */
-    if (raft->installing && raft->install.target.index == 0 && offer->target.index < raft->log.base.index)
-        return false;
+    if (may_have_left(raft) && offer->target.index < raft->log.base.index && !MUTANT(returns_behind))
+        return false; /* the base stands for what this node has acknowledged */
     if (offer->kind == RAFT_FULL)
         return true;
     if (raft->suspect || raft->quarantined || offer->base > raft->applied)

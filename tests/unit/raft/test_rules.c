@@ -344,8 +344,18 @@ START_TEST(a_removed_replica_does_not_go_back)
     raft_persisted(raft, update.seq);
     offer.install.session++;
     offer.install.target = boot.base;
+    offer.install.config = (struct raft_config){.voters = {2, 3}, .voters_count = 2};
     ck_assert_int_eq(raft_receive(raft, &offer), OK);
     ck_assert_uint_eq(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
+    raft_persisted(raft, update.seq);
+    offer = packet_of(RAFT_INSTALL, 3, 4); /* the next leader has applied less */
+    offer.install = (struct raft_install){.session = 1,
+                                          .kind = RAFT_FULL,
+                                          .target = {1, boot.base.index - 1},
+                                          .config_pos = {1, 1},
+                                          .config = boot.configs[0].config};
+    ck_assert_int_eq(raft_receive(raft, &offer), OK);
+    ck_assert_uint_ne(take(raft, RAFT_INSTALL_REPLY, &update).flags & RAFT_REFUSED, 0);
     raft_free(raft);
 }
 END_TEST
