@@ -3,8 +3,9 @@
  *
  * Until the move is certain, the replica may be the only one that has what the old majority wrote. So two
  * conditions must hold: the member table places the slot on other nodes, and the slot's leader confirms, with
- * the same table, that a configuration without this node is committed. The leader names the index of that
- * configuration. A replica that knows a later one has been taken back meanwhile, and stays.
+ * the same table, that a configuration without this node is committed. The leader names its last committed
+ * entry. A replica with a more recent log may have been taken back meanwhile, and stays. Indexes alone do not show that: the
+ * log can end with a configuration of an earlier term that was never committed.
  *
  * After the first confirmation the replica no longer campaigns. After leave_delay_ms, during which a
  * cancelled move costs nothing, the leader is asked again. Then one batch removes the slot's state and its
@@ -80,8 +81,8 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     raft_status(group->raft, &status);
     bool is_recent = ret_commit->term == status.last.term ? ret_commit->index >= status.last.index
                                                           : ret_commit->term > status.last.term;
-    return reader_is_done(&reader) && revision == group->node->membership->table.revision &&
-           index >= status.config_pos.index && is_recent && ret_commit->index >= MAX(index, status.commit);
+    return reader_is_done(&reader) && revision == group->node->membership->table.revision && is_recent &&
+           ret_commit->index >= MAX(index, status.commit);
 }
 
 static void take_answer(struct group *group, const struct node_call *call)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "helpers.h"
+#include "node/engine/engine.h"
 #include "wire/command.h"
 
 Suite *suite_member(void);
@@ -888,6 +889,118 @@ START_TEST(a_change_that_stalls_is_overdue)
 }
 END_TEST
 
+static struct raft_status status_of(struct world *world, node_id id, slot_id slot)
+{
+    struct raft_status status;
+    ck_assert(node_group_status(world_node(world, id), slot, &status));
+    return status;
+}
+
+static enum replica_state state_of(struct world *world, node_id id, slot_id slot)
+{
+    struct node_slot view;
+    ck_assert(node_get_slot(world_node(world, id), slot, &view));
+    return view.state;
+}
+
+static void expect_removed(struct world *world, node_id id, slot_id slot)
+{
+    struct raft_status status = status_of(world, id, slot);
+    ck_assert_int_eq(state_of(world, id, slot), REPLICA_REMOVED);
+    ck_assert_uint_eq(status.last.index, status.base.index);
+    ck_assert(!status.amnesia);
+}
+
+static void crash_before_the_log_is_reset(struct world *world, node_id id, slot_id slot)
+{
+    struct machine *machine = &world->machines[id];
+    for (int ms = 0; machine->node->groups[slot].state != REPLICA_REMOVING; ms++) {
+        ck_assert_int_lt(ms, CHANGE_MS);
+        machine->slow_ms = 5;
+        world_run(world, 1);
+    }
+    machine->slow_ms = 0;
+    memdisk_fail_write(machine->disk, 2, MEMDISK_ABSENT);
+    world_run(world, 1000);
+    world_crash(world, id, 0);
+    test_start(world, id);
+    world_settle(world, NULL);
+    ck_assert_int_eq(state_of(world, id, slot), REPLICA_REMOVED);
+    ck_assert_uint_gt(status_of(world, id, slot).last.index, status_of(world, id, slot).base.index);
+}
+
+/* Loop 1: the slot returns before that. */
+START_TEST(a_removal_that_a_crash_interrupts_is_repeated)
+{
+    struct world *world = member_world(4, 3, 1);
+    fill(world, 1, 5);
+    test_start(world, 4);
+    (void)change(world, 1, adding(4, 0), NULL);
+    wait_through(world);
+    world_run(world, 30000);
+    slot_id slot = 0;
+    while (state_of(world, 3, slot) != REPLICA_NORMAL)
+        slot++;
+    (void)change(world, 1, doing(NODE_MEMBER_DRAIN, 3), NULL);
+    crash_before_the_log_is_reset(world, 3, slot);
+    if (_i == 0) {
+        world_run(world, 30000);
+        expect_removed(world, 3, slot);
+    }
+    (void)change(world, 1, doing(NODE_MEMBER_UNDRAIN, 3), NULL);
+    wait_through(world);
+    (void)change(world, 1, doing(NODE_MEMBER_REMOVE, 4), NULL);
+    wait_through(world);
+    ck_assert_uint_eq(held(world, 3), SLOTS);
+    for (slot = 0; slot < SLOTS; slot++)
+        ck_assert_uint_eq(expect_slot(world, slot, 4), 3);
+    world_free(world);
+}
+END_TEST
+
+static bool is_append_of(const struct parcel *parcel, void *arg)
+{
+    return parcel->kind == RAFT_APPEND && parcel->slot == *(slot_id *)arg;
+}
+
+/* The last entries of a leader reach no other node. One of them is a configuration, whose index is higher than that of the
+ * configuration without this node. */
+START_TEST(a_configuration_that_was_never_committed_does_not_keep_a_replica)
+{
+    enum { LOST = 20 };
+    struct world *world = member_world(4, 3, 1);
+    slot_id slot = 1;
+    while (world_leader(world, slot) == world_leader(world, 0))
+        slot++;
+    node_id old = world_leader(world, slot), other = world_leader(world, 0);
+    struct test_call calls[LOST];
+    world_drop_if(world, is_append_of, &slot);
+    for (int i = 0; i < LOST; i++) {
+        struct blob *command = command_encode(&(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor.floor = 1});
+        ck_assert_int_eq(test_call_command(world, old, &calls[i], slot, command, 1000), OK);
+    }
+    test_start(world, 4);
+    struct node_member_change learner = adding(4, 0);
+    learner.learner = true;
+    (void)change(world, other, learner, NULL);
+    world_run(world, 3000);
+    ck_assert_uint_gt(status_of(world, old, slot).config_pos.index, LOST);
+    world_crash(world, old, MEMDISK_KEEP_ALL);
+    for (int i = 0; i < LOST; i++)
+        test_call_done(&calls[i]);
+    world_drop_if(world, NULL, NULL);
+    wait_through(world);
+    (void)change(world, other, doing(NODE_MEMBER_PROMOTE, 4), NULL);
+    wait_through(world);
+    (void)change(world, other, doing(NODE_MEMBER_DRAIN, old), NULL);
+    wait_through(world);
+    test_start(world, old);
+    world_run(world, CHANGE_MS);
+    expect_removed(world, old, slot);
+    world_free(world);
+}
+END_TEST
+
 static const struct node_operation *earlier_of(struct node_placement *placement, uint64_t revision)
 {
     for (uint32_t i = 0; i < placement->earlier_count; i++)
@@ -1196,6 +1309,8 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_node_without_a_replica_passes_a_compaction_on);
     tcase_add_test(tcase, a_change_that_cannot_finish_can_be_cancelled);
     tcase_add_test(tcase, a_change_that_stalls_is_overdue);
+    tcase_add_loop_test(tcase, a_removal_that_a_crash_interrupts_is_repeated, 0, 2);
+    tcase_add_test(tcase, a_configuration_that_was_never_committed_does_not_keep_a_replica);
     tcase_add_test(tcase, two_changes_in_a_row_both_finish);
     tcase_add_test(tcase, adding_a_learner_finishes_when_it_has_all_slots);
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
