@@ -5,7 +5,9 @@
  * A record may go when it is older than delete_log_retention_ms and every member has applied it. A
  * member counts with the last index that it reported, also while it is down, a learner or being installed:
  * without the record it would bring a deleted message back. Only delete_log_max_records and an operator's
- * force_floor remove records that a member still lacks. That member then needs a full install. */
+ * force_floor remove records that a member still lacks. That member then needs a full install.
+ *
+ * A record that was written while the clocks were ahead has a time in the future. It is old when a later one is. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -47,20 +49,48 @@ static void find_bounds(struct group *group, const struct raft_status *status, c
         ret->confirmed = ret->here;
 }
 
+/* If the first record has a time in the future, finds the end of such records by bisection. *ret: a later record that is
+ * old enough; 0: none. */
+static enum err find_old_successor(struct node *node, slot_id slot, raft_index floor, uint64_t young_ms,
+                                   raft_index *ret)
+{
+    struct row_applied applied;
+    store_last_applied(node->store, slot, &applied);
+    uint64_t now_ms = node_time_ms(node);
+    enum err err = OK;
+    *ret = 0;
+    for (raft_index low = floor + 1, high = applied.index, at = low; err == OK && low <= high;
+         at = low + (high - low) / 2) {
+        struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, at, high);
+        const struct row_delete_record *record = store_iter_next(iter) ? store_iter_delete_record(iter) : NULL;
+        if (record != NULL && record->deleted_at_ms > now_ms) {
+            low = record->log_index + 1;
+        } else {
+            *ret = record != NULL && record->deleted_at_ms < young_ms ? MAX(*ret, record->log_index) : *ret;
+            high = at - 1;
+        }
+        err = store_iter_done(iter);
+    }
+    return err;
+}
+
 /* Reads records from the floor on and sets the new floor. *ret_by_age: the last record that is old enough. */
 static bool scan(struct group *group, const struct bounds *bounds, struct plan *plan, raft_index *ret_by_age)
 {
+    raft_index old_to;
+    enum err err = find_old_successor(group->node, group->slot, plan->floor_before, bounds->young_ms, &old_to);
     struct store_iter *iter =
         store_iter_delete_log(group->node->store, NULL, group->slot, NULL, plan->floor_before + 1, bounds->here);
     uint64_t seen = 0;
     *ret_by_age = 0;
     while (seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        bool is_old = record->deleted_at_ms < bounds->young_ms && !MUTANT(delete_records_stay);
+        bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
+        bool is_old = (is_dated_old || record->log_index < old_to) && !MUTANT(delete_records_stay);
         bool is_excess = ++seen <= bounds->excess;
         if (!is_old && !is_excess)
             break;
-        if (is_old && seen == 1)
+        if (is_old && is_dated_old && plan->due_ms == 0)
             plan->due_ms = bounds->young_ms - record->deleted_at_ms;
         plan->has_more = seen == NODE_COLLECT_MAX_RECORDS && (is_excess || record->log_index <= bounds->confirmed);
         if (is_old)
@@ -70,7 +100,8 @@ static bool scan(struct group *group, const struct bounds *bounds, struct plan *
             plan->is_forced |= record->log_index > bounds->confirmed;
         }
     }
-    enum err err = store_iter_done(iter);
+    enum err done = store_iter_done(iter);
+    err = err == OK ? done : err;
     if (err == ERR_CORRUPT)
         damage_found(group->node, group->slot);
     else if (err != OK)
@@ -127,12 +158,16 @@ static enum err propose(struct group *group, const struct plan *plan, struct raf
 static void read_old_records(struct node *node, slot_id slot, uint64_t young_ms)
 {
     struct msg_slot_state state;
-    if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK)
+    raft_index old_to;
+    if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK ||
+        find_old_successor(node, slot, state.floor, young_ms, &old_to) != OK)
         return;
     struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, state.floor + 1, UINT64_MAX);
-    for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++)
-        if (store_iter_delete_record(iter)->deleted_at_ms >= young_ms)
+    for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
+        const struct row_delete_record *record = store_iter_delete_record(iter);
+        if (record->deleted_at_ms >= young_ms && record->log_index >= old_to)
             break;
+    }
     enum err err = store_iter_done(iter);
     (void)err; /* make_plan meets it again */
 }

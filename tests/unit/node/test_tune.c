@@ -122,6 +122,39 @@ START_TEST(delete_log_retention_changes_at_runtime)
 }
 END_TEST
 
+static void send_and_delete(struct world *world)
+{
+    struct test_call call;
+    uint64_t seq = test_send(world, 1, "payload");
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_delete("c", seq, seq), 1000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert_int_eq(call.call.err, OK);
+    test_call_done(&call);
+}
+
+START_TEST(a_delete_record_from_the_future_expires_with_a_later_one)
+{
+    const int64_t year_ms = 365 * 86400000ll;
+    struct world_options options;
+    struct world *world = one(3, &options);
+    options.node.delete_log_retention_ms = 120000;
+    tune(world, 1, &options);
+    world->machines[1].wall_shift_ms += year_ms;
+    world_run(world, 15000);
+    for (int i = 0; i < 5; i++)
+        send_and_delete(world);
+    world->machines[1].wall_shift_ms -= year_ms;
+    world_run(world, 15000);
+    send_and_delete(world);
+    world_run(world, 80000);
+    ck_assert_uint_eq(test_state(world, 1).delete_log_count, 6);
+    send_and_delete(world);
+    world_run(world, 60000);
+    ck_assert_uint_eq(test_state(world, 1).delete_log_count, 1);
+    world_free(world);
+}
+END_TEST
+
 static bool send_once(struct world *world)
 {
     struct test_call call;
@@ -260,5 +293,6 @@ Suite *suite_tune(void)
     return UNIT_SUITE("tune", 60, the_queue_limit_changes_at_runtime, log_retention_changes_at_runtime,
                       delete_log_retention_changes_at_runtime, the_window_of_retries_changes_at_runtime,
                       limits_of_free_space_change_at_runtime, balancing_is_switched_on_at_runtime,
-                      the_interval_of_checks_changes_at_runtime);
+                      the_interval_of_checks_changes_at_runtime,
+                      a_delete_record_from_the_future_expires_with_a_later_one);
 }
