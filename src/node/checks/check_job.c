@@ -3,7 +3,9 @@
  * slot's leader. A slot without a leader is tried again, NODE_CHECK_TRIES times in all. In the end every slot
  * has a result; "unchecked" comes with the reason.
  *
- * Once per check_interval_ms each node also starts a job of its own, for the slots that it leads. */
+ * A node also starts a job of its own when it leads a slot that was not checked for check_interval_ms. Each replica
+ * knows when it was checked, so a change of leaders skips no slot. The job includes the other slots that the node leads,
+ * if half of their interval has passed: so they stay together in one job. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -108,15 +110,23 @@ static void slot_ended(struct node *node, struct check_job *job, struct job_slot
 
 /* ---- the job --------------------------------------------------------------------------------- */
 
+static bool leads_unchecked(const struct group *group, uint64_t for_ms)
+{
+    uint64_t read_ms = checks_of(group)->read_ms;
+    return group->role == RAFT_LEADER && (read_ms == 0 || group->node->now_ms - read_ms >= for_ms);
+}
+
 /* Returns false if the job has no further slot. */
 static bool take_slot(struct node *node, struct check_job *job, struct job_slot *slot)
 {
     while (job->next < job->end) {
         uint32_t number = job->next++;
-        if (job->is_own && node->groups[number].role != RAFT_LEADER) {
+        if (job->is_own && !leads_unchecked(&node->groups[number], node->options.check_interval_ms / 2)) {
             jobs_report(node->job_table, job->id, ++job->ended);
             continue;
         }
+        if (job->is_own) /* also if the check fails */
+            checks_of(&node->groups[number])->read_ms = node->now_ms;
         *slot = (struct job_slot){.node = node, .is_used = true};
         slot->call.slot = number;
         return true;
@@ -194,17 +204,21 @@ static void queue_own(struct node *node)
     }
     if (interval_ms == 0 || MUTANT(no_periodic_check))
         return;
-    if (checks->due_ms == 0) {
-        checks->due_ms =
-            node->now_ms + (interval_ms < NODE_CHECK_FIRST_MS ? interval_ms : (uint64_t)NODE_CHECK_FIRST_MS);
-    }
+    uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
+    if (checks->due_ms == 0)
+        checks->due_ms = node->now_ms + pause_ms;
     if (node->now_ms < checks->due_ms || checks->job != NULL ||
         atomic_load_explicit(&node->draining, memory_order_relaxed)) {
         return;
     }
-    checks->due_ms = node->now_ms + interval_ms;
+    bool is_due = false;
+    for (uint32_t i = 0; i < node->groups_count && !is_due; i++)
+        is_due = leads_unchecked(&node->groups[i], interval_ms);
+    if (!is_due)
+        return;
+    checks->due_ms = node->now_ms + pause_ms;
     char id[NODE_JOB_ID_BYTES];
-    /* On ERR_CONFLICT an operator's check is queued already, which does the same. */
+    /* On ERR_CONFLICT another check is queued already. What it leaves out is due after the pause. */
     if (jobs_add(node->job_table, NODE_JOB_CHECK, -1, node->groups_count, node_time_ms(node), id, NULL) == OK) {
         checks->is_own = true;
         atomic_store(&checks->is_wanted, true);

@@ -158,6 +158,7 @@ static void rows_done(struct node_background_job *job)
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
+        checks_of(group)->read_ms = check->since_ms;
         check->result_index = check->index;
         check->is_intact = fault == NULL;
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};

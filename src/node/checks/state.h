@@ -15,6 +15,7 @@ struct slot_checks {
     uint64_t checked_ms;           /* last check for a damaged row; 0: none since the last install */
     uint64_t wait_ms;              /* between checked_ms and the next one */
     bool needs_block;              /* its rows cannot be read because of checks->damage */
+    uint64_t read_ms;              /* the last check of any kind began then; 0: none since the start */
     struct owed repair;
 };
 
@@ -26,7 +27,7 @@ struct checks {
     bool is_own;           /* the queued job is the node's own, for the slots that it leads */
     bool has_moved;        /* the running job may have something to do */
     uint64_t interval_ms;  /* the option's value that due_ms was computed from */
-    uint64_t due_ms;       /* the node's own next job */
+    uint64_t due_ms;       /* the node begins no job of its own before this */
 
     uint64_t proposed;         /* CHECK commands so far */
     uint64_t cache_cleared_us; /* Thread: background, lane CHECK */

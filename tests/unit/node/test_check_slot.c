@@ -443,9 +443,7 @@ START_TEST(checks_run_periodically)
     ck_assert_int_eq(job.state, NODE_JOB_DONE);
     ck_result(&job, 0, "ok");
     node_id other = leader % 3 + 1; /* leads no slot */
-    count = node_list_jobs(world_node(world, other), &arena, &list);
-    ck_assert_uint_eq(count, 2);
-    ck_assert_uint_eq(list[0].items_count, 0);
+    ck_assert_uint_eq(node_list_jobs(world_node(world, other), &arena, &list), 0);
     arena_done(&arena);
     world_free(world);
 }
@@ -699,6 +697,41 @@ START_TEST(checks_and_copies_follow_the_size_of_the_store)
 }
 END_TEST
 
+static uint64_t count_checks(struct world *world)
+{
+    uint64_t ret = 0;
+    for (node_id id = 1; id <= 3; id++) {
+        struct node_metrics metrics;
+        node_get_metrics(world_node(world, id), &metrics);
+        ret += metrics.checks_ok_total;
+    }
+    return ret;
+}
+
+/* The nodes have started at different times, and none leads the slot when an interval since its start ends. */
+START_TEST(a_slot_whose_leader_changes_is_checked_once_in_each_interval)
+{
+    enum { INTERVAL_MS = 60000, ROUNDS = 5 };
+    node_id leader;
+    struct world *world = three(9, INTERVAL_MS, &leader);
+    for (int i = 0; i < 3 * (ROUNDS + 1); i++) {
+        node_id next = (node_id)i % 3 + 1;
+        if (i < 3) {
+            world_stop(world, next);
+            test_start(world, next);
+        }
+        world_run(world, INTERVAL_MS / 6);
+        struct test_call call; /* to the node whose interval has just begun */
+        ck_assert_int_eq(test_call_transfer(world, next, &call, 0, next, 5000), OK);
+        world_run(world, INTERVAL_MS / 6);
+        test_call_done(&call);
+    }
+    ck_assert_uint_ge(count_checks(world), ROUNDS - 1);
+    ck_assert_uint_le(count_checks(world), ROUNDS + 1);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_check(void)
 {
     return UNIT_SUITE(
@@ -710,5 +743,6 @@ Suite *suite_check(void)
         a_failed_read_during_a_check_stops_the_node, a_replica_that_is_behind_is_reported_as_unchecked,
         a_check_survives_the_loss_of_a_leader, one_check_runs_at_a_time_and_can_be_cancelled,
         a_node_can_stop_during_a_check, rates_let_the_work_end_in_time, checks_and_copies_follow_the_size_of_the_store,
-        checks_run_periodically, the_job_table_keeps_a_bounded_number_of_jobs);
+        checks_run_periodically, a_slot_whose_leader_changes_is_checked_once_in_each_interval,
+        the_job_table_keeps_a_bounded_number_of_jobs);
 }
