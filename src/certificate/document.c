@@ -29,8 +29,9 @@ static const char *const delete_not_claimed[] = {
     "Nodes that had the channel before it moved to the members below, except for their backups.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
-    ("Refused requests that are not recognized as retries, if they came after a member had put off a certificate to "
-     "purge earlier ones, and it signed within ten minutes of that purge."),
+    ("Refused requests that are not recognized as retries, if they came after a member had been asked for any "
+     "certificate or for the status of any delete, it purged earlier ones for that, and it signed within ten minutes "
+     "of that purge."),
     "Memory, and replies that were read before the delete: a slow client can still receive one.",
     "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
     "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
@@ -57,8 +58,9 @@ static const char *const job_not_claimed[] = {
     "Backups of removed nodes, except those that a member with the same name has found in its backup directory.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
-    ("Refused requests that are not recognized as retries, if they came after a member had put off a certificate to "
-     "purge earlier ones, and it signed within ten minutes of that purge."),
+    ("Refused requests that are not recognized as retries, if they came after a member had been asked for any "
+     "certificate or for the status of any delete, it purged earlier ones for that, and it signed within ten minutes "
+     "of that purge."),
     "Memory, and replies that were read before the delete: a slow client can still receive one.",
     "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
     "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
