@@ -21,6 +21,7 @@ enum {
     SPARE_FILES = 4,
     SEAL_BYTES = 80,
     READ_BYTES = 1024,
+    SINGLE_READS_MAX = 8, /* a segment with more entries to move is read whole */
     PLACES_MIN = 16
 };
 
@@ -501,9 +502,48 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
 struct move {
     struct raftlog_batch batch;
     struct buf entry;
-    uint64_t bytes; /* written */
-    bool is_full;   /* the disk has no room for more */
+    struct buf file;     /* of the oldest segment; empty: it was not read */
+    uint32_t generation; /* of that segment */
+    uint64_t bytes;      /* written */
+    bool is_full;        /* the disk has no room for more */
 };
+
+static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret, uint32_t number, uint64_t index,
+                            struct raftlog_entry *ret)
+{
+    struct record record;
+    if (!record_parse(bytes, place, secret, &record) || (record.kind != RECORD_ENTRY && record.kind != RECORD_MOVED) ||
+        record.slot != number)
+        return ERR_CORRUPT;
+    struct reader reader = reader_of(record.body);
+    ret->index = reader_le64(&reader);
+    ret->term = reader_le64(&reader);
+    ret->kind = record.entry_kind;
+    ret->payload = reader_bytes(&reader, reader_left(&reader));
+    return ret->index == index ? OK : ERR_CORRUPT;
+}
+
+/* All writes wait for a move, so it must not wait for the disk once per entry. If the file cannot be read whole, the
+ * reads of its entries show whether that matters. */
+static enum err read_in_oldest(struct raftlog *log, uint32_t number, uint64_t index, struct move *move,
+                               struct raftlog_entry *ret)
+{
+    const struct segment *oldest = &log->segments[0];
+    if (move->generation != oldest->generation) {
+        size_t len = (size_t)oldest->bytes;
+        move->generation = oldest->generation;
+        buf_clear(&move->file);
+        if (oldest->entries > SINGLE_READS_MAX && oldest != last_segment(log) &&
+            log->files->ops->read(oldest->file, buf_extend(&move->file, len), len, 0, NULL) != OK)
+            buf_clear(&move->file);
+    }
+    uint64_t place = *place_at(&log->slots[number], index);
+    size_t offset = place & UINT32_MAX;
+    if (offset >= move->file.len)
+        return raftlog_read(log, number, index, &move->entry, ret);
+    return parse_entry(bytes_of(move->file.data + offset, move->file.len - offset), place, oldest->secret, number,
+                       index, ret);
+}
 
 /* Moved entries leave some space free. An empty segment may take the last bytes, because old ones can go after it.
  * Returns an error only if the disk has failed. */
@@ -535,7 +575,7 @@ static enum err move_slot(struct raftlog *log, uint32_t number, struct move *mov
     for (uint64_t i = slot->base + 1; err == OK && !move->is_full && i <= last; i++) {
         if (!is_in_oldest(log, slot, i))
             continue;
-        err = raftlog_read(log, number, i, &move->entry, &entry);
+        err = read_in_oldest(log, number, i, move, &entry);
         if (err == OK) {
             record_put_moved(&move->batch, number, &entry);
         } else if (err == ERR_CORRUPT) { /* as the next start would find it */
@@ -567,6 +607,7 @@ static void move_done(struct move *move)
 {
     raftlog_batch_done(&move->batch);
     buf_done(&move->entry);
+    buf_done(&move->file);
 }
 
 enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
@@ -680,22 +721,11 @@ enum err raftlog_read(struct raftlog *log, uint32_t number, uint64_t index, stru
     segment->readers++;
     mutex_unlock(&log->lock);
 
-    struct record record;
     enum err err = read_record(log, file, left, offset, buf, NULL);
     mutex_lock(&log->lock);
     segment_of(log, place)->readers--; /* the list may have moved */
     mutex_unlock(&log->lock);
-    if (err != OK)
-        return err;
-    if (!record_parse(buf_bytes(buf), place, secret, &record) ||
-        (record.kind != RECORD_ENTRY && record.kind != RECORD_MOVED) || record.slot != number)
-        return ERR_CORRUPT;
-    struct reader reader = reader_of(record.body);
-    ret->index = reader_le64(&reader);
-    ret->term = reader_le64(&reader);
-    ret->kind = record.entry_kind;
-    ret->payload = reader_bytes(&reader, reader_left(&reader));
-    return ret->index == index ? OK : ERR_CORRUPT;
+    return err == OK ? parse_entry(buf_bytes(buf), place, secret, number, index, ret) : err;
 }
 
 /* ---- size ----------------------------------------------------------------------------------- */

@@ -617,6 +617,44 @@ START_TEST(a_renewed_log_has_no_removed_entries)
 }
 END_TEST
 
+static const struct log_files_ops *real_ops;
+static uint32_t reads;
+static size_t readable_bytes;
+
+static enum err counted_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)
+{
+    reads++;
+    return len > readable_bytes ? ERR_DISK_FAILED : real_ops->read(file, ret_data, len, offset, why);
+}
+
+/* In the second round, no file can be read whole. */
+START_TEST(a_renewal_reads_each_file_once)
+{
+    for (int round = 0; round < 2; round++) {
+        struct fixture f;
+        begin(&f);
+        for (uint64_t i = 1; i <= 200; i++) {
+            for (uint32_t slot = 0; slot < SLOTS; slot++)
+                put(&f, slot, i, 1, 50);
+            write_all(&f, false);
+        }
+        real_ops = f.log->files->ops;
+        struct log_files_ops ops = *real_ops;
+        ops.read = counted_read;
+        f.log->files->ops = &ops;
+        uint32_t files = f.log->segments_count;
+        reads = 0;
+        readable_bytes = round == 0 ? SIZE_MAX : FIRST_BYTES - 1;
+        ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+        ck_assert_msg(round == 1 || reads <= files + 8, "%u reads of %u files", reads, files);
+        reopen(&f);
+        for (uint32_t i = 0; i < 200 * SLOTS; i++)
+            ck_assert_int_eq(get(&f, i % SLOTS, 1 + i / SLOTS, &(uint64_t){0}, &(size_t){0}), OK);
+        end(&f);
+    }
+}
+END_TEST
+
 /* A new file begins with term and vote of all slots. If a power cut tears this write, the file is not used. */
 START_TEST(a_file_whose_first_write_is_torn_is_not_used)
 {
@@ -779,7 +817,7 @@ Suite *suite_log(void)
         replaced_entries_leave_no_hole, a_payload_is_never_taken_for_records, each_use_of_a_file_has_another_secret,
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
-        the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused);
+        the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));
