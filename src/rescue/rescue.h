@@ -37,12 +37,13 @@ struct rescue_slot {
     uint64_t last_delete;                    /* log index of its newest delete record; 0: none */
     uint64_t log_base, log_base_term;        /* its log begins after this entry */
     uint64_t log_index, log_term, hard_term; /* end of its log; highest term it knew */
-    const char *state;         /* "ok", "empty" (no data), "incomplete" (an install was in progress, or the
-                        * replica was quarantined), "suspect" (its log lost acknowledged entries),
+    const char *state;                       /* "ok", "empty" (no data), "incomplete" (an install was in progress, the
+                        * replica was quarantined, or its rows end before its log begins),
+                        * "suspect" (its log lost acknowledged entries),
                         * "moved" (to other nodes), "removed" (the node was removed from the cluster),
                         * "outdated" (an old copy of the data directory, beside other sources) */
-    bool has_lost_log;         /* it cannot vote, because its log has lost something or may have */
-    struct raft_config config; /* the newest known configuration; empty if there is none, or "moved" */
+    bool has_lost_log;                       /* it cannot vote, because its log has lost something or may have */
+    struct raft_config config;               /* the newest known configuration; empty if there is none, or "moved" */
 };
 
 /* Whether the log of a ends with a higher (term, index) than that of b. */

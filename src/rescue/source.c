@@ -74,7 +74,10 @@ static enum err read_slot(struct rescue_source *source, uint32_t number, struct 
     bool has_promises = !source->is_backup && store_promise(source->store) != NULL;
     bool is_behind = has_promises && store_check_promise(source->store, number, NULL) != OK;
     slot->has_lost_log |= is_behind;
-    if (row.state == BACKUP_SLOT_INCOMPLETE)
+    /* The database has lost what the log no longer has. No node starts with it. */
+    bool lacks_rows =
+        row.state == BACKUP_SLOT_WHOLE && row.applied.index < slot->log_base && !MUTANT(recover_trusts_old_rows);
+    if (row.state == BACKUP_SLOT_INCOMPLETE || lacks_rows)
         slot->state = "incomplete";
     else if (row.state == BACKUP_SLOT_MOVED)
         slot->state = "moved";

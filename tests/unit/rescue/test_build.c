@@ -1043,6 +1043,36 @@ START_TEST(another_node_shows_that_a_copy_is_old)
 }
 END_TEST
 
+/* The database of node 1 has lost a delete that its log no longer has. Node 2 lacks it too, or has it. */
+START_TEST(rows_that_end_before_the_log_are_incomplete)
+{
+    for (int has_delete = 0; has_delete <= 1; has_delete++) {
+        struct case_of c;
+        case_init(&c);
+        old_append(&c.old, A, "x", true);
+        uint64_t index = old_delete(&c.old, A, 1, 1, false);
+        struct store_batch *batch = store_batch_new(c.old.store);
+        store_compact_prefix(batch, old_slot(A), index, c.old.term);
+        ck_assert_ok(store_write(c.old.store, batch, true, why));
+        store_batch_free(batch);
+        old_close(&c.old);
+        old_open(&c.old, c.base, 2);
+        old_append(&c.old, A, "x", true);
+        if (has_delete)
+            old_delete(&c.old, A, 1, 1, true);
+        old_close(&c.old);
+        c.is_recovery = true;
+        c.has_journal = false;
+        ck_assert_int_eq(build(&c), ERR_UNREADY);
+        c.sources = 2;
+        ck_assert_int_eq(build(&c), has_delete ? OK : ERR_CONFLICT);
+        if (has_delete)
+            ck_assert_str_eq(seqs_in(c.into, A), "/1001");
+        case_done(&c);
+    }
+}
+END_TEST
+
 START_TEST(a_job_is_done_only_with_all_its_deletes)
 {
     struct case_of c;
@@ -1379,5 +1409,6 @@ Suite *suite_build(void)
                       an_entry_of_an_old_term_revives_no_name, a_channel_that_is_forgotten_during_the_export_stays_so,
                       a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
                       the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated,
-                      an_old_copy_is_the_last_resort, another_node_shows_that_a_copy_is_old);
+                      an_old_copy_is_the_last_resort, another_node_shows_that_a_copy_is_old,
+                      rows_that_end_before_the_log_are_incomplete);
 }
