@@ -1205,7 +1205,8 @@ static enum err read_journals(const struct rescue_options *options, struct journ
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < options->journals_count; i++)
         err = journal_read(journal, options->journals[i], options->sources[0].identity.slot_count, why);
-    const struct cluster_identity *cluster = &options->sources[0].cluster;
+    const struct rescue_source *first = rescue_first_member(options->sources, options->sources_count);
+    const struct cluster_identity *cluster = &first->cluster;
     struct cluster_identity_text text = cluster_identity_text(cluster);
     bool is_other = journal->cluster[0] != '\0' && !cluster_identity_is_none(cluster) &&
                     strncmp(text.text, journal->cluster, strlen(journal->cluster)) != 0;
@@ -1213,7 +1214,7 @@ static enum err read_journals(const struct rescue_options *options, struct journ
         err = why_set(why, ERR_BAD_PARAMETER,
                       "the journal is of the cluster %s, but '%s' of the cluster %s: a restore or a "
                       "recovery lies between them. Name a journal and backups of one cluster",
-                      journal->cluster, options->sources[0].dir, text.text);
+                      journal->cluster, first->dir, text.text);
     return err == OK ? journal_sort(journal, why) : err;
 }
 

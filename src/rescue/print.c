@@ -138,6 +138,7 @@ void rescue_print_report(const struct rescue_options *options, const struct resc
         "writes after the last index of each slot that only other nodes had", "deletes after the end of the journal",
         "backups that neither the journal nor a source knows: certificates do not list them",
         "channels that were created later: their next message gets a seq above seq_base"};
+    const struct rescue_source *first = rescue_first_member(options->sources, options->sources_count);
     json_t *missing = json_array(), *slots = json_array();
     for (size_t i = 0; i < ARRAY_LEN(may_be_missing); i++)
         json_array_append_new(missing, jtree_text(may_be_missing[i]));
@@ -146,7 +147,7 @@ void rescue_print_report(const struct rescue_options *options, const struct resc
     json_t *json = JTREE_OBJECT(
         {"cause", jtree_text(options->cause)}, {"reason", jtree_text(options->reason)},
         {"cluster_id", jtree_text(options->sources[0].identity.cluster_id)},
-        {"from_identity", jtree_text(cluster_identity_text(&options->sources[0].cluster).text)},
+        {"from_identity", jtree_text(cluster_identity_text(&first->cluster).text)},
         {"identity", jtree_text(cluster_identity_text(&options->cluster).text)}, {"node", jtree_u64(options->node_id)},
         {"incarnation", incarnation_json(options->incarnation)}, {"at", jtree_u64(options->now_ms)},
         {"seq_margin", jtree_u64(options->seq_margin)}, {"seq_base", jtree_u64(report->seq_base)},

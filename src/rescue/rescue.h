@@ -80,6 +80,8 @@ void rescue_close(struct rescue_source *sources, uint32_t count);
 /* Returns the source with the highest (term, index) in the slot's log among those with a
  * complete copy, or -1. */
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
+/* The first source that has the identity of a cluster, which an empty data directory has not; else the first one. */
+const struct rescue_source *rescue_first_member(const struct rescue_source *sources, uint32_t count);
 /* The source with the newest member table; NULL if none has one. */
 const struct rescue_source *rescue_newest_table(const struct rescue_source *sources, uint32_t count);
 /* ERR_BAD_PARAMETER: a source belongs to a node that was removed from the cluster, or it is an old copy and not the

@@ -270,21 +270,30 @@ enum err rescue_refuse_removed(const struct rescue_source *sources, uint32_t cou
     return OK;
 }
 
+const struct rescue_source *rescue_first_member(const struct rescue_source *sources, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (!cluster_identity_is_none(&sources[i].cluster))
+            return &sources[i];
+    return &sources[0];
+}
+
 static enum err check_together(const struct rescue_source *sources, uint32_t count, struct why *why)
 {
+    const struct rescue_source *first = rescue_first_member(sources, count);
     for (uint32_t i = 1; i < count; i++) {
         const struct store_identity *a = &sources[0].identity, *b = &sources[i].identity;
         if (strcmp(a->cluster_id, b->cluster_id) != 0 || a->slot_count != b->slot_count)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'%s' is from cluster '%s' with %u slots, but '%s' from '%s' with %u", sources[0].dir,
                            a->cluster_id, a->slot_count, sources[i].dir, b->cluster_id, b->slot_count);
-        bool is_empty = cluster_identity_is_none(&sources[0].cluster) || cluster_identity_is_none(&sources[i].cluster);
-        if (!is_empty && !cluster_identity_is_same(&sources[0].cluster, &sources[i].cluster))
+        bool is_empty = cluster_identity_is_none(&sources[i].cluster);
+        if (!is_empty && !cluster_identity_is_same(&first->cluster, &sources[i].cluster))
             return why_set(why, ERR_BAD_PARAMETER,
                            "'%s' and '%s' are of two clusters with the same name: one has the "
                            "identity %s, the "
                            "other %s",
-                           sources[0].dir, sources[i].dir, cluster_identity_text(&sources[0].cluster).text,
+                           first->dir, sources[i].dir, cluster_identity_text(&first->cluster).text,
                            cluster_identity_text(&sources[i].cluster).text);
         /* The id of an empty data directory is provisional. */
         for (uint32_t k = 0; k < i && !cluster_identity_is_none(&sources[i].cluster); k++)

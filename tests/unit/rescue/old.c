@@ -82,7 +82,8 @@ void old_open_of(struct old *old, const char *base, node_id id, uint8_t cluster)
     ck_assert_ok(store_open(&options, &old->store, why));
     const struct msg_options msg = {.store = old->store, .slot_count = OLD_SLOTS};
     old->msg = msg_new(&msg);
-    put_identity(old, cluster);
+    if (cluster != 0)
+        put_identity(old, cluster);
     for (uint32_t i = 0; i < OLD_SLOTS; i++)
         old_config(old, i, &(struct raft_config){.voters_count = 3, .voters = {1, 2, 3}});
 }

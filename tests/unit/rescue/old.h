@@ -37,7 +37,7 @@ struct old {
 
 /* Creates the folder base/id, for a cluster with members 1, 2 and 3. */
 void old_open(struct old *old, const char *base, node_id id);
-/* With a data directory of another cluster than old_open, if cluster is not 1. */
+/* With a data directory of another cluster than old_open, if cluster is not 1. 0: of no cluster. */
 void old_open_of(struct old *old, const char *base, node_id id, uint8_t cluster);
 void old_close(struct old *old); /* the folder remains */
 struct channel channel_of(const char *name);

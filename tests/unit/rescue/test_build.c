@@ -696,6 +696,31 @@ START_TEST(a_journal_of_another_cluster_is_refused)
 }
 END_TEST
 
+START_TEST(an_empty_directory_hides_no_other_cluster)
+{
+    struct case_of c;
+    case_init(&c);
+    old_close(&c.old);
+    ck_assert_ok(file_remove_tree(c.dirs[0], why));
+    for (uint8_t i = 0; i < 3; i++) {
+        old_open_of(&c.old, c.base, i + 1, i);
+        c.old.is_unused = i == 0;
+        old_close(&c.old);
+    }
+    buf_append_string(&c.lines, "{\"cluster\":\"fedcba9876543210\",\"slot\":0,\"after_index\":0,"
+                                "\"through_index\":30}\n");
+    mark_all(&c, 30);
+    c.sources = 2;
+    ck_assert_int_eq(build(&c), ERR_BAD_PARAMETER);
+    ck_assert_ptr_nonnull(strstr(c.why.text, "the journal is of the cluster"));
+    const char *dirs[] = {c.dirs[0], c.dirs[1], c.dirs[2]};
+    struct rescue_source *sources = NULL;
+    ck_assert_int_eq(rescue_open(dirs, 3, &sources, &c.why), ERR_BAD_PARAMETER);
+    ck_assert_ptr_nonnull(strstr(c.why.text, "two clusters"));
+    case_done(&c);
+}
+END_TEST
+
 START_TEST(table_names_the_new_node_alone)
 {
     struct case_of c;
@@ -1410,5 +1435,5 @@ Suite *suite_build(void)
                       a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
                       the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated,
                       an_old_copy_is_the_last_resort, another_node_shows_that_a_copy_is_old,
-                      rows_that_end_before_the_log_are_incomplete);
+                      rows_that_end_before_the_log_are_incomplete, an_empty_directory_hides_no_other_cluster);
 }
