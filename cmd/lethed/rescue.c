@@ -157,6 +157,9 @@ static void print_report(const struct rescue_options *options, const struct resc
         printf("  deletes may be missing: their messages can be read again\n");
     else if (report->unknown_max > 0)
         printf("  at least %" PRIu64 " deletes are missing: their messages can be read again\n", report->unknown_min);
+    if (report->slots_with_loss > 0)
+        printf("  %u slots lack log entries that these nodes may have acknowledged: messages may be missing\n",
+               report->slots_with_loss);
     if (report->backups > 0)
         printf(
             "  certificates will list %u backups of the old cluster until they expire: remove them yourself by then\n",

@@ -220,43 +220,72 @@ static void find_gaps(struct build *build, uint32_t number)
         add_unknown(slot, 0, UINT64_MAX);
 }
 
-/* How many entries up to (term, index) neither the chosen log nor the journal has. */
-static uint64_t count_beyond(const struct build *build, uint32_t number, uint64_t term, uint64_t index)
+/* How many entries up to (term, index) the chosen log lacks, of those after the index `after`. */
+static uint64_t count_beyond(const struct build *build, uint32_t number, uint64_t after, uint64_t term, uint64_t index)
 {
     const struct rescue_slot_report *slot = &build->report->slots[number];
     const struct rescue_slot *chosen = &build->options->sources[slot->log_source].slots[number];
-    uint32_t from = 0, to = 0;
-    journal_slot(build->journal, number, &from, &to);
-    uint64_t known = term > chosen->log_term ? slot->applied : chosen->log_index;
-    known = MAX(known, from == to ? 0 : build->journal->records[to - 1].log_index);
+    uint64_t known = MAX(after, term > chosen->log_term ? slot->applied : chosen->log_index);
     return term >= chosen->log_term && index > known ? index - known : 0;
 }
 
-/* A source has promised entries that are lost, or its log is newer than the chosen one. These entries may be deletes. */
-static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, struct why *why)
+/* The same for all sources: one has promised entries that are lost, or its log is newer than the chosen one. */
+static uint64_t count_lost(const struct build *build, uint32_t number, uint64_t after)
 {
-    const struct rescue_options *options = build->options;
-    struct rescue_slot_report *slot = &build->report->slots[number];
     uint64_t lost = 0;
-    if (slot->source < 0 || options->needs_journal)
-        return OK;
-    for (int i = 0; i < (int)options->sources_count; i++) {
-        const struct rescue_source *source = &options->sources[i];
+    for (uint32_t i = 0; i < build->options->sources_count; i++) {
+        const struct rescue_source *source = &build->options->sources[i];
         const struct rescue_slot *own = &source->slots[number];
         struct promise_row promise = {0};
-        bool is_suspect = false, is_chosen = i == slot->source || i == slot->log_source;
-        enum err err = is_chosen ? store_get_suspect(source->store, number, &is_suspect) : OK;
-        if (err != OK)
-            return why_set(why, err, "cannot read slot %u in '%s'", number, source->dir);
         if (own->has_lost_log && !source->is_backup && store_promise(source->store) != NULL)
             promise_get(store_promise(source->store), number, &promise);
-        uint64_t promised = count_beyond(build, number, promise.last_term, promise.last_index);
+        uint64_t promised = count_beyond(build, number, after, promise.last_term, promise.last_index);
         uint64_t logged =
-            MUTANT(recover_ignores_newer_log) ? 0 : count_beyond(build, number, own->log_term, own->log_index);
-        lost = is_suspect || source->is_outdated ? UINT64_MAX : MAX(lost, MAX(promised, logged));
+            MUTANT(recover_ignores_newer_log) ? 0 : count_beyond(build, number, after, own->log_term, own->log_index);
+        lost = MAX(lost, MAX(promised, logged));
     }
-    add_unknown(slot, 0, lost);
-    *has_lost |= lost > 0;
+    return lost;
+}
+
+/* Whether the chosen log may lack entries of which no source has a trace: it is suspect itself, or suspect voters are a
+ * majority, which can have committed entries without it. */
+static enum err find_doubt(const struct build *build, uint32_t number, bool *ret, struct why *why)
+{
+    const struct rescue_options *options = build->options;
+    const struct rescue_slot_report *slot = &build->report->slots[number];
+    const struct raft_config *config = &options->sources[slot->log_source].slots[number].config;
+    uint32_t suspects = 0;
+    *ret = false;
+    for (int i = 0; i < (int)options->sources_count; i++) {
+        const struct rescue_source *source = &options->sources[i];
+        bool is_suspect = false;
+        enum err err = store_get_suspect(source->store, number, &is_suspect);
+        if (err != OK)
+            return why_set(why, err, "cannot read slot %u in '%s'", number, source->dir);
+        *ret |= source->is_outdated || (is_suspect && (i == slot->source || i == slot->log_source));
+        suspects += is_suspect && wire_ids_have(config->voters, config->voters_count, source->identity.node_id);
+    }
+    *ret |= suspects > config->voters_count / 2u && !MUTANT(recover_ignores_suspects);
+    return OK;
+}
+
+/* Lost entries may be deletes, unless the journal reaches as far. */
+static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, struct why *why)
+{
+    struct rescue_slot_report *slot = &build->report->slots[number];
+    uint32_t from = 0, to = 0;
+    bool has_doubt = false;
+    if (slot->source < 0 || build->options->needs_journal)
+        return OK;
+    enum err err = find_doubt(build, number, &has_doubt, why);
+    if (err != OK)
+        return err;
+    journal_slot(build->journal, number, &from, &to);
+    uint64_t journal_end = from == to ? 0 : build->journal->records[to - 1].log_index;
+    uint64_t unknown = has_doubt ? UINT64_MAX : count_lost(build, number, journal_end);
+    add_unknown(slot, 0, unknown);
+    *has_lost |= unknown > 0;
+    build->report->slots_with_loss += has_doubt || count_lost(build, number, 0) > 0;
     return OK;
 }
 

@@ -132,6 +132,7 @@ struct rescue_slot_report {
 struct rescue_report {
     struct rescue_slot_report *slots; /* owned */
     uint32_t slots_count, slots_with_gaps;
+    uint32_t slots_with_loss; /* of a recovery: they lack entries that a source has acknowledged, or may have */
     uint64_t deletes, entries, dropped, channels, unknown_min, unknown_max, journal_records;
     uint32_t backups,
         unknown_catalogs;     /* of the old cluster that the new node knows; nodes whose backups it does not */

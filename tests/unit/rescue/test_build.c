@@ -1005,6 +1005,7 @@ START_TEST(the_log_of_an_incomplete_replica_is_not_ignored)
             c.accept = true;
         }
         assert_built(&c);
+        ck_assert_uint_eq(c.report.slots_with_loss, base == 3);
         ck_assert_str_eq(seqs_in(c.into, A), base == 3 ? "2/1002" : "2,3,4/1004");
         ck_assert_uint_eq(c.report.dropped, base == 3);
         case_done(&c);
@@ -1093,6 +1094,38 @@ START_TEST(rows_that_end_before_the_log_are_incomplete)
         ck_assert_int_eq(build(&c), has_delete ? OK : ERR_CONFLICT);
         if (has_delete)
             ck_assert_str_eq(seqs_in(c.into, A), "/1001");
+        if (!has_delete) { /* a journal has the delete, but could not have a message */
+            line_delete(&c.lines, A, index, 0, 1, 1, 5000);
+            for (uint32_t i = 0; i < OLD_SLOTS; i++)
+                line_mark(&c.lines, i, i == old_slot(A) ? index : 0, index);
+            c.has_journal = true;
+            assert_built(&c);
+        }
+        ck_assert_uint_eq(c.report.slots_with_loss, !has_delete);
+        case_done(&c);
+    }
+}
+END_TEST
+
+/* The log of node 1 is intact, and no other one is newer. */
+START_TEST(a_suspect_majority_may_have_had_deletes)
+{
+    for (node_id last = 2; last <= 3; last++) {
+        struct case_of c;
+        case_init(&c);
+        old_close(&c.old);
+        for (node_id id = 2; id <= last; id++) {
+            old_open(&c.old, c.base, id);
+            struct store_batch *batch = store_batch_new(c.old.store);
+            store_put_slot_value(batch, 0, STORE_SLOT_SUSPECT, bytes_of_string("1"));
+            ck_assert_ok(store_write(c.old.store, batch, true, why));
+            store_batch_free(batch);
+            old_close(&c.old);
+        }
+        c.sources = (uint32_t)last;
+        c.is_recovery = true;
+        c.has_journal = false;
+        ck_assert_int_eq(build(&c), last == 2 ? OK : ERR_CONFLICT);
         case_done(&c);
     }
 }
@@ -1435,5 +1468,6 @@ Suite *suite_build(void)
                       a_job_accounts_for_restored_channels, only_earlier_backups_keep_their_ends,
                       the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated,
                       an_old_copy_is_the_last_resort, another_node_shows_that_a_copy_is_old,
-                      rows_that_end_before_the_log_are_incomplete, an_empty_directory_hides_no_other_cluster);
+                      rows_that_end_before_the_log_are_incomplete, an_empty_directory_hides_no_other_cluster,
+                      a_suspect_majority_may_have_had_deletes);
 }
