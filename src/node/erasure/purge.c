@@ -603,10 +603,12 @@ static bool is_due(const struct node *node, const struct purge_slot *slot)
            known_for_ms >= age_ms || (slot->is_undated && known_for_ms >= NODE_PURGE_DROPPED_MS);
 }
 
-/* The log of the slot cannot be shortened before its install has ended. */
+/* The log of the slot cannot be shortened before its install has ended. And until the disk thread has removed the rows of a
+ * replica, the new tables would have them too. */
 static bool must_wait(const struct group *group)
 {
-    return group->state == REPLICA_INSTALLING && group->applied > group->base.index;
+    return (group->state == REPLICA_INSTALLING && group->applied > group->base.index) ||
+           (group->state == REPLICA_REMOVING && !MUTANT(purge_before_removal));
 }
 
 /* A pass for urgent deletes has only their slots, so that it is short, unless other deletes are due as well. Returns

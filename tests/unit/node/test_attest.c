@@ -577,6 +577,44 @@ START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
 }
 END_TEST
 
+static void count_in_slot_0(struct bytes key, uint64_t version, void *arg)
+{
+    (void)version;
+    *(uint32_t *)arg += key.data[0] == 0 && key.data[1] == 0;
+}
+
+/* The purge of other slots becomes due while the removal of a replica waits for the disk. */
+START_TEST(a_replica_is_purged_after_its_rows_are_removed)
+{
+    struct rig rig = rig_of(NODES + 1);
+    node_id id = 1;
+    world_run(rig.world, 5000);
+    while (id == rig.leader || !world_node(rig.world, id)->groups[0].holds)
+        id++;
+    struct machine *machine = &rig.world->machines[id];
+    const struct group *group = &machine->node->groups[0];
+    (void)test_send(rig.world, rig.leader, "text");
+    for (slot_id slot = 1; slot < SLOTS; slot++)
+        step_in(&rig, slot, USER_DELETION_BEGIN, false);
+    world_run(rig.world, 10000);
+    machine->slow_ms = 20;
+    change_members(&rig, (struct node_member_change){.what = NODE_MEMBER_DRAIN, .id = id});
+    for (int i = 0; i < PURGE_MS / 10 && group->state != REPLICA_REMOVING; i++)
+        world_run(rig.world, 10);
+    machine->is_disk_stalled = true;
+    machine->node->options.erase_deadline_ms = 1000;
+    world_run(rig.world, 5000);
+    ck_assert_int_eq(group->state, REPLICA_REMOVING);
+    machine->is_disk_stalled = false;
+    world_run(rig.world, PURGE_MS);
+    ck_assert(!purge_has_removed_rows(group));
+    uint32_t left = 0;
+    memdisk_visit_leftovers(machine->disk, count_in_slot_0, &left);
+    ck_assert_uint_eq(left, 0);
+    rig_free(&rig);
+}
+END_TEST
+
 static uint64_t count_purges(const struct rig *rig)
 {
     struct node_metrics metrics;
@@ -787,6 +825,7 @@ Suite *suite_attest(void)
         a_follower_does_not_sign_while_it_has_logged_a_refused_payload, constant_refusals_do_not_prevent_a_certificate,
         a_follower_does_not_sign_while_it_has_logged_what_makes_a_send_fail,
         a_node_does_not_sign_while_it_has_a_cancelled_copy, a_backup_knows_a_refused_payload,
-        retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
-        the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
+        a_replica_is_purged_after_its_rows_are_removed, retries_among_new_messages_do_not_prevent_a_certificate,
+        a_cancelled_job_is_not_signed, the_time_of_a_purge_survives_later_ones_and_a_restart,
+        old_purge_times_become_bounds);
 }
