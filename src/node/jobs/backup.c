@@ -466,7 +466,8 @@ static void submit(struct node *node, enum backup_work what)
 static uint64_t purged_now(const struct group *group)
 {
     const char *blocked_by;
-    if (!atomic_load(&group->holds) && group->applied == 0 && !purge_has_removed_rows(group))
+    bool is_empty = group->state == REPLICA_REMOVED || replica_is_blank(group);
+    if (!atomic_load(&group->holds) && is_empty && !purge_has_removed_rows(group))
         return UINT64_MAX;
     return purge_get(group, &blocked_by);
 }
