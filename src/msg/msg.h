@@ -190,7 +190,7 @@ enum msg_unstored {
 /* earlier: notes of this function about the entries before, which are not applied either. Begin with an empty map. */
 struct map;
 enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded, struct map *earlier);
-/* An append, divided into such retries and the rest. */
+/* An append, divided into such retries and the rest. Or an edit that is late: it has no rest. */
 struct msg_screened {
     struct msg_result *result; /* owned; of all messages, without slot, log index and term */
     struct blob *rest; /* owned; the command to propose. NULL: nothing would be stored, and result is complete */

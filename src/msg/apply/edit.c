@@ -154,14 +154,14 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
 }
 
 enum err edit_foresee(const struct msg *msg, struct msg *reader, struct slot *slot, const struct command_edit *edit,
-                      enum err *ret, bool *ret_is_retry, struct why *why)
+                      struct msg_edit_result *ret, bool *ret_is_retry, struct why *why)
 {
     struct target target;
     enum err err = look_up(reader, slot, edit, &target, why);
     if (err != OK)
         return err;
     judge(&target.result, edit, msg != NULL && user_is_known_blocked(msg, slot->id, target.row.body.from_uid));
-    *ret = target.result.err;
+    *ret = target.result;
     *ret_is_retry = is_retry(&target.result, edit);
     return OK;
 }

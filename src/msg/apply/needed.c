@@ -2,6 +2,7 @@
 /* Reads the rows that a command needs, on any thread. It reads as the functions that apply commands do, but in a
  * state machine of its own that never writes. All rows are from one snapshot, because entries are applied meanwhile: rows
  * of different states could seem to be damaged. */
+#include "base/alloc.h"
 #include "msg/apply/consumers.h"
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
@@ -58,7 +59,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_CONSUMER:
         return consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
     case COMMAND_EDIT:
-        return edit_foresee(NULL, reader, &slot, &command->edit, &(enum err){OK}, &(bool){false}, why);
+        return edit_foresee(NULL, reader, &slot, &command->edit, &(struct msg_edit_result){0}, &(bool){false}, why);
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, id, command->raise_floor.floor, why);
     case COMMAND_DEDUP_GENERATION:
@@ -177,7 +178,8 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_appe
     return ret;
 }
 
-static enum err foresee_edit(struct msg *msg, uint32_t slot, struct bytes encoded, enum err *ret, bool *ret_is_retry)
+static enum err foresee_edit(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_edit_result *ret,
+                             bool *ret_is_retry)
 {
     struct msg reader;
     struct command command;
@@ -190,19 +192,20 @@ static enum err foresee_edit(struct msg *msg, uint32_t slot, struct bytes encode
     return err;
 }
 
-static bool is_blocked_edit(struct msg *msg, uint32_t slot, struct bytes encoded)
+/* Its error is OK if the result cannot be told without waiting for a table. */
+static struct msg_edit_result foresee_edit_now(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
-    enum err verdict = OK;
+    struct msg_edit_result verdict;
     bool was_forbidden = store_forbid_waiting(true);
     bool is_known = foresee_edit(msg, slot, encoded, &verdict, &(bool){false}) == OK && !store_would_have_waited();
     store_forbid_waiting(was_forbidden);
-    return is_known && verdict == ERR_USER_BLOCKED;
+    return is_known ? verdict : (struct msg_edit_result){.err = OK};
 }
 
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
     if (users_have_blocks(msg) && command_kind_of(encoded) == COMMAND_EDIT)
-        return is_blocked_edit(msg, slot, encoded);
+        return foresee_edit_now(msg, slot, encoded).err == ERR_USER_BLOCKED;
     if (!users_have_blocks(msg) || command_kind_of(encoded) != COMMAND_APPEND)
         return false;
     struct arena arena;
@@ -259,7 +262,7 @@ enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct by
     if (command_kind_of(encoded) == COMMAND_USER_DELETION)
         note_block(encoded, earlier);
     if (command_kind_of(encoded) == COMMAND_EDIT) {
-        enum err err = foresee_edit(msg, slot, encoded, &(enum err){OK}, &has_retry);
+        enum err err = foresee_edit(msg, slot, encoded, &(struct msg_edit_result){0}, &has_retry);
         return err != OK || has_retry ? MSG_UNSTORED_RETRY : MSG_UNSTORED_REFUSED;
     }
     if (command_kind_of(encoded) != COMMAND_APPEND)
@@ -282,9 +285,25 @@ enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct by
     return ret;
 }
 
+/* An edit that is late stays late. One that is a version late may be a retry by the time that it is applied. */
+static struct msg_screened *screen_edit(struct msg *msg, uint32_t slot, struct bytes encoded,
+                                        const struct command_edit *edit)
+{
+    struct msg_edit_result verdict = foresee_edit_now(msg, slot, encoded);
+    bool is_late = verdict.err == ERR_SEQ_DELETED ||
+                   (verdict.err == ERR_VERSION_MISMATCH && verdict.version > edit->expected_version);
+    if (!is_late || MUTANT(late_edits_are_logged))
+        return NULL;
+    struct msg_screened *screened = alloc_zero(sizeof(*screened));
+    screened->result = msg_result_new(COMMAND_EDIT);
+    screened->result->edited = verdict;
+    return screened;
+}
+
 struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
-    if (command_kind_of(encoded) != COMMAND_APPEND)
+    uint8_t kind = command_kind_of(encoded);
+    if (kind != COMMAND_APPEND && kind != COMMAND_EDIT)
         return NULL;
     struct msg reader;
     struct command command;
@@ -292,7 +311,8 @@ struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes enc
     struct msg_screened *ret = NULL;
     reader_open(&reader, msg->store);
     if (command_decode(encoded, &reader.arena, &command, NULL) == OK)
-        ret = screen_append(msg, &reader, &state, &command);
+        ret = kind == COMMAND_EDIT ? screen_edit(msg, slot, encoded, &command.edit)
+                                   : screen_append(msg, &reader, &state, &command);
     reader_close(&reader);
     return ret;
 }

@@ -271,7 +271,8 @@ MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct en
 /* Reads the rows that edit_apply would read. *ret has the error that it would get; blocks are those that msg knows
  * without reading. msg NULL: none. *ret_is_retry: its payload may be one that was deleted. */
 MUST_USE enum err edit_foresee(const struct msg *msg, struct msg *reader, struct slot *slot,
-                               const struct command_edit *edit, enum err *ret, bool *ret_is_retry, struct why *why);
+                               const struct command_edit *edit, struct msg_edit_result *ret, bool *ret_is_retry,
+                               struct why *why);
 /* The edited messages that a delete removes. */
 struct edits {
     struct edited {
