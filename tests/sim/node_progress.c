@@ -125,6 +125,33 @@ static bool has_late_replica(struct machine *machine, slot_id slot, struct why *
     return false;
 }
 
+/* The member table and the slot's leader give the node no part in the slot. */
+static bool has_moved_away(struct machine *machine, slot_id slot)
+{
+    struct world *world = machine->world;
+    const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
+    node_id leader = world_leader(world, slot);
+    if (table == NULL || table->revision == 0 || slot >= table->places_count || leader == 0)
+        return false;
+    struct raft_status status;
+    node_group_status(world->machines[leader].node, slot, &status);
+    return !members_has(&table->places[slot], machine->id) && !world_is_in_slot(&status.config, machine->id);
+}
+
+static bool has_late_removal(struct machine *machine, slot_id slot)
+{
+    struct node_slot view;
+    struct raft_status status;
+    if (!has_moved_away(machine, slot) || !node_get_slot(machine->node, slot, &view))
+        return false;
+    node_group_status(machine->node, slot, &status);
+    struct store_iter *iter = store_iter_channels(machine->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});
+    bool has_rows = store_iter_next(iter);
+    has_rows |= store_iter_done(iter) != OK;
+    bool is_blank = view.state == REPLICA_NORMAL && status.last.index == 0;
+    return has_rows || status.last.index > status.base.index || !(is_blank || view.state == REPLICA_REMOVED);
+}
+
 static bool has_late_node(struct machine *machine, struct why *why)
 {
     struct world *world = machine->world;
@@ -134,6 +161,8 @@ static bool has_late_node(struct machine *machine, struct why *why)
     for (slot_id slot = 0; slot < world->slots; slot++) {
         if (is_member && !world_is_stuck(world, slot) && has_late_replica(machine, slot, why))
             return true;
+        if (is_member && !world_is_stuck(world, slot) && has_late_removal(machine, slot))
+            return late(why, "I30: node %llu keeps its replica of slot %u, which has moved", LLU(machine->id), slot);
         if (has_late_purge(machine, slot))
             return late(why, "I30: node %llu does not purge slot %u", LLU(machine->id), slot);
     }
