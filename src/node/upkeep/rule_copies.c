@@ -4,15 +4,18 @@
  * is not newer changes nothing.
  *
  * The rules have the time of the last restore, by the clock of the machine that made it. If that is in the future, no
- * channel would be idle until then. The restore is over, so the leader of slot 0 replaces it with the present time. */
+ * channel would be idle until then. The restore is over, so the leader of slot 0 replaces it with the present time.
+ * But the present clock may be the wrong one. A correction of up to TIME_GAP_MS can count as time that has passed, and
+ * would make channels idle early, so a difference of that size stays. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
+#include "node/engine/cluster_time.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-enum { CALLS_MAX = 64, CALL_MS = 2000, AHEAD_MS = 60000 };
+enum { CALLS_MAX = 64, CALL_MS = 2000 };
 
 struct copy {
     uint64_t revision; /* the slot has this one, or a later one */
@@ -98,7 +101,7 @@ void rule_copies_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER && !MUTANT(rules_stay_half_set);
-    if (is_leader && copies->restored_ms > node_time_ms(node) + AHEAD_MS && !replica_is_halted(&node->groups[0]))
+    if (is_leader && copies->restored_ms > node_time_ms(node) + TIME_GAP_MS && !replica_is_halted(&node->groups[0]))
         correct_restore(node, copies);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
