@@ -61,6 +61,24 @@ bool world_lacks_member(struct world *world, slot_id slot)
     return false;
 }
 
+bool world_awaits_member(struct world *world, slot_id slot)
+{
+    const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;
+    struct raft_status status;
+    node_id leader = world_leader(world, slot);
+    if (table == NULL || slot >= table->places_count || leader == 0)
+        return false;
+    node_group_status(world->machines[leader].node, slot, &status);
+    for (uint32_t i = 0; i < table->rows_count; i++) {
+        const struct members_row *row = &table->rows[i];
+        bool is_wanted = members_has(&table->places[slot], row->id) || (row->learner && row->state == MEMBERS_ACTIVE);
+        if (is_wanted && !has_id(status.config.voters, status.config.voters_count, row->id) &&
+            world_has_lost_disk(world, row->id))
+            return true;
+    }
+    return false;
+}
+
 bool world_is_settled(struct world *world, slot_id slot, const struct raft_status *leader)
 {
     const struct members *table = world->options.has_handshakes ? world_table(world) : NULL;

@@ -4,6 +4,7 @@
  * damaged row through it. */
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/arena.h"
 #include "memdisk_internal.h"
@@ -88,6 +89,9 @@ static bool has_late_report(struct machine *machine, struct why *why)
         slot_id slot = (slot_id)item->slot;
         if (work == NODE_WORK_CONSUMER)
             continue; /* no node can do it */
+        if (item->ms > 0 && item->slot >= 0 && item->blocked_by != NULL && strcmp(item->blocked_by, "moving") == 0 &&
+            world_awaits_member(world, slot))
+            continue;
         if (item->ms > 0 && (item->slot < 0 || (!world_is_stuck(world, slot) && !world_lacks_member(world, slot))))
             return late(why, "I56: node %llu reports overdue work of kind %d in slot %d: %s", LLU(machine->id), work,
                         item->slot, item->blocked_by);
@@ -142,7 +146,8 @@ static bool has_late_removal(struct machine *machine, slot_id slot)
 {
     struct node_slot view;
     struct raft_status status;
-    if (!has_moved_away(machine, slot) || !node_get_slot(machine->node, slot, &view))
+    if (!has_moved_away(machine, slot) || world_awaits_member(machine->world, slot) ||
+        !node_get_slot(machine->node, slot, &view))
         return false;
     node_group_status(machine->node, slot, &status);
     struct store_iter *iter = store_iter_channels(machine->store, NULL, slot, -1, BYTES_NONE, (struct channel){0});

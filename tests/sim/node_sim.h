@@ -159,6 +159,8 @@ bool world_is_settled(struct world *world, slot_id slot, const struct raft_statu
 bool world_has_lost_disk(struct world *world, node_id id);
 /* Whether a member of the slot lost its disk. An operator must replace it before work that needs all members can end. */
 bool world_lacks_member(struct world *world, slot_id slot);
+/* Whether the slot is moving to a node that lost its disk. It cannot settle before an operator replaces that node. */
+bool world_awaits_member(struct world *world, slot_id slot);
 /* Whether each slot keeps a quorum without this disk. */
 bool world_may_lose_disk(struct world *world, node_id id);
 bool world_may_forget(struct world *world, node_id id);

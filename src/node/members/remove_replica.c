@@ -48,7 +48,7 @@ static bool is_removable(const struct group *group)
     bool has_data = !replica_is_blank(group);
     if (replica_is_removed(group))
         has_data = group->state == REPLICA_REMOVED && group->last.index > group->base.index;
-    return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group);
+    return has_data && group->role != RAFT_LEADER && is_placed_elsewhere(group) && !MUTANT(moved_replica_stays);
 }
 
 static void set_removal(struct group *group, enum removal removal)
