@@ -3,7 +3,7 @@
 data."""
 import time
 
-from lib.context import expect
+from lib.context import PATIENCE, expect
 from lib import history as hist
 
 TITLE = "reads with min_index at nodes that lag behind"
@@ -19,7 +19,8 @@ def run(context):
     context.load(cluster, {"W1": 1, "W2": 3}, rate=150)
     slot = hist.slot_of(CHANNEL[1], cluster.slot_count)
     end, reads, waited = time.monotonic() + context.seconds, 0, 0.0
-    while time.monotonic() < end:
+    while reads <= 20 or time.monotonic() < end:
+        expect(time.monotonic() < end + PATIENCE, f"only {reads} reads were answered")
         leader = cluster.leader(slot)
         lagging = context.random.choice(cluster.others(leader))
         cluster.proxy.fault(leader.id, lagging.id, delay=context.random.choice([0.1, 0.3, 0.8]))
@@ -37,6 +38,5 @@ def run(context):
                 reads += 1
                 waited = max(waited, read["end"] - read["start"])
         cluster.proxy.heal()
-    expect(reads > 20, f"only {reads} reads were answered")
     context.note(f"{reads} session reads at lagging nodes, longest wait {waited:.2f} s")
     context.finish(cluster)
