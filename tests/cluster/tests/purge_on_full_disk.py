@@ -6,6 +6,7 @@ import json
 import os
 
 from lib import faults
+from lib.checks import NO_REPLY, PATIENCE, happens
 from lib.context import expect, wait_until
 from lib.members import ask
 from lib.rescue import back_up
@@ -37,10 +38,7 @@ def compaction_fails(node):
     expect(state["state"] == "failed" and "free space" in json.dumps(state), f"the compaction: {state}")
 
 
-def run(context):
-    _, node = context.single(settings={"storage": STORAGE})
-    disk = faults.SmallDisk(context, node.data_dir, 500)
-    node.start().wait_ready()
+def purge_waits(node, disk):
     for _ in range(120):
         status, _, _ = node.get(MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"})
         expect(status == 201, f"a send gives {status}")
@@ -61,3 +59,14 @@ def run(context):
         wait_for(node, gone, blocked_by=["disk"])
     disk.empty()
     wait_for(node, gone, state="purged")
+
+
+def run(context):
+    _, node = context.single(settings={"storage": STORAGE})
+    disk = faults.SmallDisk(context, node.data_dir, 500)
+    node.start().wait_ready()
+    try:
+        purge_waits(node, disk)
+    except NO_REPLY:  # a node that ends closes its connections first
+        expect(not happens(lambda: not node.is_running(), PATIENCE), "the node has ended")
+        raise
