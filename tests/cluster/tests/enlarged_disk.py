@@ -5,7 +5,8 @@ import os
 import time
 
 from lib import faults
-from lib.context import expect
+from lib.checks import NO_REPLY
+from lib.context import PATIENCE, expect, wait_until
 
 TITLE = "compactions resume only when the first one fits on the disk"
 CI_SECONDS = 0
@@ -25,16 +26,28 @@ def send_until_full(node):
     expect(False, "the disk does not fill")
 
 
+def wait_for_compactions(cluster, node):
+    """They have a low priority, so on a busy machine they need long to fill the disk."""
+    def have_ended():
+        expect(node.is_running(), "the node has ended")
+        running = cluster.metric(node, "rocksdb_running_compactions")
+        expect(cluster.metric(node, "rocksdb_background_errors") == 0, "a compaction has failed")
+        return running == 0
+    wait_until(have_ended, 5 * PATIENCE, "the compactions end", pause=0.5, ignore=NO_REPLY)
+
+
 def run(context):
-    _, node = context.single(slot_count=1, settings={"storage": {"soft_free_bytes": "128MiB"}})
+    cluster, node = context.single(slot_count=1, settings={"storage": {"soft_free_bytes": "128MiB"}})
     disk = faults.SmallDisk(context, node.data_dir, 2000)
     disk.fill(800 * MIB)
     node.start().wait_ready()
     for free in (520, 600):
         send_until_full(node)
         time.sleep(4)
+        wait_for_compactions(cluster, node)
         os.truncate(disk.balloon, os.path.getsize(disk.balloon) + disk.free_bytes() - free * MIB)
         time.sleep(2)
-    for _ in range(15):
-        time.sleep(1)
-        expect(node.is_running(), "the node has ended")
+    time.sleep(15)  # for a compaction to begin
+    wait_for_compactions(cluster, node)
+    tables = cluster.metric(node, "rocksdb_live_sst_bytes")
+    expect(tables > disk.free_bytes(), f"a compaction of all {tables:.0f} bytes fits, so nothing was tested")
