@@ -216,7 +216,8 @@ static void find_gaps(struct build *build, uint32_t number)
     /* If the journal ends before the source, it does not contain later deletes. */
     uint64_t journal_end = from == to ? 0 : build->journal->records[to - 1].log_index;
     slot->is_short = build->journal->count > 0 && options->needs_journal && (from == to || journal_end < source_end);
-    if (slot->is_short || cut_file(build, number) != NULL)
+    /* An old copy may have run alone. Then it has other entries at the indexes of the journal's deletes. */
+    if (slot->is_short || cut_file(build, number) != NULL || options->sources[slot->source].is_outdated)
         add_unknown(slot, 0, UINT64_MAX);
 }
 
@@ -351,6 +352,11 @@ static enum err judge_gaps(struct build *build, bool has_lost, struct why *why)
     }
     if (report->slots_with_gaps == 0 || options->accept_resurrection)
         return OK;
+    if (options->sources[0].is_outdated) /* it is the only source */
+        return why_set(why, ERR_CONFLICT,
+                       "'%s' is an old copy, and may lack deletes that a journal cannot add. Their messages would "
+                       "return. Name newer data, or use --accept-resurrection",
+                       options->sources[0].dir);
     if (has_lost)
         return why_set(why, ERR_CONFLICT,
                        "the Raft log has lost entries, and %u slots may lack deletes, first slot %u. Their "

@@ -1025,6 +1025,9 @@ START_TEST(an_old_copy_is_the_last_resort)
     old_close(&c.old);
     old_open(&c.old, c.base, 2);
     old_close(&c.old);
+    mark_all(&c, 30);
+    ck_assert_int_eq(build(&c), ERR_CONFLICT);
+    ck_assert_ptr_nonnull(strstr(c.why.text, "old copy"));
     c.is_recovery = true;
     c.has_journal = false;
     ck_assert_int_eq(build(&c), ERR_CONFLICT);
