@@ -12,14 +12,30 @@
 /* A larger job takes much longer than waking the disk thread. */
 enum { SHORT_BYTES = 64 << 10 };
 
+/* Each entry that is not in memory is one read, and after a start there can be millions. A job leaves the remaining ones
+ * to the next job when its reads have taken this long, so that slow reads are not taken for a write that hangs. */
+enum { LOG_READS_US = NODE_DISK_SLOW_MS * 1000 / 3 };
+
+struct log_reads {
+    struct store_value value;
+    uint64_t spent_us;
+};
+
+static bool can_load(const struct log_reads *reads, const struct disk_entry *entry)
+{
+    return entry->kind != 0 || reads->spent_us < LOG_READS_US;
+}
+
 /* Reads an entry that the job does not have. If it is damaged, the node fails: its log is not sound. */
-static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct store_value *value,
+static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct log_reads *reads,
                                struct why *why)
 {
     struct raftlog_entry row;
     if (entry->kind != 0)
         return OK;
-    enum err err = store_get_entry(node->store, slot, entry->index, value, &row);
+    uint64_t began_us = node_now_us(node);
+    enum err err = store_get_entry(node->store, slot, entry->index, &reads->value, &row);
+    reads->spent_us += node_now_us(node) - began_us;
     if (err != OK) {
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
                        "cannot read committed entry %" PRIu64 " of slot %u: %s", entry->index, slot, err_sentence(err));
@@ -87,27 +103,30 @@ static enum err job_try_entry(struct node *node, slot_id slot, struct disk_entry
 
 /* Ends the run before its entry `at`. The loop needs the commands of the next ones, to have their rows read. */
 static enum err job_pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
-                              struct store_value *value, struct why *why)
+                              struct log_reads *reads, struct why *why)
 {
     enum err err = OK;
     run->waiting = run->count - at;
     run->count = at;
-    for (uint32_t i = 0; err == OK && i < MIN(run->waiting, (uint32_t)NODE_LOOK_ENTRIES); i++)
-        err = job_load_entry(node, run->slot, &entries[at + i], value, why);
+    uint32_t end = at + MIN(run->waiting, (uint32_t)NODE_LOOK_ENTRIES);
+    for (uint32_t i = at; err == OK && i < end && can_load(reads, &entries[i]); i++)
+        err = job_load_entry(node, run->slot, &entries[i], reads, why);
     return err;
 }
 
 static enum err job_apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run,
-                              struct store_value *value, struct why *why)
+                              struct log_reads *reads, struct why *why)
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
-        enum err err = job_load_entry(node, run->slot, &entries[i], value, why);
+        if (!can_load(reads, &entries[i]))
+            return job_pause_run(node, entries, run, i, reads, why);
+        enum err err = job_load_entry(node, run->slot, &entries[i], reads, why);
         if (err != OK)
             return err;
         err = job_try_entry(node, run->slot, &entries[i], why);
         if (err == ERR_WOULD_WAIT)
-            return job_pause_run(node, entries, run, i, value, why);
+            return job_pause_run(node, entries, run, i, reads, why);
         if (err == ERR_CORRUPT) {
             run->damage = alloc_string(why->text);
             run->count = i;
@@ -175,8 +194,8 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
     uint64_t began_us = node_now_us(node);
-    struct store_value value;
-    store_value_init(&value);
+    struct log_reads reads = {0};
+    store_value_init(&reads.value);
     enum err err = OK;
     bool has_stop = false;
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
@@ -188,7 +207,7 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
             run->wants_state &= stop->damage == NULL;
             continue;
         }
-        err = job_apply_run(node, &job->apply, run, &value, why);
+        err = job_apply_run(node, &job->apply, run, &reads, why);
         bool is_stopped = run->damage != NULL || run->waiting > 0;
         has_stop |= is_stopped;
         run->wants_state &= run->damage == NULL;
@@ -196,7 +215,7 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
         if (err == OK && is_cut && !is_stopped) /* the run ends at an index whose state is compared */
             err = job_note_state(node, run, why);
     }
-    store_value_done(&value);
+    store_value_done(&reads.value);
     if (err == OK) {
         FAILPOINT("apply.flush");
         err = msg_apply_flush(node->msg, why);

@@ -20,6 +20,10 @@
 #include "sys/log.h"
 #include "wire/config.h"
 
+/* Each entry that is not in memory is one read, for which the loop waits. After this time it sends what it has, and leaves
+ * further updates to its next turn. */
+enum { READY_US = 100000 };
+
 /* ---- 1: the log ------------------------------------------------------------------------------ */
 
 /* The log has lost its entries after `last`, so nothing must wait for them to be applied. */
@@ -122,8 +126,9 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
 {
     struct node *node = group->node;
     uint32_t count = 0;
+    uint64_t end_us = node_now_us(node) + READY_US;
     struct store_iter *iter = store_iter_entries(node->store, group->slot, from, to);
-    while (store_iter_next(iter)) {
+    while ((count == 0 || node_now_us(node) < end_us) && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         if (row->index != from + count || row->term != raft_term_at(group->raft, row->index) ||
             (count > 0 && *bytes + row->payload.len > bytes_max)) {
@@ -395,14 +400,18 @@ void ready_run(struct node *node)
 {
     struct list later;
     list_init(&later);
+    uint64_t end_us = node_now_us(node) + READY_US;
+    bool is_late = false;
     for (struct list *item = list_first(&node->dirty); item != NULL && !node->is_failed;
          item = list_first(&node->dirty)) {
-        if (disk_is_full(node))
+        if (disk_is_full(node) || is_late)
             break;
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
-        for (int i = 0; i < NODE_TAKES_MAX && raft_has_update(group->raft); i++)
+        for (int i = 0; i < NODE_TAKES_MAX && !is_late && raft_has_update(group->raft); i++) {
             ready_take(group);
+            is_late = node_now_us(node) >= end_us;
+        }
         if (raft_has_update(group->raft))
             list_append(&later, &group->dirty);
     }

@@ -339,6 +339,14 @@ void memdisk_fail_read(struct memdisk *disk, uint64_t n)
     mutex_unlock(&disk->lock);
 }
 
+void memdisk_time_log_reads(struct memdisk *disk, uint64_t *clock_us, uint64_t us)
+{
+    mutex_lock(&disk->lock);
+    disk->clock_us = clock_us;
+    disk->log_read_us = us;
+    mutex_unlock(&disk->lock);
+}
+
 void memdisk_fail_promise(struct memdisk *disk, uint64_t n)
 {
     mutex_lock(&disk->lock);

@@ -74,6 +74,8 @@ void memdisk_refuse_log(struct memdisk *disk, bool refuse);
 void memdisk_set_cache(struct memdisk *disk, uint32_t n, uint64_t seed);
 /* While it is set, reads that may wait load no block: they are those of the test. */
 void memdisk_bypass_cache(struct memdisk *disk, bool bypasses);
+/* Each read of the Raft log adds `us` to *clock_us, which is borrowed. NULL ends that. */
+void memdisk_time_log_reads(struct memdisk *disk, uint64_t *clock_us, uint64_t us);
 uint64_t memdisk_waits(struct memdisk *disk); /* number of reads that have loaded a block */
 /* Number of reads that would have loaded one without memdisk_bypass_cache: those of a test, or of a node's loop. */
 uint64_t memdisk_bypassed(struct memdisk *disk);

@@ -84,6 +84,7 @@ struct memdisk {
     uint32_t secrets; /* how many the log has drawn */
 
     uint64_t fail_write_in, fail_sync_in, fail_read_in, fail_promise_in; /* 0: no planned fault */
+    uint64_t *clock_us, log_read_us;                                     /* memdisk_time_log_reads */
     enum memdisk_outcome fail_outcome;
     bool writes_fail, reads_fail, promise_fails;
     struct buf doubtful; /* rows of a failed batch that the next open will find */

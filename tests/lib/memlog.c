@@ -168,6 +168,8 @@ static enum err memory_read(struct log_file *file, void *ret_data, size_t len, u
 {
     struct memdisk *disk = file->disk;
     mutex_lock(&disk->lock);
+    if (disk->clock_us != NULL)
+        *disk->clock_us += disk->log_read_us;
     if (memdisk_is_due(&disk->fail_read_in))
         disk->reads_fail = true;
     enum err err = OK;

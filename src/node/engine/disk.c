@@ -341,7 +341,8 @@ void disk_park(struct group *group, struct disk_apply *from)
     move_runs(&group->node->disk->filling->apply, parked, group->slot, false);
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
-    parked->entries[0].parkings += !MUTANT(parked_for_ever);
+    bool was_tried = parked->entries[0].kind != 0; /* else the job had no time left to read it from the log */
+    parked->entries[0].parkings += was_tried && !MUTANT(parked_for_ever);
     STAT_ADD(group->node, apply_pauses_total, 1);
 }
 

@@ -27,6 +27,8 @@
 #include "wire/command.h"
 
 enum { SAMPLES = 16, MARK_MINUTES = 30 };
+/* The loop waits for the reads of samples. In a turn that has taken this long, other slots wait for their next round. */
+enum { SAMPLING_MS = 100 };
 
 /* ---- marks ----------------------------------------------------------------------------------- */
 
@@ -243,6 +245,9 @@ void raft_log_second(struct group *group, uint64_t time_ms)
     raft_index old = find_old(group), damaged = upkeep_of(group)->damaged;
     old = raft_log_has_damaged(group) && damaged > old ? damaged : old;
     if (raft_log_is_compacting(group) || group->last.index == group->base.index || is_replaced(group))
+        return;
+    bool reads_samples = upkeep_of(group)->marks_count == 0 && group->applied >= group->base.index + SAMPLES;
+    if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     mark_applied(group, time_ms);
     end_long_catchups(group);

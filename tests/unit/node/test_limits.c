@@ -291,6 +291,96 @@ START_TEST(a_disk_that_hangs_stops_the_node)
 }
 END_TEST
 
+enum { SLOW_ENTRIES = 300, SLOW_READ_US = 150000 };
+static uint64_t step_began_us;
+
+static void check_turn(struct machine *machine)
+{
+    if (machine->id != 1)
+        return;
+    ck_assert_uint_lt(machine->mono_us - step_began_us, 5000000);
+    step_began_us = machine->mono_us;
+}
+
+static void check_part(struct machine *machine, enum node_disk_part part)
+{
+    (void)part;
+    check_turn(machine);
+}
+
+static void ignore_packet(struct machine *machine, const struct raft_packet *packet)
+{
+    (void)machine;
+    (void)packet;
+}
+
+static void refuse_failure(struct machine *machine, enum err err, const char *text)
+{
+    ck_abort_msg("node %u: %s: %s", (unsigned)machine->id, err_slug(err), text);
+}
+
+/* Starts node 1, and fails the test if a turn or a part of a disk job takes more than a few seconds. */
+static void run_with_slow_log(struct world *world)
+{
+    static const struct world_observer observer = {
+        .turned = check_turn, .disk_ran = check_part, .sent = ignore_packet, .failed = refuse_failure};
+    struct machine *machine = &world->machines[1];
+    test_start(world, 1);
+    memdisk_time_log_reads(machine->disk, &machine->mono_us, SLOW_READ_US);
+    step_began_us = machine->mono_us;
+    world->observer = &observer;
+    ck_assert_msg(world_run(world, 30000), "%s", world->error);
+}
+
+START_TEST(a_slow_log_is_applied_in_many_jobs)
+{
+    struct world *world = test_world(1, NULL);
+    for (int i = 0; i < SLOW_ENTRIES; i++)
+        test_send(world, 1, "x");
+    world_crash(world, 1, 0);
+    run_with_slow_log(world);
+    ck_assert_uint_gt(test_state(world, 1).applied_index, SLOW_ENTRIES);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_slow_log_is_sent_in_many_turns)
+{
+    struct world *world = test_world(3, NULL);
+    world_crash(world, 3, 0);
+    node_id leader = world_elect(world, 0);
+    for (int i = 0; i < SLOW_ENTRIES; i++)
+        test_send(world, leader, "x");
+    world_stop(world, 2);
+    world_stop(world, 1);
+    test_start(world, 3);
+    run_with_slow_log(world);
+    ck_assert_uint_gt(test_state(world, 3).applied_index, SLOW_ENTRIES);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(slow_logs_are_sampled_in_many_turns)
+{
+    struct world_options options;
+    world_options_init(&options, 1, 5);
+    options.node.slot_count = 8;
+    struct world *world = test_world_of(&options, NULL);
+    for (int i = 0; i < SLOW_ENTRIES; i++) {
+        char name[16];
+        struct test_call call;
+        snprintf(name, sizeof(name), "c%d", i);
+        slot_id slot = channel_slot(test_channel(name), 8);
+        ck_assert_int_eq(test_call_command(world, 1, &call, slot, test_append(name, "x", NULL), 5000), OK);
+        test_wait(world, &call, 1000);
+        test_call_done(&call);
+    }
+    world_stop(world, 1);
+    run_with_slow_log(world);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_draining_node_refuses_commands)
 {
     struct world *world = test_world(1, NULL);
@@ -628,5 +718,7 @@ Suite *suite_limits(void)
                       a_single_node_lists_damaged_messages, a_single_node_refuses_a_delete_that_needs_a_damaged_row,
                       a_damaged_row_raises_an_alarm_that_survives_restarts, a_damaged_alarm_file_is_refused,
                       impossible_options_are_refused, appends_are_refused_when_a_majority_has_little_free_space,
-                      a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships);
+                      a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships,
+                      a_slow_log_is_applied_in_many_jobs, a_slow_log_is_sent_in_many_turns,
+                      slow_logs_are_sampled_in_many_turns);
 }
