@@ -359,17 +359,20 @@ static enum err add_marks(struct group *group, struct purge_slot *slot, uint64_t
     return OK;
 }
 
-/* What the entries up to `last` that are in the files, and not applied, may leave. */
+/* What the entries up to `last` that are in the files, and not applied, may leave. Those for which there is no time count
+ * as retries. All searches of a turn share that time. */
 static enum msg_unstored foresee_unapplied(struct node *node, slot_id slot, raft_index applied, raft_index last)
 {
     struct store_value value;
     uint64_t end = MUTANT(attest_despite_unapplied) ? 0 : MIN(store_log_end(node->store, slot), last), bytes = 0;
     enum msg_unstored ret = MSG_UNSTORED_NONE;
     struct map *earlier = map_new();
+    uint64_t end_ms = (thread_is(&node->loop) ? node->now_ms : node_now_us(node) / 1000) + NODE_READ_LATE_MS;
     store_value_init(&value);
     for (raft_index i = applied + 1; ret != MSG_UNSTORED_RETRY && i <= end; i++) {
         struct raftlog_entry entry;
-        if (bytes > NODE_UNAPPLIED_MAX_BYTES || store_get_entry(node->store, slot, i, &value, &entry) != OK) {
+        if (bytes > NODE_UNAPPLIED_MAX_BYTES || node_now_us(node) / 1000 > end_ms ||
+            store_get_entry(node->store, slot, i, &value, &entry) != OK) {
             ret = MSG_UNSTORED_RETRY;
         } else if (entry.kind == RAFT_ENTRY_DATA) {
             enum msg_unstored one = msg_foresee_unstored(node->msg, slot, entry.payload, earlier);

@@ -344,6 +344,32 @@ START_TEST(a_slow_log_is_applied_in_many_jobs)
 }
 END_TEST
 
+/* The status of a delete searches the entries that are not applied. */
+START_TEST(a_slow_log_is_not_searched_to_its_end)
+{
+    struct world *world = test_world(1, NULL);
+    struct machine *machine = &world->machines[1];
+    struct test_call call;
+    for (int i = 0; i < SLOW_ENTRIES; i++)
+        test_send(world, 1, "x");
+    world_crash(world, 1, 0);
+    test_start(world, 1);
+    memdisk_time_log_reads(machine->disk, &machine->mono_us, SLOW_READ_US);
+    for (int i = 0; i < 10; i++) { /* it leads then */
+        machine_turn(machine);
+        (void)machine_disk(machine, false);
+    }
+    machine->is_disk_stalled = true;
+    uint64_t began_us = machine->mono_us;
+    ck_assert_int_eq(test_call_admin(world, 1, &call, 0, NODE_CALL_REPLICAS, 0, false, 9000), OK);
+    world_settle(world, NULL);
+    ck_assert_uint_lt(machine->mono_us - began_us, 5000000);
+    ck_assert_msg(call.is_done && call.call.err == OK, "%s", call.call.why.text);
+    test_call_done(&call);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_slow_log_is_sent_in_many_turns)
 {
     struct world *world = test_world(3, NULL);
@@ -720,5 +746,5 @@ Suite *suite_limits(void)
                       impossible_options_are_refused, appends_are_refused_when_a_majority_has_little_free_space,
                       a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships,
                       a_slow_log_is_applied_in_many_jobs, a_slow_log_is_sent_in_many_turns,
-                      slow_logs_are_sampled_in_many_turns);
+                      slow_logs_are_sampled_in_many_turns, a_slow_log_is_not_searched_to_its_end);
 }
