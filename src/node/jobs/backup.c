@@ -326,8 +326,21 @@ bool backups_copy_has_unstored(struct node *node, uint32_t slot, const struct ba
            (refused.log_index > purged && !MUTANT(backup_hides_refused));
 }
 
-/* A payload that was not stored may be that of any earlier message of its slot. */
-static void look_for_unstored(struct node *node, const struct backup_manifest *made)
+/* A replica can have come, and even gone again, before the checkpoint. Either moves the end of the log. A removal writes
+ * its rows before that, and a position of the purge with them. */
+bool backups_copy_is_empty(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t logged)
+{
+    struct store_value value;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(node->store, NULL, slot, STORE_SLOT_PURGED, &value, &(struct bytes){0});
+    store_value_done(&value);
+    bool is_unchanged = err == ERR_NOT_FOUND && store_log_end(node->store, slot) == logged;
+    return copy->applied.index == 0 && copy->state != BACKUP_SLOT_INCOMPLETE &&
+           (is_unchanged || MUTANT(backup_misses_arrival));
+}
+
+/* A payload that was not stored may be that of any earlier message of its slot. So may the rows of a replica that has come. */
+static void look_for_unforeseen(struct node *node, const struct backup_manifest *made)
 {
     struct backups *backups = node->backups;
     uint64_t until_us = node_now_us(node) + NODE_BACKUP_APPLY_US;
@@ -335,7 +348,9 @@ static void look_for_unstored(struct node *node, const struct backup_manifest *m
         while (!has_applied(node, i, &made->slots[i]) && node_now_us(node) < until_us &&
                node->world.pause_us(node->world.arg, NODE_BACKUP_APPLY_US / 100))
             continue;
-        if (backups_copy_has_unstored(node, i, &made->slots[i], backups->purged[i]))
+        bool has_come =
+            backups->purged[i] == UINT64_MAX && !backups_copy_is_empty(node, i, &made->slots[i], backups->logged[i]);
+        if (has_come || backups_copy_has_unstored(node, i, &made->slots[i], backups->purged[i]))
             backups->purged[i] = 0;
     }
 }
@@ -345,11 +360,9 @@ static void set_purged(struct node *node, struct catalog_record *record, const s
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct backup_slot *slot = &made->slots[i];
-        uint64_t before = node->backups->purged[i];
-        bool is_empty = slot->applied.index == 0 && slot->state != BACKUP_SLOT_INCOMPLETE;
-        bool went_back = slot->applied.index < before; /* an install of an older state */
-        record->purged[i] = (before == UINT64_MAX ? is_empty : !went_back) ? before : 0;
-        uint64_t logged = node->backups->logged[i];
+        uint64_t before = node->backups->purged[i], logged = node->backups->logged[i];
+        bool went_back = before != UINT64_MAX && slot->applied.index < before; /* an install of an older state */
+        record->purged[i] = went_back ? 0 : before;
         bool is_known = slot->state == BACKUP_SLOT_WHOLE && logged != UINT64_MAX;
         record->lacks_from[i] = is_known ? MAX(logged, slot->log_index) + 1 : 0;
     }
@@ -372,7 +385,7 @@ static enum err make(struct node *node, struct why *why)
         err = backup_make(node->store, catalog->dir, backups->id, record->created_ms, &manifest, why);
     if (err != OK)
         return err;
-    look_for_unstored(node, &manifest);
+    look_for_unforeseen(node, &manifest);
     mutex_lock(&catalog->lock);
     set_purged(node, record, &manifest);
     mutex_unlock(&catalog->lock);
@@ -462,11 +475,11 @@ static void submit(struct node *node, enum backup_work what)
     background_submit(node, &backups->job);
 }
 
-/* As `purged` of a record of the catalog, for a copy that begins after this call. */
-static uint64_t purged_now(const struct group *group)
+uint64_t backups_purged_now(const struct group *group)
 {
     const char *blocked_by;
     bool is_empty = group->state == REPLICA_REMOVED || replica_is_blank(group);
+    is_empty |= group->applied == 0 && MUTANT(backup_misses_copy);
     if (!atomic_load(&group->holds) && is_empty && !purge_has_removed_rows(group))
         return UINT64_MAX;
     return purge_get(group, &blocked_by);
@@ -490,7 +503,7 @@ void backups_run(struct node *node)
         for (uint32_t k = 0; k < node->groups_count; k++) {
             struct group *group = &node->groups[k];
             purge_load(group);
-            backups->purged[k] = purged_now(group);
+            backups->purged[k] = backups_purged_now(group);
             backups->logged[k] = purge_has_removed_rows(group) ? UINT64_MAX : MAX(group->last.index, group->applied);
         }
         jobs_set_subject(node->job_table, backups->job_id, backups->id);

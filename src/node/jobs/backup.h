@@ -8,6 +8,7 @@
 
 struct backup_slot;
 struct backups;
+struct group;
 struct store;
 
 struct backups *backups_new(const struct node_options *options, struct store *store);
@@ -20,6 +21,11 @@ void backups_free(struct backups *backups);
 void backups_run(struct node *node);    /* each turn: starts a queued job */
 void backups_second(struct node *node); /* each second: removes expired backups when that is due */
 void backups_end(struct node *node);    /* the node stops: ends the running job soon */
+/* As `purged` of a record of the catalog, for a copy that begins after this call. */
+uint64_t backups_purged_now(const struct group *group);
+/* Whether a copy that has ended has nothing of a slot of which this node had nothing when it began. logged: the last log
+ * index of the slot at that time. In doubt: false. Thread: any */
+bool backups_copy_is_empty(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t logged);
 /* Whether the Raft log of a copy that has ended may have got a payload that was not stored, after the purge up to the log
  * index `purged`. In doubt: true. Thread: any */
 bool backups_copy_has_unstored(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged);

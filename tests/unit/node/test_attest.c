@@ -537,7 +537,7 @@ static void change_members(struct rig *rig, struct node_member_change change)
 }
 
 /* The copy has messages and has applied no entry. It learns of no delete. */
-START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
+static struct rig rig_with_cancelled_copy(node_id *ret_receiver)
 {
     struct rig rig = rig_of(NODES + 1);
     node_id receiver = 1;
@@ -564,6 +564,34 @@ START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
     step_everywhere(&rig, USER_DELETION_BEGIN, true);
     world_run(rig.world, 8000);
     ck_assert(node->groups[0].state == REPLICA_INSTALLING && node->groups[0].applied == 0);
+    *ret_receiver = receiver;
+    return rig;
+}
+
+START_TEST(a_backup_knows_a_cancelled_copy)
+{
+    node_id receiver;
+    struct rig rig = rig_with_cancelled_copy(&receiver);
+    struct node *node = world_node(rig.world, receiver);
+    const struct group *group = &node->groups[0];
+    const struct backup_slot copy = {.state = BACKUP_SLOT_MOVED};
+    ck_assert_uint_eq(backups_purged_now(group), 0);
+    for (int i = 0; i < PURGE_MS / 1000 && group->state != REPLICA_REMOVED; i++)
+        world_run(rig.world, 1000);
+    ck_assert(!backups_copy_is_empty(node, 0, &copy, group->last.index)); /* as if the log were not written yet */
+    world_run(rig.world, PURGE_MS);
+    ck_assert_int_eq(group->state, REPLICA_REMOVED);
+    ck_assert(!backups_copy_is_empty(node, 0, &copy, 0)); /* this backup began before the slot came */
+    ck_assert_uint_eq(backups_purged_now(group), UINT64_MAX);
+    ck_assert(backups_copy_is_empty(node, 0, &copy, group->last.index));
+    rig_free(&rig);
+}
+END_TEST
+
+START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
+{
+    node_id receiver;
+    struct rig rig = rig_with_cancelled_copy(&receiver);
     expect_refusal(&rig, receiver, ERR_CONFLICT, "removing a replica");
     world_run(rig.world, PURGE_MS);
     struct certificate_part part;
@@ -827,5 +855,5 @@ Suite *suite_attest(void)
         a_node_does_not_sign_while_it_has_a_cancelled_copy, a_backup_knows_a_refused_payload,
         a_replica_is_purged_after_its_rows_are_removed, retries_among_new_messages_do_not_prevent_a_certificate,
         a_cancelled_job_is_not_signed, the_time_of_a_purge_survives_later_ones_and_a_restart,
-        old_purge_times_become_bounds);
+        old_purge_times_become_bounds, a_backup_knows_a_cancelled_copy);
 }
