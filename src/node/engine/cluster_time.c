@@ -56,7 +56,7 @@ struct cluster_time {
 
     bool is_known;       /* a majority of the members has told its clock since the start */
     bool is_stored;      /* there was a time to compare with */
-    bool is_same_boot;   /* it was stored since the machine started, so its boot clock continues */
+    bool is_same_boot;   /* it was stored or learned since the machine started, so its boot clock continues */
     bool is_last_stored; /* the node is stopping */
     uint64_t started_ms, asked_ms, judged_ms, stored_ms;
     int64_t start_ms;  /* until the time is known: the stored offset, or that of a member that knows it */
@@ -155,7 +155,8 @@ static void ask_all(struct node *node)
 }
 
 /* Takes the time from a member that knows it. Without it, a node that has just started and reaches one member could not
- * tell which of the two clocks is wrong. */
+ * tell which of the two clocks is wrong. That member is running, so a difference from its time is a step, also for a node
+ * that is new or whose machine was off. */
 static void learn_time(struct node *node, const struct frame_clock *clock, struct peer *peer)
 {
     struct cluster_time *time = node->time;
@@ -167,6 +168,8 @@ static void learn_time(struct node *node, const struct frame_clock *clock, struc
     }
     if (!time->is_known && peer->knows_time && !MUTANT(start_with_own_time)) {
         time->start_ms = peer->time_ms;
+        if (!MUTANT(learned_time_has_no_steps))
+            time->is_stored = time->is_same_boot = true;
         atomic_store(&time->has_basis, true);
         atomic_store(&time->offset_ms, peer->time_ms);
     }

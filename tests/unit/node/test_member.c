@@ -1283,6 +1283,51 @@ START_TEST(a_node_is_asked_who_it_is_before_it_is_added)
 }
 END_TEST
 
+/* The clocks were corrected by shift_ms since the time was then_ms, less than ten minutes ago. */
+static void expect_no_age(struct world *world, uint64_t then_ms, int64_t shift_ms)
+{
+    for (node_id id = 1; id <= 3; id++) {
+        ck_assert_uint_gt(node_time_ms(world_node(world, id)), then_ms + (uint64_t)shift_ms);
+        ck_assert_uint_lt(node_ago_ms(world_node(world, id), 600000), then_ms);
+    }
+}
+
+/* As after a restore: the cluster begins with one node. */
+START_TEST(new_nodes_that_outvote_a_slow_clock_make_nothing_old)
+{
+    const int64_t shift_ms = (_i == 0 ? 23 : 60 * 24) * INT64_C(3600000);
+    struct world *world = member_world(3, 1, 1);
+    uint64_t then_ms = node_time_ms(world_node(world, 1));
+    for (node_id id = 2; id <= 3; id++) {
+        world->machines[id].wall_shift_ms += shift_ms;
+        test_start(world, id);
+        (void)change(world, 1, adding(id, 0), NULL);
+        wait_through(world);
+    }
+    world_run(world, 30000);
+    expect_no_age(world, then_ms, shift_ms);
+    world_free(world);
+}
+END_TEST
+
+/* The other members have run all the time, so they know that it was not off for that long. */
+START_TEST(a_machine_that_starts_with_a_corrected_clock_makes_nothing_old)
+{
+    const int64_t shift_ms = 23 * INT64_C(3600000);
+    struct world *world = member_world(3, 3, 4);
+    ck_assert(world_restarts_machines(world));
+    uint64_t then_ms = node_time_ms(world_node(world, 1));
+    world->machines[2].wall_shift_ms += shift_ms;
+    world_run(world, 30000);
+    world_stop(world, 3);
+    world->machines[3].wall_shift_ms += shift_ms;
+    test_start(world, 3);
+    world_run(world, 30000);
+    expect_no_age(world, then_ms, shift_ms);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1317,6 +1362,8 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
     tcase_add_test(tcase, a_new_cluster_has_no_time_until_a_majority_agrees);
+    tcase_add_loop_test(tcase, new_nodes_that_outvote_a_slow_clock_make_nothing_old, 0, 2);
+    tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
