@@ -33,6 +33,7 @@
 enum {
     TIME_STEP_MS = 5000,      /* larger differences are steps */
     TIME_WAIT_MS = 3600000,   /* until a single node goes back */
+    TIME_GAP_MS = 86400000,   /* longest time that a machine is believed to have been off */
     TIME_ASK_MS = 1000,       /* interval at which clocks are exchanged */
     TIME_ASK_FIRST_MS = 100,  /* likewise, until the time is known */
     TIME_FRESH_MS = 10000,    /* older answers do not count */

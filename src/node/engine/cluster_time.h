@@ -7,8 +7,6 @@
 #include "base/err.h"
 #include "node/node.h"
 
-enum { TIME_GAP_MS = 86400000 }; /* longest time that a machine is believed to have been off */
-
 struct frame_clock;
 
 void time_new(struct node *node);

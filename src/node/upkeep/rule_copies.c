@@ -1,17 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Slot 0 decides about the retention rules. The request that changes them also sends a copy to every other slot, but it
  * can fail or end before that. So the leader of slot 0 sends copies, too, until every slot has applied one. A copy that
- * is not newer changes nothing.
- *
- * The rules have the time of the last restore, by the clock of the machine that made it. If that is in the future, no
- * channel would be idle until then. The restore is over, so the leader of slot 0 replaces it with the present time.
- * But the present clock may be the wrong one. A correction of up to TIME_GAP_MS can count as time that has passed, and
- * would make channels idle early, so a difference of that size stays. */
+ * is not newer changes nothing. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "node/calls/calls.h"
-#include "node/engine/cluster_time.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
@@ -25,7 +19,7 @@ struct copy {
 
 struct rule_copies {
     struct blob *command; /* owned; NULL: there never was a rule */
-    uint64_t revision, restored_ms;
+    uint64_t revision;
     struct copy *slots; /* owned */
     slot_id next;
     uint32_t open;
@@ -45,7 +39,6 @@ void rule_copies_set(struct node *node, const struct retention_rules *rules)
     blob_unref(copies->command);
     copies->command = command_encode(&(struct command){.kind = COMMAND_RULES, .rules = {*rules, .is_copy = true}});
     copies->revision = copies->slots[0].revision = rules->revision;
-    copies->restored_ms = rules->restored_ms;
 }
 
 static void end_call(struct sent *sent, bool is_applied)
@@ -83,26 +76,10 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
         end_call(sent, false);
 }
 
-/* Like any change, it has no effect if another one comes first. */
-static void correct_restore(struct node *node, const struct rule_copies *copies)
-{
-    struct command command;
-    struct raft_pos pos;
-    enum err err = command_decode(blob_bytes(copies->command), &node->scratch, &command, NULL);
-    assert(err == OK);
-    command.rules.is_copy = false;
-    command.rules.rules.revision++;
-    command.rules.rules.restored_ms = node_time_ms(node);
-    if (command_check(&command, NULL) == OK)
-        (void)route_propose_own(&node->groups[0], &command, &pos); /* refused: again in a second */
-}
-
 void rule_copies_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER && !MUTANT(rules_stay_half_set);
-    if (is_leader && copies->restored_ms > node_time_ms(node) + TIME_GAP_MS && !replica_is_halted(&node->groups[0]))
-        correct_restore(node, copies);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);

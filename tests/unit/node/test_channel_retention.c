@@ -434,32 +434,11 @@ START_TEST(names_wait_while_messages_are_late)
 }
 END_TEST
 
-START_TEST(a_restore_under_a_clock_that_is_ahead_does_not_suspend_max_idle)
+/* The machine is started again with a better time, so the difference counts as time that has passed. The clock is
+ * still rest_ms behind then, and is corrected later. */
+static void restore_with_slow_clock(int64_t rest_ms)
 {
-    struct world *world = test_world(1, NULL);
-    const struct retention_rule rule = {.name = bytes_of_string("all"), .limits.max_idle_ms = 10 * MINUTE_MS};
-    const struct command command = {
-        .kind = COMMAND_RULES,
-        .rules.rules = {.revision = 1, .restored_ms = INT64_MAX / 4, .items = &rule, .count = 1}};
-    struct test_call call;
-    (void)test_send(world, 1, "x");
-    world_run(world, 20 * MINUTE_MS);
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command_encode(&command), 1000), OK);
-    test_wait(world, &call, 1000);
-    ck_assert(call.call.err == OK && call.call.result->has_set_rules);
-    test_call_done(&call);
-    world_run(world, 9 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 1);
-    world_run(world, 2 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 0);
-    world_free(world);
-}
-END_TEST
-
-/* The machine is started again with the right time, so the difference counts as time that has passed. */
-START_TEST(a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early)
-{
-    const int64_t behind_ms = 23 * 60 * MINUTE_MS;
+    const int64_t off_ms = 23 * 60 * MINUTE_MS, behind_ms = off_ms + rest_ms;
     struct world_options options;
     world_options_init(&options, 1, 8);
     struct world *world = test_world_of(&options, NULL);
@@ -475,13 +454,21 @@ START_TEST(a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early)
     test_call_done(&call);
     world_run(world, 10000);
     world_stop(world, 1);
-    world->machines[1].wall_shift_ms += behind_ms;
+    world->machines[1].wall_shift_ms += off_ms;
     test_start(world, 1);
+    world_run(world, 10000);
+    world->machines[1].wall_shift_ms += behind_ms - off_ms;
     world_run(world, 9 * MINUTE_MS);
     ck_assert_uint_eq(test_count(world, 1), 1);
     world_run(world, 2 * MINUTE_MS);
     ck_assert_uint_eq(test_count(world, 1), 0);
     world_free(world);
+}
+
+START_TEST(a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early)
+{
+    restore_with_slow_clock(0);
+    restore_with_slow_clock(2 * 60 * MINUTE_MS);
 }
 END_TEST
 
@@ -653,6 +640,5 @@ Suite *suite_retention(void)
                       late_expiry_is_overdue, sends_do_not_keep_a_restored_slot_from_being_read,
                       a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
                       expiry_without_the_clocks_of_a_majority_is_overdue,
-                      a_restore_under_a_clock_that_is_ahead_does_not_suspend_max_idle,
                       a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early);
 }
