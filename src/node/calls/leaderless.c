@@ -15,6 +15,8 @@ static bool is_between_leaders(const struct group *group)
     const struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
+    if (status.leader != 0 && status.leader != group->leader)
+        return true; /* until the end of this turn */
     if (status.role == RAFT_LEADER)
         return status.transferring;
     if (status.leader != 0 && status.leader != node->options.id)

@@ -87,6 +87,37 @@ START_TEST(a_command_succeeds_in_the_turn_in_which_the_leader_steps_down)
 }
 END_TEST
 
+/* The command reaches each node in the same turn as the packet that tells it the new leader. */
+START_TEST(a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known)
+{
+    struct world *world = world_of(1, 1, false);
+    node_id leader = elected(world), to = leader % 3 + 1;
+    struct test_call transfer, sends[3];
+    bool is_sent[3] = {false};
+    ck_assert_int_eq(test_call_transfer(world, leader, &transfer, 0, to, 5000), OK);
+    for (unsigned step = 0; step < 60; step++) {
+        node_id id = step % 3 + 1;
+        (void)link_deliver(world, id % 3 + 1, id, -1, 100, false);
+        (void)link_deliver(world, (id + 1) % 3 + 1, id, -1, 100, false);
+        struct raft_status status;
+        raft_status(node_group_raft(world_node(world, id), 0), &status);
+        if (status.leader == to && !is_sent[id - 1]) {
+            ck_assert_int_eq(test_call_command(world, id, &sends[id - 1], 0, test_append("c", "x", NULL), 5000), OK);
+            is_sent[id - 1] = true;
+        }
+        do
+            machine_turn(&world->machines[id]);
+        while (machine_disk(&world->machines[id], false));
+    }
+    for (int i = 0; i < 3; i++) {
+        ck_assert(is_sent[i]);
+        expect_ok(world, &sends[i], 2000);
+    }
+    expect_ok(world, &transfer, 2000);
+    world_free(world);
+}
+END_TEST
+
 /* The transfer would take longer to time out than a command waits. */
 START_TEST(a_command_succeeds_if_the_target_of_a_transfer_stops)
 {
@@ -688,5 +719,6 @@ Suite *suite_handover(void)
         a_call_at_an_old_leader_ends_soon_after_an_election, leaders_are_spread_evenly,
         leaders_stay_when_balancing_is_off, a_peer_that_answers_rarely_counts_as_up, a_handover_is_no_outage,
         a_majority_that_is_lost_in_a_handover_is_reported_at_once, a_handover_that_does_not_end_is_an_outage,
-        a_leader_that_dies_soon_after_a_handover_is_missed_at_once);
+        a_leader_that_dies_soon_after_a_handover_is_missed_at_once,
+        a_command_succeeds_in_the_turn_in_which_the_leader_becomes_known);
 }
