@@ -146,13 +146,12 @@ class Context:
                    f"node {node.id} no longer holds slot {slot}, but still has rows of it")
         return whole.only({slot for slot, state in states.items() if state not in ABSENT})
 
-    def forgive_read_errors(self):
+    def forgive_read_errors(self, ops=("read",)):
         """Removes reads with status 500 from the history and returns their number. On a damaged disk this
-        status is correct."""
+        status is correct. ops can also name deletes: they begin with a read, and have no effect if it fails."""
         records = self.history.records
-        honest = [r for r in records if r["op"] == "read" and r["status"] == 500]
-        self.history.records = [r for r in records if r["op"] != "read" or r["status"] != 500]
-        return len(honest)
+        self.history.records = [r for r in records if r["op"] not in ops or r["status"] != 500]
+        return len(records) - len(self.history.records)
 
     def judge(self, dumps, counted=None):
         findings = checkers.check(self.history.records, dumps, self.collected, counted)

@@ -53,5 +53,5 @@ def run(context):
     context.note(f"{rounds} times, all within {slowest * 1000:.0f} ms" +
                  (" (longer than intended: slow machine)" if slowest > AT_MOST_S else "") +
                  f"; {compacted} log compactions")
-    context.forgive_read_errors()  # of reads in progress while the power was cut
+    context.forgive_read_errors(("read", "delete"))  # in progress while the power was cut
     context.finish(cluster)

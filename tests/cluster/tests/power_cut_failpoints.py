@@ -59,5 +59,5 @@ def run(context):
             break
     expect(reached, f"none of these failpoints was reached: {missed}")
     context.note(f"power cut at {len(reached)} failpoints" + (f", not reached: {missed}" if missed else ""))
-    context.forgive_read_errors()  # of reads in progress while the power was cut
+    context.forgive_read_errors(("read", "delete"))  # in progress while the power was cut
     context.finish(cluster)

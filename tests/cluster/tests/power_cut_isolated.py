@@ -46,5 +46,5 @@ def run(context):
         one_round(context, cluster, disks, client)
         rounds += 1
     context.note(f"{rounds} majorities of an isolated node and one after a power cut")
-    context.forgive_read_errors()  # of reads in progress while the power was cut
+    context.forgive_read_errors(("read", "delete"))  # in progress while the power was cut
     context.finish(cluster)

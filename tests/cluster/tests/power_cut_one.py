@@ -37,5 +37,5 @@ def run(context):
         time.sleep(context.random.uniform(0, 1.5))
         start_again(nodes, f"round {i + 1}")
     context.note(f"{rounds} power cuts, every second one of two nodes")
-    context.forgive_read_errors()  # of reads in progress while the power was cut
+    context.forgive_read_errors(("read", "delete"))  # in progress while the power was cut
     context.finish(cluster)
