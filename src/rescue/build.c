@@ -249,13 +249,13 @@ static uint64_t count_lost(const struct build *build, uint32_t number, uint64_t 
 }
 
 /* Whether the chosen log may lack entries of which no source has a trace: it is suspect itself, or suspect voters are a
- * majority, which can have committed entries without it. */
+ * majority, which can have committed entries without it. So can the old voters if a joint configuration was not committed. */
 static enum err find_doubt(const struct build *build, uint32_t number, bool *ret, struct why *why)
 {
     const struct rescue_options *options = build->options;
     const struct rescue_slot_report *slot = &build->report->slots[number];
     const struct raft_config *config = &options->sources[slot->log_source].slots[number].config;
-    uint32_t suspects = 0;
+    uint32_t suspects = 0, old_suspects = 0;
     *ret = false;
     for (int i = 0; i < (int)options->sources_count; i++) {
         const struct rescue_source *source = &options->sources[i];
@@ -265,8 +265,11 @@ static enum err find_doubt(const struct build *build, uint32_t number, bool *ret
             return why_set(why, err, "cannot read slot %u in '%s'", number, source->dir);
         *ret |= source->is_outdated || (is_suspect && (i == slot->source || i == slot->log_source));
         suspects += is_suspect && wire_ids_have(config->voters, config->voters_count, source->identity.node_id);
+        old_suspects +=
+            is_suspect && wire_ids_have(config->voters_old, config->voters_old_count, source->identity.node_id);
     }
-    *ret |= suspects > config->voters_count / 2u && !MUTANT(recover_ignores_suspects);
+    bool is_majority = suspects > config->voters_count / 2u || old_suspects > config->voters_old_count / 2u;
+    *ret |= is_majority && !MUTANT(recover_ignores_suspects);
     return OK;
 }
 

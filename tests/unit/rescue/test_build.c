@@ -1110,12 +1110,17 @@ START_TEST(rows_that_end_before_the_log_are_incomplete)
 }
 END_TEST
 
-/* The log of node 1 is intact, and no other one is newer. */
+/* The log of node 1 is intact, and no other one is newer. Its joint configuration may never have been committed. */
 START_TEST(a_suspect_majority_may_have_had_deletes)
 {
-    for (node_id last = 2; last <= 3; last++) {
+    const struct raft_config joint = {
+        .voters_count = 3, .voters = {1, 2, 4}, .voters_old_count = 3, .voters_old = {1, 2, 3}};
+    for (unsigned i = 0; i < 4; i++) {
+        node_id last = 2 + i % 2;
         struct case_of c;
         case_init(&c);
+        if (i >= 2)
+            old_config(&c.old, 0, &joint);
         old_close(&c.old);
         for (node_id id = 2; id <= last; id++) {
             old_open(&c.old, c.base, id);
