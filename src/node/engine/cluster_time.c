@@ -331,7 +331,8 @@ static void judge(struct node *node)
         time->said_since_ms = 0;
         atomic_store(&time->offset_ms, offset_ms + (to_ms - offset_ms) / TIME_CORRECTION_PART);
     } else if (!has_majority) { /* too few to believe a step, but this machine may have been off */
-        bool was_off = (agreeing > 1 || !time->is_same_boot) && to_ms > offset_ms && to_ms - offset_ms <= TIME_GAP_MS;
+        bool may_have_been_off = !time->is_same_boot || (agreeing > 1 && MUTANT(minority_moves_time));
+        bool was_off = may_have_been_off && to_ms > offset_ms && to_ms - offset_ms <= TIME_GAP_MS;
         atomic_store(&time->offset_ms, was_off ? to_ms : offset_ms);
     } else {
         atomic_store(&time->offset_ms, offset_ms);

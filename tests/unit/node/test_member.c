@@ -1328,6 +1328,23 @@ START_TEST(a_machine_that_starts_with_a_corrected_clock_makes_nothing_old)
 }
 END_TEST
 
+/* With three replicas, two nodes of five can lead a slot, and delete in it. */
+START_TEST(two_wrong_clocks_of_five_do_not_move_a_starting_node)
+{
+    struct world *world = member_world(5, 5, _i == 0 ? 1 : 4);
+    ck_assert(world_restarts_machines(world) == (_i == 1));
+    for (node_id id = 3; id <= 5; id++)
+        world_stop(world, id);
+    world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 23 * INT64_C(3600000);
+    world_stop(world, 1);
+    test_start(world, 1);
+    world_run(world, 20000);
+    ck_assert_uint_lt(node_time_ms(world_node(world, 1)), world_true_ms(world) + 5000);
+    ck_assert_uint_gt(node_time_ms(world_node(world, 1)), world_true_ms(world) - 5000);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1364,6 +1381,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_new_cluster_has_no_time_until_a_majority_agrees);
     tcase_add_loop_test(tcase, new_nodes_that_outvote_a_slow_clock_make_nothing_old, 0, 2);
     tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
+    tcase_add_loop_test(tcase, two_wrong_clocks_of_five_do_not_move_a_starting_node, 0, 2);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
