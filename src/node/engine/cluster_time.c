@@ -9,7 +9,8 @@
  * A small difference is corrected gradually. A large one is a step:
  *
  *   - It counts only after TIME_FRESH_MS. Answers of other nodes can be that old, so two clocks that are wrong one after
- *     the other could look like a majority. A single node waits for TIME_WAIT_MS before it accepts an earlier time,
+ *     the other could look like a majority. A node whose time is behind follows at once if another member has the new time:
+ *     its machine was frozen, and messages with its timestamps would expire early. A single node waits for TIME_WAIT_MS before it accepts an earlier time,
  *     because a machine without a clock battery starts in 1970, and is corrected soon.
  *   - It does not change the age of anything: node_ago_ms subtracts the last steps. Otherwise, messages that were stored
  *     with a slow clock would expire when the clock is corrected.
@@ -155,19 +156,31 @@ static void ask_all(struct node *node)
     }
 }
 
-/* Takes the time from a member that knows it. Without it, a node that has just started and reaches one member could not
+/* Takes the steps that this node has missed, also those before it was added. A step back counts only with its time: a later
+ * time with less of it skipped would make everything older. */
+static void learn_steps(struct cluster_time *time, const struct frame_clock *clock, const struct peer *peer)
+{
+    if (clock->steps <= time->steps)
+        return;
+    if (time->is_known && clock->skipped_ms < atomic_load(&time->skipped_ms) && !MUTANT(step_back_without_time)) {
+        if (!peer->knows_time)
+            return;
+        atomic_store(&time->offset_ms, MIN(atomic_load(&time->offset_ms), peer->time_ms));
+    }
+    time->steps = clock->steps;
+    atomic_store(&time->step_ms, clock->step_ms);
+    atomic_store(&time->skipped_ms, clock->skipped_ms);
+    time->stored_ms = 0;
+}
+
+/* Takes the time from a member that knows it, and has missed no step. Without it, a node that has just started and reaches one member could not
  * tell which of the two clocks is wrong. That member is running, so a difference from its time is a step, also for a node
  * that is new or whose machine was off. */
 static void learn_time(struct node *node, const struct frame_clock *clock, struct peer *peer)
 {
     struct cluster_time *time = node->time;
-    if (clock->steps > time->steps) { /* also those before this node was added */
-        time->steps = clock->steps;
-        atomic_store(&time->step_ms, clock->step_ms);
-        atomic_store(&time->skipped_ms, clock->skipped_ms);
-        time->stored_ms = 0;
-    }
-    if (!time->is_known && peer->knows_time && !MUTANT(start_with_own_time)) {
+    learn_steps(time, clock, peer);
+    if (!time->is_known && peer->knows_time && clock->steps == time->steps && !MUTANT(start_with_own_time)) {
         time->start_ms = peer->time_ms;
         if (!MUTANT(learned_time_has_no_steps))
             time->is_stored = time->is_same_boot = true;
@@ -296,11 +309,13 @@ static void make_step(struct node *node, int64_t to_ms)
 }
 
 /* How long a step must last before it is made. */
-static uint64_t wait_of(const struct cluster_time *time, int64_t to_ms, bool is_agreed)
+static uint64_t wait_of(const struct node *node, int64_t to_ms, bool is_agreed)
 {
-    if (is_agreed)
-        return time->is_known ? TIME_FRESH_MS : 0;
+    const struct cluster_time *time = node->time;
     bool is_back = to_ms < atomic_load(&time->offset_ms);
+    bool was_frozen = !is_back && is_known_to_others(node, to_ms) && !MUTANT(frozen_time_waits);
+    if (is_agreed)
+        return time->is_known && !was_frozen ? TIME_FRESH_MS : 0;
     return is_back && time->is_stored && !is_near(to_ms, time->before_ms) ? TIME_WAIT_MS : 0;
 }
 
@@ -336,7 +351,7 @@ static void judge(struct node *node)
         atomic_store(&time->offset_ms, was_off ? to_ms : offset_ms);
     } else {
         atomic_store(&time->offset_ms, offset_ms);
-        if (has_lasted(node, to_ms, wait_of(time, to_ms, is_agreed)))
+        if (has_lasted(node, to_ms, wait_of(node, to_ms, is_agreed)))
             make_step(node, to_ms);
     }
     if (has_majority) {

@@ -1345,6 +1345,57 @@ START_TEST(two_wrong_clocks_of_five_do_not_move_a_starting_node)
 }
 END_TEST
 
+/* A virtual machine is resumed after two hours. Its boot clock has stood still, too. */
+START_TEST(a_frozen_machine_takes_the_time_of_the_others_at_once)
+{
+    enum { FROZEN_MS = 2 * 3600000 };
+    struct world *world = member_world(3, 3, 1);
+    struct machine *frozen = &world->machines[3];
+    frozen->is_paused = true;
+    frozen->rate_percent = 0;
+    world_run(world, 15000);
+    world_advance(world, FROZEN_MS * UINT64_C(1000));
+    world_run(world, 15000);
+    frozen->is_paused = false;
+    frozen->rate_percent = 100;
+    frozen->wall_shift_ms = -FROZEN_MS;
+    ck_assert_uint_lt(node_time_ms(frozen->node), world_true_ms(world) - FROZEN_MS);
+    world_run(world, 2500);
+    ck_assert_uint_gt(node_time_ms(frozen->node), world_true_ms(world) - 5000);
+    ck_assert_uint_eq(node_skipped_ms(frozen->node), 0);
+    world_free(world);
+}
+END_TEST
+
+/* All clocks jump ahead. Two are corrected while node 3 is cut off, and node 1 is down when it is back. */
+START_TEST(a_missed_step_back_makes_nothing_old)
+{
+    struct world *world = test_world(3, NULL);
+    world_run(world, 15000);
+    uint64_t sent_ms = world_true_ms(world);
+    for (node_id id = 1; id <= 3; id++)
+        world->machines[id].wall_shift_ms = 1000 * INT64_C(3600000);
+    world_run(world, 30000);
+    world_cut(world, 3, 0, true);
+    world_cut(world, 0, 3, true);
+    world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 0;
+    world_run(world, 30000);
+    world_stop(world, 1);
+    if (_i == 1)
+        world_stop(world, 2);
+    world_cut(world, 3, 0, false);
+    world_cut(world, 0, 3, false);
+    if (_i == 1)
+        test_start(world, 2);
+    for (int i = 0; i < 200; i++) {
+        world_run(world, 100);
+        for (node_id id = 2; id <= 3; id++)
+            ck_assert_uint_lt(node_ago_ms(world_node(world, id), 3600000), sent_ms);
+    }
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1382,6 +1433,8 @@ Suite *suite_member(void)
     tcase_add_loop_test(tcase, new_nodes_that_outvote_a_slow_clock_make_nothing_old, 0, 2);
     tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
     tcase_add_loop_test(tcase, two_wrong_clocks_of_five_do_not_move_a_starting_node, 0, 2);
+    tcase_add_test(tcase, a_frozen_machine_takes_the_time_of_the_others_at_once);
+    tcase_add_loop_test(tcase, a_missed_step_back_makes_nothing_old, 0, 2);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
