@@ -162,7 +162,7 @@ static void learn_steps(struct cluster_time *time, const struct frame_clock *clo
 {
     if (clock->steps <= time->steps)
         return;
-    if (time->is_known && clock->skipped_ms < atomic_load(&time->skipped_ms) && !MUTANT(step_back_without_time)) {
+    if (clock->skipped_ms < atomic_load(&time->skipped_ms) && !MUTANT(step_back_without_time)) {
         if (!peer->knows_time)
             return;
         atomic_store(&time->offset_ms, MIN(atomic_load(&time->offset_ms), peer->time_ms));

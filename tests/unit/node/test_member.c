@@ -1367,7 +1367,8 @@ START_TEST(a_frozen_machine_takes_the_time_of_the_others_at_once)
 }
 END_TEST
 
-/* All clocks jump ahead. Two are corrected while node 3 is cut off, and node 1 is down when it is back. */
+/* All clocks jump ahead. Two are corrected while node 3 is cut off, and node 1 is down when it is back.
+ * 1: node 2 is starting then. 2: both are. */
 START_TEST(a_missed_step_back_makes_nothing_old)
 {
     struct world *world = test_world(3, NULL);
@@ -1381,12 +1382,12 @@ START_TEST(a_missed_step_back_makes_nothing_old)
     world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 0;
     world_run(world, 30000);
     world_stop(world, 1);
-    if (_i == 1)
-        world_stop(world, 2);
+    for (int i = 0; i < _i; i++)
+        world_stop(world, 2 + (node_id)i);
     world_cut(world, 3, 0, false);
     world_cut(world, 0, 3, false);
-    if (_i == 1)
-        test_start(world, 2);
+    for (int i = 0; i < _i; i++)
+        test_start(world, 2 + (node_id)i);
     for (int i = 0; i < 200; i++) {
         world_run(world, 100);
         for (node_id id = 2; id <= 3; id++)
@@ -1434,7 +1435,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
     tcase_add_loop_test(tcase, two_wrong_clocks_of_five_do_not_move_a_starting_node, 0, 2);
     tcase_add_test(tcase, a_frozen_machine_takes_the_time_of_the_others_at_once);
-    tcase_add_loop_test(tcase, a_missed_step_back_makes_nothing_old, 0, 2);
+    tcase_add_loop_test(tcase, a_missed_step_back_makes_nothing_old, 0, 3);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
