@@ -19,7 +19,7 @@
 #include "store/rocks.h"
 #include "sys/file.h"
 
-static const char kept_by_log[] = "write_ahead_log";
+static const char kept_by_log[] = "write_ahead_log", kept_by_iterator[] = "iterator";
 
 /* A compaction rewrites whole tables. So the rows between two ranges cost nothing if they are fewer than a table has. */
 enum { GAP_MAX_BYTES = 16 << 20 };
@@ -119,18 +119,32 @@ static enum err rewrite_others(struct rocks *rocks, const struct store_purge_ran
     return err;
 }
 
-/* A new MANIFEST begins with the tables from before the change that it was made for. So one more change is needed: the
- * flush of a delete of a key that no row has. */
-static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
+/* Flushes the delete of a key that no row has. */
+static enum err flush_anyway(struct rocks *rocks, struct why *why)
 {
     const struct engine_ops *ops = rocks->engine.ops;
     struct engine_batch *batch = ops->batch_new(&rocks->engine);
     ops->batch_delete(&rocks->engine, batch, STORE_DEFAULT, BYTES_NONE);
-    enum err err = find_newest(rocks, "MANIFEST-", "", &purge->manifest, why);
-    if (err == OK)
-        err = ops->write(&rocks->engine, batch, ENGINE_UNLOGGED, why);
+    enum err err = ops->write(&rocks->engine, batch, ENGINE_UNLOGGED, why);
     ops->batch_free(batch);
     return err == OK ? rocks_flush_if_room(rocks, why) : err;
+}
+
+/* A new MANIFEST begins with the tables from before the change that it was made for. So one more change is needed. */
+static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, struct why *why)
+{
+    enum err err = find_newest(rocks, "MANIFEST-", "", &purge->manifest, why);
+    return err == OK ? flush_anyway(rocks, why) : err;
+}
+
+/* If the last reader of an old table was a lookup and not an iterator, RocksDB removes the file only after its next flush
+ * or compaction. An idle node has none. The attempts become rarer, because a backup keeps such files while it is made. */
+static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
+{
+    if (rocks_property(rocks, "rocksdb.num-live-versions") > 1 || MUTANT(unused_table_stays))
+        return OK;
+    uint64_t seen = ++purge->unused_seen;
+    return (seen & (seen - 1)) == 0 ? flush_anyway(rocks, why) : OK;
 }
 
 static enum err rewrite(struct rocks *rocks, struct store_purge *purge, struct why *why)
@@ -191,7 +205,7 @@ static const char *find_old_files(const struct rocks *rocks, struct store_purge 
     }
     for (size_t i = 0; i < names->count && kept == NULL; i++)
         if (is_old(names->items[i], "", ".sst", newest, &number) && !is_live(files, number))
-            kept = "iterator";
+            kept = kept_by_iterator;
         else if (is_old(names->items[i], "", ".log", purge->log, &number) && has_bytes(rocks, names->items[i]))
             kept = kept_by_log;
         else if (is_old(names->items[i], "MANIFEST-", "", purge->manifest, &number))
@@ -227,5 +241,7 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     /* Rows that were written since the flush may still need the log. */
     if (err == OK && *ret_kept == kept_by_log)
         err = rocks_flush_if_room(rocks, why);
+    if (err == OK && *ret_kept == kept_by_iterator)
+        err = remove_unused(rocks, purge, why);
     return err;
 }

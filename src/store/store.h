@@ -427,6 +427,7 @@ struct store_purge {
     bool is_rewritten;
     uint64_t change, log; /* the newest ones when it began */
     uint64_t manifest;    /* the newest one that may name keys of the old tables */
+    uint64_t unused_seen; /* calls that found an old table that nothing reads */
 };
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);
 /* All rows of the slot in one family, from STORE_MESSAGES on. */

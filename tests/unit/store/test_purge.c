@@ -187,6 +187,38 @@ START_TEST(an_iterator_keeps_removed_messages)
 }
 END_TEST
 
+/* RocksDB leaves the file if a lookup has read it last. No test can pause a lookup, so this one puts the file back. */
+START_TEST(an_old_table_that_nothing_reads_is_removed)
+{
+    struct fixture f;
+    struct planted gone;
+    struct file_names names;
+    char path[700], kept[700];
+    fixture_open(&f, ON_ROCKS);
+    plant(&f, &gone, 3);
+    assert_ok(store_flush(f.store, &f.why));
+    snprintf(path, sizeof(path), "%s/db", f.dir);
+    assert_ok(file_list(path, &names, NULL));
+    for (size_t i = 0; i < names.count; i++)
+        if (strstr(names.items[i], ".sst") != NULL)
+            snprintf(path, sizeof(path), "%s/db/%s", f.dir, names.items[i]);
+    file_names_done(&names);
+    snprintf(kept, sizeof(kept), "%s/kept", f.dir);
+    ck_assert_int_eq(link(path, kept), 0);
+    remove_all(&f, 3);
+    struct store_purge of_slot = {0};
+    store_purge_add_slot(&of_slot, 3);
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    ck_assert_int_eq(rename(kept, path), 0);
+    ck_assert_int_eq(count_left(&f, &gone), MESSAGES);
+    ck_assert_str_eq(purge(&f, &of_slot), "iterator");
+    ck_assert_str_eq(purge(&f, &of_slot), "nothing");
+    ck_assert_int_eq(count_left(&f, &gone), 0);
+    store_purge_done(&of_slot);
+    fixture_done(&f);
+}
+END_TEST
+
 /* While other slots are written to, their rows keep the write-ahead log for longer. */
 START_TEST(writes_during_a_purge_do_not_keep_it_open)
 {
@@ -245,6 +277,7 @@ Suite *suite_purge(void)
     tcase_add_test(tests, a_table_around_the_slot_does_not_block_a_purge);
     tcase_add_test(tests, a_snapshot_keeps_removed_messages);
     tcase_add_test(tests, an_iterator_keeps_removed_messages);
+    tcase_add_test(tests, an_old_table_that_nothing_reads_is_removed);
     tcase_add_test(tests, writes_during_a_purge_do_not_keep_it_open);
     tcase_add_test(tests, names_in_keys_are_in_no_file);
     suite_add_tcase(suite, tests);
