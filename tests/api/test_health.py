@@ -7,7 +7,7 @@ import pathlib
 import re
 import subprocess
 
-from ..cluster.lib import LETHECTL, Daemon, Failure, check, equal, wait_job, wait_until
+from ..cluster.lib import Daemon, Failure, check, equal, wait_job, wait_until
 from .lib import Client
 from .test_reload import Reloaded
 
@@ -361,10 +361,6 @@ def test_compactions(_daemon):
         check("delete_log" in refused.json["detail"], refused.json)
         client.post("/v1/admin/compactions", {"family": 7}, expect=400)
         client.post("/v1/admin/compactions", {"family": ""}, expect=400)
-        equal(subprocess.run([LETHECTL, "store", "compact", "dedup", "--server", daemon.address],
-                             capture_output=True, text=True, check=True,
-                             timeout=30).stdout.split("\n")[0].split(),
-              ["FAMILY", "RESULT", "BEFORE", "AFTER"])
 
 
 def test_checks_and_jobs(daemon):

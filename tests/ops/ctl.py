@@ -263,7 +263,7 @@ def test_user(cluster):
           "the job waits for the node")
     cluster.node(asked[0]).start().wait_ready()
     good(cluster, "job", "wait", job)
-    retry(lambda: ctl(cluster, "certificate", "get", job)[0] == 0, 60, "there is a certificate")
+    retry(lambda: good(cluster, "certificate", "get", job), 60, "there is a certificate")
     out = good(cluster, "user", "delete", "ann/1", "--yes", "--block")
     check(out.startswith("deleted 0 messages of ann/1 on all nodes\n"), out)
     code, _, err = ctl(cluster, "send", "2/user-1", "x", "--from-uid", "ann/1")

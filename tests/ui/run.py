@@ -325,6 +325,15 @@ def test_user_job(nodes, browser):
     browser.run("document.querySelector('#audit-operator').value = ''")
 
 
+def test_edit(nodes, browser):
+    """An edited message has its version, and is not marked as deleted."""
+    call(nodes, "POST", "/v1/channels/2/notes/messages", {"payload": "wrong"})
+    call(nodes, "PUT", "/v1/channels/2/notes/messages/1", {"payload": "corrected", "expected_version": 1})
+    browser.go(nodes.node(1), "/ui/#channels/2/notes")
+    shows(browser, "#channel", "corrected", "version 2")
+    check(browser.run("return document.querySelectorAll('svg.strip .gone').length") == 0, "the edit is marked as deleted")
+
+
 def test_theme_and_jobs(nodes, browser):
     """Both themes, using only the keyboard. Every view opens."""
     browser.go(nodes.node(1), "/ui/")
@@ -387,8 +396,8 @@ def test_no_leader(nodes, browser):
 
 
 TESTS = (test_overview, test_slots, test_addresses, test_times, test_gaps, test_strip, test_growth, test_channels, test_audit,
-         test_matrix, test_rules, test_user_job, test_theme_and_jobs, test_silence, test_phone, test_unreachable,
-         test_no_leader)
+         test_matrix, test_rules, test_user_job, test_edit, test_theme_and_jobs, test_silence, test_phone,
+         test_unreachable, test_no_leader)
 
 
 if __name__ == "__main__":
