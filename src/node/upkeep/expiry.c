@@ -462,7 +462,7 @@ void expiry_turn(struct node *node)
         node->now_ms - expiry->slots[expiry->slot].proposed_ms < NODE_SECOND_MS)
         return;
     expiry->unawaited = expiry->unawaited >= STEP_CHANNELS ? 0 : expiry->unawaited;
-    bool will_continue = false;
+    bool will_continue = node->now_ms < expiry->forget_ms; /* the pause after a plan is usually short */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         expiry->slot = (expiry->slot + 1) % node->groups_count;
         struct group *group = &node->groups[expiry->slot];
