@@ -85,15 +85,19 @@ static enum step why_not(struct world *world)
     return step_fail(world, "I39: not converged:%s", text);
 }
 
-/* A cluster that has stored no time accepts no command until a majority of its clocks agrees. */
+/* A cluster that has stored no time accepts no command until a majority of its clocks agrees. Nor does one whose machines have
+ * all started with different clocks. */
 static void heal_first_clocks(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
-    uint32_t right = 0, channels = 0;
-    for (node_id id = 1; id <= world->founders; id++)
-        right += in[id] && world->machines[id].wall_shift_ms == 0;
+    uint32_t members = 0, right = 0, channels = 0;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        members += world_is_member(world, id);
+        right += world_is_member(world, id) && in[id] && world->machines[id].wall_shift_ms == 0;
+    }
     for (slot_id slot = 0; slot < world->slots; slot++)
         channels += world->sim->witness->slots[slot].channels_count;
-    for (node_id id = 1; channels == 0 && right * 2 <= world->founders && id <= world->founders; id++)
+    bool needs_majority = channels == 0 || world_restarts_machines(world);
+    for (node_id id = 1; needs_majority && right * 2 <= members && id <= world->nodes; id++)
         world->machines[id].wall_shift_ms = 0;
 }
 

@@ -130,7 +130,8 @@ void route_command(struct group *group, struct node_call *call)
         if (time_is_known(node))
             route_propose(group, call);
         else if (!leaderless_refused(group, call))
-            waiter_finish(node, call, ERR_NO_LEADER, "the time is not known yet after a start");
+            waiter_finish(node, call, ERR_NO_LEADER,
+                          "the time is not known yet after a start: a majority of the clocks must agree");
         return;
     }
     node_id to = group_route(group);

@@ -4,7 +4,12 @@
  * there is one node, or no majority agrees, the earliest clock that is not behind the time known so far is the best
  * one. If a majority does not answer, the offset stays as it is.
  *
- * Nodes of a new cluster have no time known so far. For them the time is unknown until a majority agrees.
+ * Nodes of a new cluster have no time known so far. For them the time is unknown until a majority agrees. A machine that
+ * starts cannot tell how long it was off. Until a majority agrees, or a member tells the time, nothing gets older by that, and
+ * there is a time for new messages only if all clocks that answer show it.
+ *
+ * The boot clock stands still while a virtual machine is frozen, but does not run ahead. So if no majority agrees, and
+ * two members have made the same steps, the later of their times is the right one.
  *
  * A small difference is corrected gradually. A large one is a step:
  *
@@ -28,6 +33,7 @@
 #include "node/engine/cluster_time.h"
 #include "node/engine/disk.h"
 #include "node/engine/engine.h"
+#include "node/engine/group.h"
 #include "sys/log.h"
 #include "wire/frame.h"
 
@@ -38,6 +44,7 @@ enum {
     TIME_ASK_MS = 1000,       /* interval at which clocks are exchanged */
     TIME_ASK_FIRST_MS = 100,  /* likewise, until the time is known */
     TIME_FRESH_MS = 10000,    /* older answers do not count */
+    TIME_RECENT_MS = 3000,    /* a member that is up answers more often */
     TIME_TRIP_MAX_MS = 2000,  /* slower answers do not count either */
     TIME_STORE_MS = 60000,    /* interval at which the time is stored */
     TIME_CORRECTION_PART = 4, /* of a small difference, per second */
@@ -55,10 +62,12 @@ struct cluster_time {
 
     /* There is a time to compare clocks with: stored, learned from a member, or agreed. Thread: any reads */
     atomic_bool has_basis;
+    /* That was since the machine started, so its boot clock continues it. Thread: any reads */
+    atomic_bool is_same_boot;
+    /* If not: no clock disputes the time. Thread: any reads */
+    atomic_bool has_guess;
 
     bool is_known;       /* a majority of the members has told its clock since the start */
-    bool is_stored;      /* there was a time to compare with */
-    bool is_same_boot;   /* it was stored or learned since the machine started, so its boot clock continues */
     bool is_last_stored; /* the node is stopping */
     uint64_t started_ms, asked_ms, judged_ms, stored_ms;
     int64_t start_ms;  /* until the time is known: the stored offset, or that of a member that knows it */
@@ -105,7 +114,8 @@ uint64_t node_time_ms(const struct node *node)
 
 struct ages time_ages(const struct node *node)
 {
-    uint64_t now_ms = time_has_basis(node) ? node_time_ms(node) : 0, doubt_ms = atomic_load(&node->time->doubt_ms);
+    uint64_t now_ms = atomic_load(&node->time->has_basis) ? node_time_ms(node) : 0,
+             doubt_ms = atomic_load(&node->time->doubt_ms);
     struct ages ret = {.now_ms = now_ms > doubt_ms ? now_ms - doubt_ms : 0};
     ret.skipped_ms = MUTANT(steps_make_old) ? 0 : atomic_load(&node->time->skipped_ms);
     ret.step_ms = atomic_load(&node->time->step_ms);
@@ -156,13 +166,19 @@ static void ask_all(struct node *node)
     }
 }
 
+static void set_basis(struct cluster_time *time)
+{
+    atomic_store(&time->has_basis, true);
+    atomic_store(&time->is_same_boot, true);
+}
+
 /* Takes the steps that this node has missed, also those before it was added. A step back counts only with its time: a later
  * time with less of it skipped would make everything older. */
 static void learn_steps(struct cluster_time *time, const struct frame_clock *clock, const struct peer *peer)
 {
     if (clock->steps <= time->steps)
         return;
-    if (clock->skipped_ms < atomic_load(&time->skipped_ms) && !MUTANT(step_back_without_time)) {
+    if (clock->skipped_ms <= atomic_load(&time->skipped_ms) && !MUTANT(step_back_without_time)) {
         if (!peer->knows_time)
             return;
         atomic_store(&time->offset_ms, MIN(atomic_load(&time->offset_ms), peer->time_ms));
@@ -179,13 +195,13 @@ static void learn_steps(struct cluster_time *time, const struct frame_clock *clo
 static void learn_time(struct node *node, const struct frame_clock *clock, struct peer *peer)
 {
     struct cluster_time *time = node->time;
+    bool has_own = atomic_load(&time->is_same_boot) && clock->steps == time->steps && !MUTANT(earlier_time_wins);
     learn_steps(time, clock, peer);
     if (!time->is_known && peer->knows_time && clock->steps == time->steps && !MUTANT(start_with_own_time)) {
-        time->start_ms = peer->time_ms;
+        time->start_ms = has_own ? MAX(time->start_ms, peer->time_ms) : peer->time_ms;
         if (!MUTANT(learned_time_has_no_steps))
-            time->is_stored = time->is_same_boot = true;
-        atomic_store(&time->has_basis, true);
-        atomic_store(&time->offset_ms, peer->time_ms);
+            set_basis(time);
+        atomic_store(&time->offset_ms, time->start_ms);
     }
 }
 
@@ -201,6 +217,7 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
         peer->clock_heard_ms = boot_ms;
         peer->knows_time = clock->time_ms != 0;
         peer->time_ms = offset_of(clock->time_ms, boot_ms - trip_ms / 2);
+        peer->time_steps = clock->steps;
         learn_time(node, clock, peer);
     }
     if (clock->asked_ms != 0)
@@ -213,8 +230,8 @@ static int compare(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-/* Fills ret with the clocks of the members that have answered, and of this node, in ascending order. */
-static uint32_t find_clocks(const struct node *node, int64_t ret[NODE_MEMBERS_MAX])
+/* Fills ret with the clocks of the members that have answered within for_ms, and of this node, in ascending order. */
+static uint32_t find_clocks(const struct node *node, uint64_t for_ms, int64_t ret[NODE_MEMBERS_MAX])
 {
     uint64_t boot_ms = boot_now(node);
     uint32_t count = 0;
@@ -222,11 +239,20 @@ static uint32_t find_clocks(const struct node *node, int64_t ret[NODE_MEMBERS_MA
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
             ret[count++] = own_offset(node);
-        else if (is_fresh(peer, boot_ms, TIME_FRESH_MS))
+        else if (is_fresh(peer, boot_ms, for_ms))
             ret[count++] = peer->clock_ms;
     }
     qsort(ret, count, sizeof(ret[0]), compare);
     return count;
+}
+
+/* Whether a majority of the members, and more than one, agrees with the median. clocks: ascending */
+static bool do_agree(const struct node *node, const int64_t *clocks, uint32_t count)
+{
+    uint32_t agreeing = 0;
+    for (uint32_t i = 0; i < count; i++)
+        agreeing += is_near(clocks[i], clocks[count / 2]);
+    return agreeing > 1 && (agreeing * 2 > node->peers_count || MUTANT(minority_moves_time));
 }
 
 /* Every member that is up has told its clock. */
@@ -243,15 +269,27 @@ static bool has_all_clocks(const struct node *node)
     return true;
 }
 
+/* After a start of the machine: every clock that was heard shows the time. */
+static bool is_undisputed(const struct node *node)
+{
+    int64_t clocks[NODE_MEMBERS_MAX], offset_ms = atomic_load(&node->time->offset_ms);
+    uint32_t count = find_clocks(node, TIME_FRESH_MS, clocks);
+    if (count == 0 || !atomic_load(&node->time->has_basis))
+        return false;
+    return (is_near(clocks[0], offset_ms) && is_near(clocks[count - 1], offset_ms)) || MUTANT(time_off_is_guessed);
+}
+
 bool time_is_known(const struct node *node)
 {
     /* The first is nearly always true, and this is asked for each command. */
-    return node->time->is_known || (time_has_basis(node) && has_all_clocks(node));
+    return node->time->is_known ||
+           (has_all_clocks(node) && (atomic_load(&node->time->is_same_boot) || is_undisputed(node)));
 }
 
-bool time_has_basis(const struct node *node)
+bool time_awaits_majority(const struct node *node)
 {
-    return atomic_load(&node->time->has_basis) || MUTANT(time_without_majority);
+    return !atomic_load(&node->time->is_same_boot) && !atomic_load(&node->time->has_guess) &&
+           !MUTANT(time_without_majority);
 }
 
 /* ---- the time -------------------------------------------------------------------------------- */
@@ -294,8 +332,8 @@ static void make_step(struct node *node, int64_t to_ms)
 {
     struct cluster_time *time = node->time;
     int64_t from_ms = atomic_load(&time->offset_ms), by_ms = to_ms - from_ms;
-    bool was_off = !time->is_known && !time->is_same_boot && by_ms > 0 && by_ms <= TIME_GAP_MS;
-    if (time->is_stored && !was_off && !is_known_to_others(node, to_ms)) {
+    bool was_off = !atomic_load(&time->is_same_boot) && by_ms > 0 && by_ms <= TIME_GAP_MS;
+    if (atomic_load(&time->has_basis) && !was_off && !is_known_to_others(node, to_ms)) {
         int64_t skipped_ms = (int64_t)atomic_load(&time->skipped_ms) + by_ms;
         atomic_store(&time->skipped_ms, skipped_ms > 0 ? (uint64_t)skipped_ms : 0);
         atomic_store(&time->step_ms, at_offset(node, to_ms));
@@ -316,47 +354,23 @@ static uint64_t wait_of(const struct node *node, int64_t to_ms, bool is_agreed)
     bool was_frozen = !is_back && is_known_to_others(node, to_ms) && !MUTANT(frozen_time_waits);
     if (is_agreed)
         return time->is_known && !was_frozen ? TIME_FRESH_MS : 0;
-    return is_back && time->is_stored && !is_near(to_ms, time->before_ms) ? TIME_WAIT_MS : 0;
+    return is_back && atomic_load(&time->has_basis) && !is_near(to_ms, time->before_ms) ? TIME_WAIT_MS : 0;
 }
 
-static void judge(struct node *node)
+/* If the clocks cannot tell whether this machine was frozen, the time of a member that has kept running does. */
+static void follow_later_time(struct node *node)
 {
     struct cluster_time *time = node->time;
     int64_t clocks[NODE_MEMBERS_MAX];
-    uint32_t count = find_clocks(node, clocks), agreeing = 0;
-    bool has_majority = count * 2 > node->peers_count;
-    if (count == 0 || (!has_majority && time->is_known))
+    if (do_agree(node, clocks, find_clocks(node, TIME_RECENT_MS, clocks)) || MUTANT(frozen_time_stays))
         return;
-    int64_t offset_ms = time->is_known ? atomic_load(&time->offset_ms) : time->start_ms;
-    int64_t median_ms = clocks[count / 2];
-    for (uint32_t i = 0; i < count; i++)
-        agreeing += is_near(clocks[i], median_ms);
-    bool is_agreed = agreeing > 1 && agreeing * 2 > node->peers_count;
-    if (!is_agreed && node->peers_count > 1 && !time_has_basis(node))
-        return;
-    bool has_waited = boot_now(node) - time->started_ms >= TIME_FRESH_MS; /* a link may work in one direction */
-    if (!time->is_known && !is_agreed && !has_waited && !has_all_clocks(node))
-        return; /* the next clock may show which one is wrong */
-    int64_t to_ms = is_agreed ? median_ms : most_plausible(clocks, count, offset_ms);
-    if (MUTANT(own_clock_only))
-        to_ms = own_offset(node);
-    time->judged_ms = boot_now(node);
-    time->ahead_ms = is_agreed && !is_near(to_ms, offset_ms) ? offset_ms - to_ms : 0;
-    if (is_near(to_ms, offset_ms)) {
-        time->said_since_ms = 0;
-        atomic_store(&time->offset_ms, offset_ms + (to_ms - offset_ms) / TIME_CORRECTION_PART);
-    } else if (!has_majority) { /* too few to believe a step, but this machine may have been off */
-        bool may_have_been_off = !time->is_same_boot || (agreeing > 1 && MUTANT(minority_moves_time));
-        bool was_off = may_have_been_off && to_ms > offset_ms && to_ms - offset_ms <= TIME_GAP_MS;
-        atomic_store(&time->offset_ms, was_off ? to_ms : offset_ms);
-    } else {
-        atomic_store(&time->offset_ms, offset_ms);
-        if (has_lasted(node, to_ms, wait_of(node, to_ms, is_agreed)))
-            make_step(node, to_ms);
-    }
-    if (has_majority) {
-        time->is_known = time->is_stored = true;
-        atomic_store(&time->has_basis, true);
+    for (uint32_t i = 0; i < node->peers_count; i++) {
+        const struct peer *peer = &node->peers[i];
+        if (peer->knows_time && is_fresh(peer, boot_now(node), TIME_RECENT_MS) && peer->time_steps == time->steps &&
+            peer->time_ms > atomic_load(&time->offset_ms) + TIME_STEP_MS) {
+            atomic_store(&time->offset_ms, peer->time_ms);
+            time->stored_ms = 0;
+        }
     }
 }
 
@@ -367,6 +381,64 @@ static void set_doubt(struct cluster_time *time, uint64_t boot_ms)
     if (unheard_ms > TIME_FRESH_MS && unheard_ms > doubt_ms)
         doubt_ms = unheard_ms;
     atomic_store(&time->doubt_ms, MUTANT(paused_is_right) ? 0 : doubt_ms);
+}
+
+static bool has_a_leader(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (node->groups[i].leader != 0)
+            return true;
+    return false;
+}
+
+/* Too few clocks to believe a step. But a machine that has started was off, and a minority of the members can be the
+ * majority of a slot: new messages need a time. Nothing gets older by it. */
+static void guess_time(struct node *node, int64_t from_ms, int64_t to_ms)
+{
+    struct cluster_time *time = node->time;
+    bool was_off =
+        !atomic_load(&time->is_same_boot) && to_ms > from_ms && (to_ms - from_ms <= TIME_GAP_MS || has_a_leader(node));
+    time->ahead_ms = was_off && !MUTANT(guess_makes_old) ? to_ms - from_ms : 0;
+    if (was_off)
+        set_doubt(time, time->judged_ms); /* before other threads see the time */
+    atomic_store(&time->offset_ms, was_off ? to_ms : from_ms);
+}
+
+static void judge(struct node *node)
+{
+    struct cluster_time *time = node->time;
+    int64_t clocks[NODE_MEMBERS_MAX];
+    uint32_t count = find_clocks(node, TIME_FRESH_MS, clocks);
+    bool is_agreed = do_agree(node, clocks, count);
+    bool needs_agreement = node->peers_count > 1 && !atomic_load(&time->is_same_boot) && !MUTANT(time_without_majority);
+    bool has_majority = is_agreed || (count * 2 > node->peers_count && !needs_agreement);
+    if (count == 0 || (!has_majority && time->is_known))
+        return;
+    int64_t offset_ms = time->is_known ? atomic_load(&time->offset_ms) : time->start_ms;
+    if (!is_agreed && needs_agreement && !atomic_load(&time->has_basis))
+        return;
+    bool has_waited = boot_now(node) - time->started_ms >= TIME_FRESH_MS; /* a link may work in one direction */
+    if (!time->is_known && !is_agreed && !has_waited && !has_all_clocks(node))
+        return; /* the next clock may show which one is wrong */
+    int64_t to_ms = is_agreed ? clocks[count / 2] : most_plausible(clocks, count, offset_ms);
+    if (MUTANT(own_clock_only))
+        to_ms = own_offset(node);
+    time->judged_ms = boot_now(node);
+    time->ahead_ms = is_agreed && !is_near(to_ms, offset_ms) ? offset_ms - to_ms : 0;
+    if (is_near(to_ms, offset_ms)) {
+        time->said_since_ms = 0;
+        atomic_store(&time->offset_ms, offset_ms + (to_ms - offset_ms) / TIME_CORRECTION_PART);
+    } else if (!has_majority) {
+        guess_time(node, offset_ms, to_ms);
+    } else {
+        atomic_store(&time->offset_ms, offset_ms);
+        if (has_lasted(node, to_ms, wait_of(node, to_ms, is_agreed)))
+            make_step(node, to_ms);
+    }
+    if (has_majority) {
+        time->is_known = true;
+        set_basis(time);
+    }
 }
 
 /* Reports this node's own clock if the others do not share its time. */
@@ -412,8 +484,11 @@ bool time_turn(struct node *node)
         ask_all(node);
     }
     if (!was_known || boot_ms - time->judged_ms >= TIME_ASK_MS) {
+        if (was_known)
+            follow_later_time(node);
         judge(node);
         report_own(node);
+        atomic_store(&time->has_guess, !time->is_known && is_undisputed(node));
     }
     set_doubt(time, boot_ms);
     bool is_due = time->stored_ms == 0 || boot_ms - time->stored_ms >= TIME_STORE_MS;
@@ -457,10 +532,10 @@ enum err time_boot(struct node *node, struct why *why)
         time->steps = reader_le64(&reader);
         atomic_store(&time->step_ms, reader_le64(&reader));
         atomic_store(&time->skipped_ms, reader_le64(&reader));
-        time->is_stored = true;
         atomic_store(&time->has_basis, true);
-        time->is_same_boot = boot_id != 0 && boot_id == node->world.boot_id;
-        time->start_ms = offset_of(last_ms, time->is_same_boot ? last_boot_ms : boot_now(node));
+        bool is_same_boot = boot_id != 0 && boot_id == node->world.boot_id;
+        atomic_store(&time->is_same_boot, is_same_boot);
+        time->start_ms = offset_of(last_ms, is_same_boot ? last_boot_ms : boot_now(node));
         atomic_store(&time->offset_ms, time->start_ms);
     }
     store_value_done(&value);

@@ -21,8 +21,9 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
 /* False soon after a start, until the nodes that are up have reported their clocks. Until then, no command can be
  * proposed, because it needs a time. */
 bool time_is_known(const struct node *node);
-/* False in a new cluster, until a majority of the clocks agrees. Thread: any */
-bool time_has_basis(const struct node *node);
+/* The time is not known until a majority of the clocks agrees: the cluster is new, or the machine has started and the
+ * clocks that it hears differ. Thread: any */
+bool time_awaits_majority(const struct node *node);
 /* What node_ago_ms computes with. Thread: any */
 struct ages time_ages(const struct node *node);
 /* Whether the time has not jumped for an hour, and the clocks of a majority agree with it. */

@@ -20,6 +20,7 @@ struct peer {
     uint64_t clock_heard_ms;
     bool knows_time; /* cluster time, which it told as well: */
     int64_t time_ms;
+    uint64_t time_steps;
 
     /* by the member table */
     uint8_t state; /* enum members_state */

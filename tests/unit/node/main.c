@@ -11,6 +11,7 @@ Suite *suite_handover(void);
 Suite *suite_retention(void);
 Suite *suite_place(void);
 Suite *suite_member(void);
+Suite *suite_time(void);
 Suite *suite_space(void);
 Suite *suite_query(void);
 Suite *suite_tune(void);
@@ -19,5 +20,5 @@ Suite *suite_real(void);
 Suite *suite_user_deletion(void);
 
 UNIT_MAIN(suite_tail, suite_single, suite_limits, suite_three, suite_catchup, suite_check, suite_handover,
-          suite_retention, suite_place, suite_member, suite_space, suite_query, suite_tune, suite_attest, suite_real,
-          suite_user_deletion)
+          suite_retention, suite_place, suite_member, suite_time, suite_space, suite_query, suite_tune, suite_attest,
+          suite_real, suite_user_deletion)

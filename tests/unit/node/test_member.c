@@ -1152,39 +1152,6 @@ START_TEST(the_stored_table_tells_whether_a_node_has_peers)
 END_TEST
 
 /* Nodes 2 and 3 meet first, and their clocks differ. */
-START_TEST(a_new_cluster_has_no_time_until_a_majority_agrees)
-{
-    struct world_options options;
-    static struct node_cluster cluster;
-    world_options_init(&options, 3, 64);
-    options.has_handshakes = true;
-    struct world *world = world_new(&options);
-    world->machines[2].wall_shift_ms = -75 * 86400000ll;
-    test_start(world, 2);
-    test_start(world, 3);
-    world_run(world, 12000);
-    test_start(world, 1);
-    ck_assert_uint_ne(world_elect(world, 0), 0);
-    for (node_id id = 1; id <= 3; id++)
-        ck_assert_int_lt(llabs((int64_t)(node_time_ms(world_node(world, id)) - world_true_ms(world))), 5000);
-    world_free(world);
-    /* Of two nodes, none can be preferred. */
-    options.nodes = 2;
-    world = world_new(&options);
-    world->machines[2].wall_shift_ms = -75 * 86400000ll;
-    test_start(world, 1);
-    test_start(world, 2);
-    world_run(world, 12000);
-    node_get_cluster(world_node(world, 1), &cluster);
-    ck_assert(!cluster.serving && strstr(cluster.notice, "clocks") != NULL);
-    world->machines[2].wall_shift_ms = 0;
-    world_run(world, 3000);
-    node_get_cluster(world_node(world, 1), &cluster);
-    ck_assert(cluster.serving);
-    world_free(world);
-}
-END_TEST
-
 /* Each slot has replicas on three of five nodes. With one of them down, the other two must
  * continue to serve, regardless of the majority of all nodes. */
 START_TEST(safe_to_stop_considers_each_slot)
@@ -1328,75 +1295,6 @@ START_TEST(a_machine_that_starts_with_a_corrected_clock_makes_nothing_old)
 }
 END_TEST
 
-/* With three replicas, two nodes of five can lead a slot, and delete in it. */
-START_TEST(two_wrong_clocks_of_five_do_not_move_a_starting_node)
-{
-    struct world *world = member_world(5, 5, _i == 0 ? 1 : 4);
-    ck_assert(world_restarts_machines(world) == (_i == 1));
-    for (node_id id = 3; id <= 5; id++)
-        world_stop(world, id);
-    world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 23 * INT64_C(3600000);
-    world_stop(world, 1);
-    test_start(world, 1);
-    world_run(world, 20000);
-    ck_assert_uint_lt(node_time_ms(world_node(world, 1)), world_true_ms(world) + 5000);
-    ck_assert_uint_gt(node_time_ms(world_node(world, 1)), world_true_ms(world) - 5000);
-    world_free(world);
-}
-END_TEST
-
-/* A virtual machine is resumed after two hours. Its boot clock has stood still, too. */
-START_TEST(a_frozen_machine_takes_the_time_of_the_others_at_once)
-{
-    enum { FROZEN_MS = 2 * 3600000 };
-    struct world *world = member_world(3, 3, 1);
-    struct machine *frozen = &world->machines[3];
-    frozen->is_paused = true;
-    frozen->rate_percent = 0;
-    world_run(world, 15000);
-    world_advance(world, FROZEN_MS * UINT64_C(1000));
-    world_run(world, 15000);
-    frozen->is_paused = false;
-    frozen->rate_percent = 100;
-    frozen->wall_shift_ms = -FROZEN_MS;
-    ck_assert_uint_lt(node_time_ms(frozen->node), world_true_ms(world) - FROZEN_MS);
-    world_run(world, 2500);
-    ck_assert_uint_gt(node_time_ms(frozen->node), world_true_ms(world) - 5000);
-    ck_assert_uint_eq(node_skipped_ms(frozen->node), 0);
-    world_free(world);
-}
-END_TEST
-
-/* All clocks jump ahead. Two are corrected while node 3 is cut off, and node 1 is down when it is back.
- * 1: node 2 is starting then. 2: both are. */
-START_TEST(a_missed_step_back_makes_nothing_old)
-{
-    struct world *world = test_world(3, NULL);
-    world_run(world, 15000);
-    uint64_t sent_ms = world_true_ms(world);
-    for (node_id id = 1; id <= 3; id++)
-        world->machines[id].wall_shift_ms = 1000 * INT64_C(3600000);
-    world_run(world, 30000);
-    world_cut(world, 3, 0, true);
-    world_cut(world, 0, 3, true);
-    world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 0;
-    world_run(world, 30000);
-    world_stop(world, 1);
-    for (int i = 0; i < _i; i++)
-        world_stop(world, 2 + (node_id)i);
-    world_cut(world, 3, 0, false);
-    world_cut(world, 0, 3, false);
-    for (int i = 0; i < _i; i++)
-        test_start(world, 2 + (node_id)i);
-    for (int i = 0; i < 200; i++) {
-        world_run(world, 100);
-        for (node_id id = 2; id <= 3; id++)
-            ck_assert_uint_lt(node_ago_ms(world_node(world, id), 3600000), sent_ms);
-    }
-    world_free(world);
-}
-END_TEST
-
 Suite *suite_member(void)
 {
     Suite *suite = suite_create("member");
@@ -1430,12 +1328,8 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
-    tcase_add_test(tcase, a_new_cluster_has_no_time_until_a_majority_agrees);
     tcase_add_loop_test(tcase, new_nodes_that_outvote_a_slow_clock_make_nothing_old, 0, 2);
     tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
-    tcase_add_loop_test(tcase, two_wrong_clocks_of_five_do_not_move_a_starting_node, 0, 2);
-    tcase_add_test(tcase, a_frozen_machine_takes_the_time_of_the_others_at_once);
-    tcase_add_loop_test(tcase, a_missed_step_back_makes_nothing_old, 0, 3);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
