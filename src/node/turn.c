@@ -86,6 +86,9 @@ void node_turn(struct node *node)
     tune_take(node);
     if (time_turn(node))
         route_time_known(node);
+    withheld_turn(node);
+    if (node->is_failed)
+        return;
     reads_turn(node);
     checked_turn(node);
     calls_take(node);

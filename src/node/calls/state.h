@@ -47,6 +47,7 @@ struct calls {
     struct mutex withheld_lock;
     struct map *withheld; /* owned; channel -> struct ranges */
     atomic_bool has_withheld;
+    bool is_loading_withheld; /* a group may have is_withholding_all. Thread: loop */
 
     /* read.c */
     struct list asking; /* struct group_calls: reads_new is not empty */
@@ -66,6 +67,10 @@ struct group_calls {
     struct list leaderless;    /* for the next leader */
     struct list transfers;     /* for another node to lead */
     uint64_t screens_until_ms; /* see route_screen_retries */
+
+    /* withheld.c */
+    atomic_bool is_withholding_all;          /* the deletes in the log are not known yet. Thread: any reads */
+    raft_index withheld_next, withheld_last; /* the entries that are still to be searched */
 };
 
 /* ---- admission.c ----------------------------------------------------------------------------- */
@@ -121,6 +126,7 @@ void withheld_free(struct calls *calls);
 #define READ_DAMAGED "a requested message is damaged on this node: send the request to another one"
 #define READ_UNREADY "this replica is being brought up to date: send the request to another node"
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
+#define READ_WITHHELD "a damaged row has stopped this slot, and its log is being searched for deletes: try again"
 #define SLOT_HALTED                                                                                                    \
     "a damaged row stops this slot, and no other node has it: restore a backup; reads with "                           \
     "consistency=local still work"

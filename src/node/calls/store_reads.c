@@ -7,7 +7,7 @@
 static const char *unready_reason(const struct group *group)
 {
     if (replica_may(group, REPLICA_READ))
-        return NULL;
+        return atomic_load(&group->calls->is_withholding_all) && !MUTANT(read_before_withheld) ? READ_WITHHELD : NULL;
     return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY;
 }
 

@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A slot that a damaged row has stopped still answers local reads, so that its data can be rescued. Its log can have
- * deletes and edits that were acknowledged, and that it cannot apply again. Their messages are removed from answers. */
+ * deletes and edits that were acknowledged, and that it cannot apply again. Their messages are removed from answers.
+ * Until the rest of the log has been searched for them, reads of the slot are refused. */
 #include <stdatomic.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "node/calls/state.h"
 #include "wire/command.h"
+
+/* Each entry is one read, for which the loop waits. After this time it leaves the others to its next turn. */
+enum { LOAD_US = 100000 };
 
 /* The ranges of the channel, or NULL. The caller holds the lock. */
 static struct ranges *ranges_of(struct calls *calls, struct channel channel, bool creates)
@@ -34,35 +38,76 @@ static void add_delete(struct calls *calls, const struct command_delete *delete_
     mutex_unlock(&calls->withheld_lock);
 }
 
+static void add_entry(struct calls *calls, const struct raftlog_entry *entry, struct arena *arena)
+{
+    struct command command;
+    uint8_t kind = entry->kind == RAFT_ENTRY_DATA ? command_kind_of(entry->payload) : 0;
+    if ((kind != COMMAND_DELETE && kind != COMMAND_EDIT) ||
+        command_decode(entry->payload, arena, &command, NULL) != OK) /* then it deletes nothing */
+        return;
+    if (kind == COMMAND_DELETE)
+        add_delete(calls, &command.delete_);
+    else
+        add_delete(calls, &(struct command_delete){command.edit.channel, .ranges_count = 1,
+                                                   .ranges = &(struct range){command.edit.seq, command.edit.seq}});
+}
+
 void withheld_load(struct group *group)
 {
     struct node *node = group->node;
+    group->calls->withheld_next = group->applied + 1;
+    group->calls->withheld_last = store_log_end(node->store, group->slot);
+    atomic_store(&group->calls->is_withholding_all, true);
+    node->calls->is_loading_withheld = true;
+}
+
+/* Returns false if entries are left. Each call reads at least one. */
+static bool load_until(struct group *group, uint64_t end_us)
+{
+    struct node *node = group->node;
+    struct group_calls *calls = group->calls;
     struct store_value value;
     struct arena arena;
-    uint64_t end = store_log_end(node->store, group->slot);
+    /* In its next states the replica is not read until an install has replaced its rows and its log. */
+    raft_index last = group->state == REPLICA_HALTED ? calls->withheld_last : 0;
     enum err err = OK;
     store_value_init(&value);
     arena_init(&arena);
-    for (uint64_t i = group->applied + 1; err == OK && i <= end; i++) {
+    for (bool is_late = false; err == OK && !is_late && calls->withheld_next <= last;) {
         struct raftlog_entry entry;
-        struct command command;
-        err = store_get_entry(node->store, group->slot, i, &value, &entry);
-        uint8_t kind = err == OK && entry.kind == RAFT_ENTRY_DATA ? command_kind_of(entry.payload) : 0;
+        err = store_get_entry(node->store, group->slot, calls->withheld_next, &value, &entry);
+        if (err == OK) {
+            add_entry(node->calls, &entry, &arena);
+            calls->withheld_next++;
+        }
         arena_clear(&arena);
-        if ((kind != COMMAND_DELETE && kind != COMMAND_EDIT) ||
-            command_decode(entry.payload, &arena, &command, NULL) != OK) /* then it deletes nothing */
-            continue;
-        if (kind == COMMAND_DELETE)
-            add_delete(node->calls, &command.delete_);
-        else
-            add_delete(node->calls,
-                       &(struct command_delete){command.edit.channel, .ranges_count = 1,
-                                                .ranges = &(struct range){command.edit.seq, command.edit.seq}});
+        is_late = node_now_us(node) >= end_us;
     }
     arena_done(&arena);
     store_value_done(&value);
+    if (err == ERR_NOT_FOUND && calls->withheld_next > store_log_end(node->store, group->slot))
+        return true; /* another voter has come, and has replaced the end of the log */
     if (err != OK)
         node_fail(node, err, "cannot read the deletes in the log of a stopped slot");
+    return calls->withheld_next > last;
+}
+
+void withheld_turn(struct node *node)
+{
+    if (!node->calls->is_loading_withheld)
+        return;
+    uint64_t end_us = node_now_us(node) + LOAD_US;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct group *group = &node->groups[i];
+        if (!atomic_load(&group->calls->is_withholding_all))
+            continue;
+        if (node_now_us(node) >= end_us || !load_until(group, end_us)) {
+            node->world.wake(node->world.arg);
+            return;
+        }
+        atomic_store(&group->calls->is_withholding_all, false);
+    }
+    node->calls->is_loading_withheld = false;
 }
 
 /* Returns the messages that are not withheld, and adds the seqs of the others to `removed`. */
