@@ -64,6 +64,7 @@ static enum err recall_peer(struct real *real, struct net_member *member, struct
 static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct real *real = arg;
+    real_watch_step(&real->watch);
     node_receive(real->node, packet);
 }
 
@@ -73,6 +74,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     struct call_request request;
     struct call_response response;
     enum err err;
+    real_watch_step(&real->watch);
     if (kind == FRAME_REQUEST) {
         err = call_decode_request(body, &request, why);
         if (err == OK)

@@ -193,6 +193,7 @@ static uint64_t real_turn(void *arg)
         node_claim_loop(real->node);
         real->is_claimed = true;
     }
+    real_watch_step(&real->watch);
     struct node_disk_job *job = real->job;
     for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--)
         if (node_disk_done(real->node, job))
@@ -201,12 +202,13 @@ static uint64_t real_turn(void *arg)
         if (real_background_take_done(&real->background[i])) {
             struct node_background_job *done = real->background_jobs[i];
             real->background_jobs[i] = NULL;
+            real_watch_step(&real->watch);
             node_background_done(real->node, done);
         }
     }
-    atomic_fetch_add(&real->watch.steps, 1);
+    real_watch_step(&real->watch);
     node_turn(real->node);
-    atomic_fetch_add(&real->watch.steps, 1);
+    real_watch_step(&real->watch);
     /* The next turn follows at once, but the links are read first: one sync then covers all that arrived during this job. */
     bool did_job = real_disk_run_here(&real->disk, real->node);
     bool is_over = real_is_over(real);
@@ -216,6 +218,8 @@ static uint64_t real_turn(void *arg)
         return 0;
     }
     uint64_t next_ms = did_job ? 0 : node_next_deadline_ms(real->node);
+    uint64_t watch_ms = clock_mono_ms() + REAL_WATCH_MS;
+    next_ms = MIN(watch_ms, next_ms);
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
     if (stop_at_ms != 0) {
         uint64_t wanted_ms = real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;

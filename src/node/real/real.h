@@ -83,14 +83,23 @@ void real_background_submit(struct real_background *background, struct node_back
 bool real_background_take_done(struct real_background *background); /* Thread: loop */
 void real_background_stop(struct real_background *background);      /* as real_disk_stop */
 
-/* ---- watch.c: ends the process if a turn of the loop hangs ------------------------------------ */
+/* ---- watch.c: ends the process if the loop hangs ---------------------------------------------- */
+enum { REAL_WATCH_MS = 1000 }; /* the loop sleeps no longer */
+
 struct real_watch {
     struct thread thread;
-    atomic_uint steps; /* the loop adds 1 before and after each turn */
+    atomic_uint_fast64_t steps; /* 0: the loop has not begun */
+    uint64_t look_ms;           /* under lock; a test makes it shorter */
     struct mutex lock;
     struct cond stopped;
     bool is_stopped; /* under lock */
 };
+
+/* The loop has not hung so far. Thread: loop */
+static inline void real_watch_step(struct real_watch *watch)
+{
+    atomic_fetch_add_explicit(&watch->steps, 1, memory_order_relaxed);
+}
 
 MUST_USE enum err real_watch_start(struct real_watch *watch, struct why *why);
 void real_watch_stop(struct real_watch *watch); /* may be called if not started */

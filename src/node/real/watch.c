@@ -1,24 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The loop watches the disk (disk_watch), but it also reads tables itself while they seem fast (store_forbid_waiting). If
- * such a read hangs, only another thread can notice it. The disk thread cannot: it may hang, too. */
+ * such a read hangs, only another thread can notice it. The disk thread cannot: it may hang, too.
+ *
+ * The loop counts its steps, and makes some in each second even if it is idle. So it does not matter where it hangs. */
 #include "node/real/real.h"
-
-enum { LOOK_MS = 1000 };
 
 /* It counts its looks, so that time does not pass while the process is paused. */
 static void watch_run(void *arg)
 {
     struct real_watch *watch = arg;
-    unsigned before = 0, looks = 0;
+    uint64_t before = 0, looks = 0;
     mutex_lock(&watch->lock);
     while (!watch->is_stopped) {
-        unsigned steps = atomic_load(&watch->steps);
-        looks = steps % 2 == 1 && steps == before ? looks + 1 : 0;
+        uint64_t steps = atomic_load(&watch->steps);
+        looks = steps != 0 && steps == before ? looks + 1 : 0;
         before = steps;
-        if (looks == NODE_DISK_STUCK_MS / LOOK_MS)
+        if (looks == NODE_DISK_STUCK_MS / REAL_WATCH_MS)
             real_fatal(CONTAINER_OF(watch, struct real, watch), ERR_DISK_FAILED,
                        "the node has made no progress for 30 s: a read from the disk may hang");
-        cond_wait_for(&watch->stopped, &watch->lock, LOOK_MS);
+        cond_wait_for(&watch->stopped, &watch->lock, watch->look_ms);
     }
     mutex_unlock(&watch->lock);
 }
@@ -27,6 +27,7 @@ enum err real_watch_start(struct real_watch *watch, struct why *why)
 {
     mutex_init(&watch->lock);
     cond_init(&watch->stopped);
+    watch->look_ms = REAL_WATCH_MS;
     if (thread_start(&watch->thread, "lethe-watch", watch_run, watch) != OK)
         return why_set(why, ERR_INTERNAL, "cannot start the thread 'lethe-watch'");
     return OK;

@@ -871,6 +871,38 @@ START_TEST(the_thread_takes_the_jobs_of_a_slow_disk)
 }
 END_TEST
 
+static atomic_int fatal_err;
+
+static void note_fatal(enum err err, const char *text, void *arg)
+{
+    (void)text, (void)arg;
+    atomic_store(&fatal_err, (int)err);
+}
+
+static void hang_until_fatal(void *arg)
+{
+    struct real_watch *watch = arg;
+    mutex_lock(&watch->lock);
+    watch->look_ms = 1;
+    mutex_unlock(&watch->lock);
+    while (atomic_load(&fatal_err) == OK)
+        nap(10);
+}
+
+START_TEST(a_loop_that_hangs_between_turns_stops_the_node)
+{
+    char *dir = unit_temp_dir();
+    node_on_fatal(note_fatal, NULL);
+    struct node *node = start(dir);
+    struct real *real = node_world_arg(node);
+    net_post(real->loop, hang_until_fatal, &real->watch);
+    unit_wait_for(atomic_load(&fatal_err) == ERR_DISK_FAILED);
+    node_stop(node, 5000);
+    node_on_fatal(NULL, NULL);
+    free(dir);
+}
+END_TEST
+
 Suite *suite_real(void)
 {
     return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart, a_node_drains_under_load,
@@ -878,5 +910,6 @@ Suite *suite_real(void)
                       a_node_catches_up_by_delta_and_by_full_install, a_backup_runs_beside_writes,
                       options_change_under_load, a_start_with_too_little_free_space_is_refused,
                       an_expired_backup_that_stays_is_overdue, a_damaged_backup_is_found,
-                      a_call_that_applies_nothing_is_reported, the_thread_takes_the_jobs_of_a_slow_disk);
+                      a_call_that_applies_nothing_is_reported, the_thread_takes_the_jobs_of_a_slow_disk,
+                      a_loop_that_hangs_between_turns_stops_the_node);
 }
