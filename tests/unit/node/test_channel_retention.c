@@ -5,6 +5,7 @@
 #include "helpers.h"
 #include "memdisk_internal.h"
 #include "msg/retention.h"
+#include "node/engine/engine.h"
 
 Suite *suite_retention(void);
 
@@ -472,6 +473,41 @@ START_TEST(a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early)
 }
 END_TEST
 
+static uint64_t slow_mono_us(void *arg)
+{
+    ((struct machine *)arg)->mono_us += 5000;
+    return machine_face.mono_us(arg);
+}
+
+/* Time passes in each background job, so a pause follows each plan. The names need six plans. */
+START_TEST(the_next_plan_for_idle_channels_follows_its_pause)
+{
+    enum { CHANNELS = 1500 };
+    struct world *world = test_world(1, NULL);
+    struct machine *machine = &world->machines[1];
+    for (int i = 0; i < CHANNELS; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "b%d", i);
+        send_to(world, 1, name, 1);
+    }
+    world_run(world, 5000);
+    machine->is_background_stalled = true;
+    set_rule(world, 1, (struct retention){.max_idle_ms = 1000});
+    uint64_t first_ms = 0;
+    for (int i = 0; i < 3000 && test_state(world, 1).channels_count > 0; i++) {
+        machine->node->world.mono_us = slow_mono_us;
+        (void)machine_background(machine);
+        machine->node->world.mono_us = machine_face.mono_us;
+        world_run(world, 10);
+        if (test_state(world, 1).channels_count == CHANNELS)
+            first_ms = machine_now_ms(machine);
+    }
+    ck_assert_uint_eq(test_state(world, 1).channels_count, 0);
+    ck_assert_uint_lt(machine_now_ms(machine) - first_ms, 1500);
+    world_free(world);
+}
+END_TEST
+
 /* Its background jobs do not run. */
 static void start_as_restored(struct world *world)
 {
@@ -640,5 +676,6 @@ Suite *suite_retention(void)
                       late_expiry_is_overdue, sends_do_not_keep_a_restored_slot_from_being_read,
                       a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
                       expiry_without_the_clocks_of_a_majority_is_overdue,
-                      a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early);
+                      a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early,
+                      the_next_plan_for_idle_channels_follows_its_pause);
 }
