@@ -169,6 +169,8 @@ static void written_done(struct node *node, struct node_disk_job *job)
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
     tasks_done(&job->write_tasks);
+    if (write->continues_renewal && !node->was_drained)
+        disk_continue_renewal(node);
     disk_write_clear(write);
     disk_installed_clear(job);
 }

@@ -255,7 +255,9 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
         has_rows ? store_write(node->store, write->batch, true, why) : store_write_log(node->store, write->batch, why);
     if (err == OK && write->moved != 0)
         err = store_move_log(node->store, write->moved - 1, why);
-    return err == OK && write->renews_log ? store_renew_log(node->store, why) : err;
+    if (err == OK && (write->renews_log || write->continues_renewal))
+        err = store_renew_log(node->store, write->renews_log, &write->continues_renewal, why);
+    return err;
 }
 
 static enum err job_write(struct node_disk_job *job, struct why *why)
@@ -303,8 +305,8 @@ static enum err job_care(struct node_disk_job *job, struct why *why)
 
 bool node_disk_is_short(const struct node_disk_job *job)
 {
-    return !job->has_install && job->write.moved == 0 && !job->write.renews_log && !job->apply.reads_log &&
-           job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
+    return !job->has_install && job->write.moved == 0 && !job->write.renews_log && !job->write.continues_renewal &&
+           !job->apply.reads_log && job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
 }
 
 bool node_disk_run(struct node_disk_job *job)

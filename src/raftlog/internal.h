@@ -97,11 +97,13 @@ struct raftlog {
     uint64_t durable;         /* up to this place */
     uint32_t end;             /* offset in the last segment */
     uint32_t chain, next_number;
-    int64_t movable_bytes; /* the budget of raftlog_move; other writes increase it */
-    uint32_t renewed;      /* files up to this generation have removed entries, and are not used again */
-    bool is_sealed;        /* the last segment: the next write begins another one */
-    struct segment spare;  /* the next segment; file NULL: none yet */
-    struct buf strays;     /* owned; uint32_t each: files that are not part of the log */
+    int64_t movable_bytes;  /* the budget of raftlog_move; other writes increase it */
+    uint32_t renewed;       /* files up to this generation have removed entries, and are not used again */
+    uint64_t renewed_bytes; /* written by the steps of the last renewal */
+    bool is_renewing;       /* it has another step */
+    bool is_sealed;         /* the last segment: the next write begins another one */
+    struct segment spare;   /* the next segment; file NULL: none yet */
+    struct buf strays;      /* owned; uint32_t each: files that are not part of the log */
 
     /* Changed with both locks; either one is enough to read. */
     struct mutex lock;

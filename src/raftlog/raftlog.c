@@ -623,25 +623,58 @@ enum err raftlog_move(struct raftlog *log, uint32_t number, struct why *why)
     return err;
 }
 
-static enum err renew_locked(struct raftlog *log, struct why *why)
+/* A file with a few entries costs a read of all its bytes and a sync, however little is written. So a step counts files. */
+static enum err renew_step(struct raftlog *log, struct why *why)
 {
-    struct move move = {0};
-    uint32_t newest = last_segment(log)->generation, moved = 0;
+    struct move move = {.bytes = log->renewed_bytes};
     uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
-    log->renewed = newest;
-    enum err err = drop_spare(log, why);
-    if (err == OK)
-        err = reserve_segment(log, &move, 0, why);
-    if (err == OK && !move.is_full)
-        err = begin_segment(log, 0, why);
+    uint32_t moved = 0, files = 0;
+    enum err err = OK;
+    log->is_renewing = false;
     /* A segment that is being read stays until a later write. */
-    while (err == OK && !move.is_full && move.bytes < max_bytes && log->segments[0].generation <= newest &&
+    while (err == OK && !move.is_full && move.bytes < max_bytes && log->segments[0].generation <= log->renewed &&
            log->segments[0].generation != moved) {
+        if (files++ == RENEWED_FILES_MAX) {
+            log->is_renewing = true;
+            break;
+        }
         moved = log->segments[0].generation;
         err = move_oldest(log, 0, log->slot_count, &move, why);
     }
+    log->renewed_bytes = move.bytes;
     move_done(&move);
     return err;
+}
+
+static enum err renew_locked(struct raftlog *log, struct why *why)
+{
+    struct move move = {0};
+    log->renewed = last_segment(log)->generation;
+    log->renewed_bytes = 0;
+    log->is_renewing = false;
+    enum err err = drop_spare(log, why);
+    if (err == OK)
+        err = reserve_segment(log, &move, 0, why);
+    if (err != OK || move.is_full)
+        return err;
+    err = begin_segment(log, 0, why);
+    return err == OK ? renew_step(log, why) : err;
+}
+
+enum err raftlog_continue_renewal(struct raftlog *log, struct why *why)
+{
+    mutex_lock(&log->write_lock);
+    enum err err = log->is_renewing ? renew_step(log, why) : OK;
+    mutex_unlock(&log->write_lock);
+    return err;
+}
+
+bool raftlog_is_renewing(struct raftlog *log)
+{
+    mutex_lock(&log->write_lock);
+    bool ret = log->is_renewing;
+    mutex_unlock(&log->write_lock);
+    return ret;
 }
 
 enum err raftlog_renew(struct raftlog *log, struct why *why)

@@ -79,6 +79,11 @@ MUST_USE enum err raftlog_move(struct raftlog *log, uint32_t slot, struct why *w
  * call continues with the oldest file.
  * Errors: as raftlog_write */
 MUST_USE enum err raftlog_renew(struct raftlog *log, struct why *why);
+/* A renewal pauses after it has read 16 files, so that other writes need not wait for all of them. Continue it until
+ * raftlog_is_renewing returns false.
+ * Errors: as raftlog_write */
+MUST_USE enum err raftlog_continue_renewal(struct raftlog *log, struct why *why);
+bool raftlog_is_renewing(struct raftlog *log); /* waits for a write that is under way */
 
 /* Applies a batch in memory only, for a log that is opened read-only. The batch must not have entries. */
 void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch);

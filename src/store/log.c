@@ -128,9 +128,11 @@ enum err store_move_log(struct store *store, uint32_t slot, struct why *why)
     return raftlog_move(store->log, slot, why);
 }
 
-enum err store_renew_log(struct store *store, struct why *why)
+enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why)
 {
-    return raftlog_renew(store->log, why);
+    enum err err = begins ? raftlog_renew(store->log, why) : raftlog_continue_renewal(store->log, why);
+    *ret_has_more = raftlog_is_renewing(store->log);
+    return err;
 }
 
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest)

@@ -125,7 +125,8 @@ void store_reset_log(struct store_batch *batch, uint32_t slot, uint64_t index, u
 uint64_t store_log_oldest(struct store *store, uint32_t slot, uint64_t entries_bytes);
 /* As raftlog_move, for a slot whose entries cannot be removed yet. */
 MUST_USE enum err store_move_log(struct store *store, uint32_t slot, struct why *why);
-MUST_USE enum err store_renew_log(struct store *store, struct why *why); /* as raftlog_renew */
+/* As raftlog_renew if `begins`, else as raftlog_continue_renewal. ret_has_more: the renewal has paused. */
+MUST_USE enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why);
 /* As raftlog_get_files. */
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the last entry of the log, also if store_log_bounds ends before it. store_get_entry reads such entries. */

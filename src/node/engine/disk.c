@@ -81,7 +81,7 @@ void disk_apply_clear(struct node *node, struct disk_apply *apply)
 void disk_write_clear(struct disk_write *write)
 {
     write->tickets_count = write->compactions_count = 0;
-    write->wants_sync = write->renews_log = false;
+    write->wants_sync = write->renews_log = write->continues_renewal = false;
     write->since_ms = write->moved = 0;
 }
 
@@ -291,6 +291,11 @@ void disk_move_log(struct node *node, slot_id slot)
 void disk_renew_log(struct node *node)
 {
     disk_filling(node)->wants_sync = disk_filling(node)->renews_log = true;
+}
+
+void disk_continue_renewal(struct node *node)
+{
+    disk_filling(node)->wants_sync = disk_filling(node)->continues_renewal = true;
 }
 
 void disk_want_care(struct node *node)

@@ -72,10 +72,11 @@ struct disk_write {
     struct disk_ticket *tickets;         /* owned */
     struct disk_compaction *compactions; /* owned */
     uint32_t tickets_count, tickets_capacity, compactions_count, compactions_capacity;
-    bool wants_sync;   /* something waits for it */
-    uint32_t moved;    /* slot + 1 whose entries are written again; 0: none */
-    bool renews_log;   /* leave no removed entries in the files of the log */
-    uint64_t since_ms; /* when the first row was added; 0: nothing to write */
+    bool wants_sync;        /* something waits for it */
+    uint32_t moved;         /* slot + 1 whose entries are written again; 0: none */
+    bool renews_log;        /* leave no removed entries in the files of the log */
+    bool continues_renewal; /* before the write: it does the next step of that; after it: a step is left */
+    uint64_t since_ms;      /* when the first row was added; 0: nothing to write */
 };
 
 /* Work of another folder on the disk thread. The owner embeds this struct in its own. After done or
@@ -158,7 +159,8 @@ void disk_want_sync(struct node *node);
 void disk_want_care(struct node *node); /* look at the free space soon */
 /* Writes the slot's log entries again, so that they do not keep old files. One slot per job. */
 void disk_move_log(struct node *node, slot_id slot);
-void disk_renew_log(struct node *node);     /* leaves no removed entries in its files */
+void disk_renew_log(struct node *node); /* leaves no removed entries in its files */
+void disk_continue_renewal(struct node *node);
 bool disk_is_full(const struct node *node); /* take no more updates in this turn */
 
 /* ---- entries that wait for reads (reads.h) --------------------------------------------------- */

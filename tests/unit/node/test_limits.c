@@ -408,6 +408,40 @@ START_TEST(slow_logs_are_sampled_in_many_turns)
 }
 END_TEST
 
+/* Each file has a few entries of slot 0, which stay, and many of slot 1, which are removed. */
+START_TEST(a_renewal_of_many_log_files_is_continued)
+{
+    struct world_options options;
+    world_options_init(&options, 1, 5);
+    options.node.slot_count = 2;
+    struct world *world = test_world_of(&options, NULL);
+    struct store *store = world->machines[1].store;
+    struct test_call call;
+    uint32_t oldest = 0, newest = 0, before;
+    char name[16], payload[1000] = {0};
+    memset(payload, 'x', sizeof(payload) - 1);
+    for (int i = 0; newest - oldest < 50; i++) {
+        snprintf(name, sizeof(name), "c%d", i % 10);
+        slot_id slot = channel_slot(test_channel(name), 2);
+        struct blob *command = test_append(name, slot == 0 ? "x" : payload, NULL);
+        ck_assert_int_eq(test_call_command(world, 1, &call, slot, command, 5000), OK);
+        test_wait(world, &call, 1000);
+        test_call_done(&call);
+        store_get_log_files(store, &oldest, &newest);
+    }
+    for (int i = 0; i < 2; i++) { /* the first renewal comes before the entries are removed */
+        store_get_log_files(store, &oldest, &before);
+        ck_assert_int_eq(test_call_admin(world, 1, &call, 1, NODE_CALL_COMPACT, 0, false, 9000), OK);
+        test_wait(world, &call, 9000);
+        ck_assert_int_eq(call.call.err, OK);
+        test_call_done(&call);
+    }
+    store_get_log_files(store, &oldest, &newest);
+    ck_assert_uint_gt(oldest, before);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_draining_node_refuses_commands)
 {
     struct world *world = test_world(1, NULL);
@@ -799,5 +833,5 @@ Suite *suite_limits(void)
                       a_leader_with_a_nearly_full_disk_hands_over, a_node_with_a_nearly_full_disk_gets_no_leaderships,
                       a_slow_log_is_applied_in_many_jobs, a_slow_log_is_sent_in_many_turns,
                       slow_logs_are_sampled_in_many_turns, a_slow_log_is_not_searched_to_its_end,
-                      a_slow_log_of_a_halted_slot_is_searched_in_many_turns);
+                      a_slow_log_of_a_halted_slot_is_searched_in_many_turns, a_renewal_of_many_log_files_is_continued);
 }

@@ -655,6 +655,42 @@ START_TEST(a_renewal_reads_each_file_once)
 }
 END_TEST
 
+/* Slot 0 keeps an entry or a few in each file, so that little is written. */
+START_TEST(a_renewal_of_many_files_has_steps)
+{
+    struct fixture f;
+    uint64_t kept = 0;
+    uint32_t oldest, newest, before;
+    begin(&f);
+    for (uint64_t i = 1; f.log->segments_count < 50; i++) {
+        if (i % 4 == 1)
+            put(&f, 0, ++kept, 1, 32);
+        put(&f, 1, i, 1, 780);
+        raftlog_put_base(&f.batch, 1, i, 1);
+        write_all(&f, false);
+    }
+    raftlog_get_files(f.log, &oldest, &before);
+    real_ops = f.log->files->ops;
+    struct log_files_ops ops = *real_ops;
+    ops.read = counted_read;
+    f.log->files->ops = &ops;
+    readable_bytes = SIZE_MAX;
+    for (int step = 0; step == 0 || raftlog_is_renewing(f.log); step++) {
+        reads = 0;
+        ck_assert_int_eq((step == 0 ? raftlog_renew : raftlog_continue_renewal)(f.log, &f.why), OK);
+        ck_assert_uint_le(reads, 16 + 16); /* the first files are small, and their entries are read singly */
+        put(&f, 0, ++kept, 1, 32);
+        write_all(&f, true);
+    }
+    raftlog_get_files(f.log, &oldest, &newest);
+    ck_assert_uint_gt(oldest, before);
+    reopen(&f);
+    for (uint64_t i = 1; i <= kept; i++)
+        ck_assert_int_eq(get(&f, 0, i, &(uint64_t){0}, &(size_t){0}), OK);
+    end(&f);
+}
+END_TEST
+
 /* A new file begins with term and vote of all slots. If a power cut tears this write, the file is not used. */
 START_TEST(a_file_whose_first_write_is_torn_is_not_used)
 {
@@ -817,7 +853,8 @@ Suite *suite_log(void)
         replaced_entries_leave_no_hole, a_payload_is_never_taken_for_records, each_use_of_a_file_has_another_secret,
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
-        the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once);
+        the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once,
+        a_renewal_of_many_files_has_steps);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));
