@@ -252,17 +252,20 @@ static enum err boot_restored(struct node *node, struct group *group, struct boo
                : boot_fault(group->slot, err, "cannot read the mark of a restore", 0, why);
 }
 
-/* The mark lasts until a full install. The only voter cannot get one, and relies on the promise file. */
+/* The mark lasts until a full install. The only voter cannot get one, and relies on the promise file, unless that
+ * was lost: then nothing shows how far the log had reached. */
 static enum err boot_suspect(struct node *node, slot_id slot, struct boot_run *run, struct store_batch *batch,
                              struct why *why)
 {
     assert(run->configs_count > 0);
-    bool is_suspect = false;
+    bool is_suspect = false, is_lost = false;
     enum err err = store_get_suspect(node->store, slot, &is_suspect);
+    if (err == OK && is_suspect && !MUTANT(only_voter_needs_no_promises))
+        err = store_get_promises_lost(node->store, slot, &is_lost);
     if (err != OK)
         return boot_fault(slot, err, "cannot read whether the log is complete", 0, why);
     const struct raft_config *config = &run->configs[run->configs_count - 1].config;
-    if (is_suspect && config->voters_count == 1 && config->voters[0] == node->options.id)
+    if (is_suspect && !is_lost && config->voters_count == 1 && config->voters[0] == node->options.id)
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, BYTES_NONE);
     else
         run->boot.suspect_log |= is_suspect;

@@ -1291,6 +1291,10 @@ static enum err check_options(const struct rescue_options *options, struct why *
     enum err err = rescue_refuse_removed(options->sources, options->sources_count, why);
     if (err != OK)
         return err;
+    for (uint32_t i = 0; i < options->sources_count && options->needs_journal; i++)
+        if (!options->sources[i].is_backup && store_promise(options->sources[i].store) == NULL)
+            return why_set(why, ERR_CORRUPT, "'%s' is not a complete backup: it has no manifest",
+                           options->sources[i].dir);
     if (options->node_id == 0 || options->node_id > UINT16_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "the node id must be 1 to 65535");
     if (options->seq_margin == 0 || options->seq_margin > INT64_MAX / 4)

@@ -151,6 +151,7 @@ static enum err open_store(struct rescue_source *source, struct why *why)
     store_options_init(&options);
     options.dir = source->dir;
     options.read_only = true;
+    options.accept_short_log = true; /* without a sound promise file, all slots are suspect */
     return store_open(&options, &source->store, why);
 }
 

@@ -253,12 +253,26 @@ enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
+{
+    struct store_value value;
+    struct bytes bytes;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
+    *ret = err == OK && bytes.len == 1 && bytes.data[0] == STORE_SUSPECT_ALL;
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
 static enum err write_suspect(struct store *store, struct why *why)
 {
-    static const uint8_t mark = 1;
     struct store_batch *batch = store_batch_new(store);
-    for (uint32_t slot = 0; slot < store->identity.slot_count; slot++)
+    for (uint32_t slot = 0; slot < store->identity.slot_count; slot++) {
+        bool was_lost = false;
+        bool is_lost = store->promise == NULL || store_get_promises_lost(store, slot, &was_lost) != OK || was_lost;
+        uint8_t mark = is_lost ? STORE_SUSPECT_ALL : STORE_SUSPECT_END;
         store_put_slot_value(batch, slot, STORE_SLOT_SUSPECT, bytes_of(&mark, 1));
+    }
     enum err err = store_write(store, batch, true, why);
     store_batch_free(batch);
     return err == OK ? store_secure(store, why) : err;
@@ -438,8 +452,11 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = check_whose(store, options, why);
     bool is_copy = options->read_only && options->is_backup;
-    if (err == OK && !is_copy && store->engine->ops->has_promise(store->engine))
+    if (err == OK && !is_copy && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
+        if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
+            err = OK;
+    }
     if (err == OK)
         err = load_applied(store, why);
     if (err == OK)

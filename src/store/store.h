@@ -51,7 +51,8 @@ struct store_options {
     uint8_t start_nonce[STORE_NONCE_BYTES];     /* of this start; all zero: random */
     uint64_t block_cache_bytes, memtable_bytes; /* total; the first includes all indexes, filters, open tables */
     uint32_t max_background_jobs;
-    /* Other nodes have the data, too: open even if the log has lost entries, and set STORE_SLOT_SUSPECT if needed. */
+    /* Other nodes have the data, too: open even if the log has lost entries, and set STORE_SLOT_SUSPECT if needed.
+     * With read_only, a damaged promise file counts as a missing one. */
     bool accept_short_log;
     /* If set, its result replaces accept_short_log, which it gets as `otherwise`. It may read only values of slots. */
     bool (*has_peers)(struct store *store, bool otherwise);
@@ -360,6 +361,10 @@ struct promise *store_promise(struct store *store);
  * Errors: ERR_LOG_TOO_SHORT  they are behind the promise
  *         as the reads */
 MUST_USE enum err store_check_promise(struct store *store, uint32_t slot, struct why *why);
+/* The value of STORE_SLOT_SUSPECT, one byte: the promise file may have lacked its last second, or it was missing. */
+enum { STORE_SUSPECT_END = 1, STORE_SUSPECT_ALL = 2 };
+/* Whether the slot has STORE_SUSPECT_ALL. Errors: as the reads */
+MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret);
 /* Whether the slot has STORE_SLOT_SUSPECT, or would get it if the store were not read-only. Errors: as the reads */
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret);

@@ -5,6 +5,7 @@ says how many messages it drops, and is the way out for a log that no other node
 import itertools
 import json
 import os
+import shutil
 import zlib
 
 from lib import faults
@@ -110,6 +111,46 @@ def only_voter(context):
     wait_until(lambda: b"lethed recover" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
 
 
+def only_voter_without_promises(context):
+    """Nothing shows that the log had the delete. The slot stays stopped, also at the next start."""
+    cluster = context.cluster(2, slot_count=2, settings={"cluster": {"replica_count": 1}}).start()
+    slot = zlib.crc32(b"a") % 2
+    node = cluster.leader(slot)
+    send(node, "a")
+    cluster.wait_saved(node)
+    delete_and_kill(node)
+    os.unlink(os.path.join(node.data_dir, "promise"))
+    shutil.rmtree(os.path.join(node.data_dir, "log"))
+    for _ in range(2):
+        node.start()
+        wait_until(lambda: node.log_text(1).count("lethed: serving") > 0, 60, "the start")
+        expect(f"has them again slot={slot} " in node.log_text(1), "the slot trusts its log")
+        wait_until(lambda: b"lethed recover" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
+        expect(node.get(SECRET + "?consistency=local")[0] != 200, "the deleted message can be read")
+        node.kill()
+
+
+def single_node_without_promises(context):
+    cluster, node = context.single(slot_count=1)
+    node.start().wait_ready()
+    send(node, "a")
+    cluster.wait_saved(node)
+    delete_and_kill(node)
+    promise, address = os.path.join(node.data_dir, "promise"), f"127.0.0.1:{free_port()}"
+    for name, damage in (("cut", lambda: faults.cut(promise, 100)), ("missing", lambda: os.unlink(promise))):
+        damage()
+        into = os.path.join(context.directory, name)
+        lethed("restore", "--from", node.data_dir, "--data-dir", into, "--address", address, "--accept-resurrection",
+               code=1, text="no manifest")
+        words = ["recover", "--commit", "--data-dir", node.data_dir, "--into", into, "--address", address,
+                 "--yes-i-know", "--reason", "test"]
+        lethed(*words, code=1, text="--accept-resurrection")
+        lethed(*words, "--accept-resurrection", code=0)
+        recovered = new_node(context, name + "-node", 1, into, address, "test", 1)
+        expect_deleted(recovered.start().wait_ready())
+        recovered.stop()
+
+
 def stopped_slot(context):
     cluster, node = context.single(slot_count=1)
     node.start().wait_ready()
@@ -132,4 +173,6 @@ def run(context):
     recover(context)
     single_node(context)
     only_voter(context)
+    only_voter_without_promises(context)
+    single_node_without_promises(context)
     stopped_slot(context)

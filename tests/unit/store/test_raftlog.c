@@ -224,8 +224,9 @@ START_TEST(only_damage_that_the_promise_file_does_not_cover_is_suspect)
     for (int is_covered = 0; is_covered <= 1; is_covered++) {
         struct fixture f;
         uint64_t place = 0;
-        bool is_suspect;
+        bool is_suspect, is_lost;
         fixture_open(&f, ON_MEMORY);
+        store_put_slot_value(f.batch, 5, STORE_SLOT_SUSPECT, bytes_of(&(uint8_t){STORE_SUSPECT_ALL}, 1));
         for (uint64_t i = 1; i <= 9; i++) {
             put_entries(&f, 4, i, i, 1);
             fixture_write(&f, true);
@@ -241,6 +242,10 @@ START_TEST(only_damage_that_the_promise_file_does_not_cover_is_suspect)
             assert_ok(fixture_try(&f));
             assert_ok(store_get_suspect(f.store, 3, &is_suspect));
             ck_assert(is_suspect == !is_covered);
+            for (uint32_t slot = 4; slot <= 5; slot++) { /* the mark of a missing promise file is not replaced */
+                assert_ok(store_get_promises_lost(f.store, slot, &is_lost));
+                ck_assert(is_lost == (slot == 5));
+            }
             assert_ok(store_check_promise(f.store, 3, NULL));
             assert_err(store_check_promise(f.store, 4, &f.why), ERR_LOG_TOO_SHORT);
             fixture_close(&f);
