@@ -23,7 +23,9 @@ class Preload:
             file.truncate(SIZE)
         with open(path, "r+b") as file:
             self.memory = mmap.mmap(file.fileno(), SIZE)
-        self.wrapper = ("env", "LD_PRELOAD=" + os.path.abspath(LIBRARY), "PRELOAD_CONTROL=" + path)
+        # AddressSanitizer wants to be the first library. This one passes the calls on to it, `new` as malloc.
+        asan = "ASAN_OPTIONS=" + os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0:alloc_dealloc_mismatch=0"
+        self.wrapper = ("env", asan, "LD_PRELOAD=" + os.path.abspath(LIBRARY), "PRELOAD_CONTROL=" + path)
 
     def put(self, at, value):
         self.memory[at:at + 8] = struct.pack("<q", value)
