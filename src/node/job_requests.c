@@ -79,11 +79,11 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
 }
 
 /* Whether the rows for a certificate are in memory. Otherwise the call is started again when they are. */
-static bool can_attest(struct group *group, struct node_call *call)
+static bool can_attest(struct group *group, struct node_call *call, struct bytes job)
 {
     if (call->priv.asked == NULL)
         call->priv.asked = purge_ask(group->node, 0, group->node->groups_count);
-    return MUTANT(job_certificate_waits) || checked_has_rows(group, call, purge_read_for_job, 0);
+    return MUTANT(job_certificate_waits) || checked_has_rows(group, call, purge_read_for_job, purge_hash_job(job));
 }
 
 static void answer(struct group *group, struct node_call *call)
@@ -97,7 +97,7 @@ static void answer(struct group *group, struct node_call *call)
     enum err err = ERR_NOT_SUPPORTED;
     if (!reader_is_done(&reader) || (text.len > REQUEST_TEXT_MAX && kind != NODE_JOB_ASK_BACKUPS_WITH))
         err = ERR_BAD_FORMAT;
-    else if (kind == NODE_JOB_ASK_ATTEST && !can_attest(group, call))
+    else if (kind == NODE_JOB_ASK_ATTEST && !can_attest(group, call, text))
         return;
     else if (kind == NODE_JOB_ASK_ATTEST)
         err = purge_attest_job(node, text, call->priv.asked, &out, &why);

@@ -512,6 +512,12 @@ void store_iter_skip_damaged(struct store_iter *iter)
     iter->skips_damaged = true;
 }
 
+void store_iter_newest_first(struct store_iter *iter)
+{
+    assert(iter->kind == KIND_USER_DELETIONS && !iter->is_started);
+    iter->descending = true;
+}
+
 bool store_iter_next(struct store_iter *iter)
 {
     while (iter->err == OK && !iter->has_ended) {

@@ -321,6 +321,7 @@ struct store_iter *store_iter_user_channels(struct store *store, const struct st
                                             struct bytes from_uid, struct channel after);
 /* In the order in which they began. */
 struct store_iter *store_iter_user_deletions(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
+void store_iter_newest_first(struct store_iter *iter); /* reverses that order; before the first step */
 
 bool store_iter_next(struct store_iter *iter);
 /* The next call of store_iter_next continues at seq. Only for messages and deleted intervals of a channel. */

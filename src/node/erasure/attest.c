@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "certificate/certificate.h"
 #include "node/calls/calls.h"
 #include "node/engine/engine.h"
@@ -156,6 +157,7 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
     }
     enum err err = OK;
     struct store_iter *iter = store_iter_user_deletions(view->node->store, NULL, group->slot);
+    store_iter_newest_first(iter); /* most certificates are for recent jobs, and the loop reads this */
     while (!is_known && store_iter_next(iter)) {
         const struct row_user_deletion *row = store_iter_user_deletion(iter);
         is_known = bytes_is_equal(row->job, job);
@@ -222,16 +224,22 @@ static void sign(struct job_view *view, struct buf *out)
     attested_encode(out, &part);
 }
 
-void purge_read_for_job(struct node *node, slot_id slot, uint64_t arg)
+uint64_t purge_hash_job(struct bytes job)
 {
-    (void)slot, (void)arg;
+    return hash128_of(job, 0).low;
+}
+
+void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
+{
+    (void)slot;
     for (uint32_t i = 0; i < node->groups_count && !store_would_have_waited(); i++) {
         if (!atomic_load(&node->groups[i].holds))
             continue;
         struct arena arena;
         arena_init(&arena);
         struct store_iter *iter = store_iter_user_deletions(node->store, NULL, i);
-        while (store_iter_next(iter))
+        store_iter_newest_first(iter);
+        while (store_iter_next(iter) && purge_hash_job(store_iter_user_deletion(iter)->job) != job_hash)
             continue;
         enum err err = store_iter_done(iter); /* purge_attest_job meets it again */
         if (err == OK)

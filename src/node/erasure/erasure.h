@@ -58,6 +58,8 @@ void purge_end_excuse(struct group *group); /* the node has signed without needi
 /* Deletes up to this log index are purged from all files of this node; 0: none. *ret_blocked_by: what the
  * purge of later deletes waits for (static string), or NULL. */
 raft_index purge_get(const struct group *group, const char **ret_blocked_by);
+/* How often that index has gone back to 0. It counts before the store gets older rows. Thread: any */
+unsigned purge_count_resets(const struct group *group);
 /* When the deletes up to this log index were purged, if purge_get says that they are. */
 struct purge_time purge_get_time(const struct group *group, raft_index index);
 /* Whether rows of a replica that was removed from this node may still be in its files. */
@@ -68,7 +70,8 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
 /* Reads the rows that purge_find_unstored needs, and unless delete_index is 0, those of purge_attest. Thread: any */
 void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index);
 /* Reads the rows that purge_attest_job needs in all slots, as a reads_function. Thread: any */
-void purge_read_for_job(struct node *node, slot_id slot, uint64_t arg);
+void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash);
+uint64_t purge_hash_job(struct bytes job);
 /* Signs that this node has purged everything that a job deleted (NODE_JOB_ASK_ATTEST), and appends what
  * node_attested_decode reads.
  * Errors: ERR_NOT_FOUND  no slot knows the job

@@ -54,9 +54,20 @@ struct unpurged {
     uint64_t deletes, messages, bytes;
 };
 
+/* The jobs of a slot that have ended after the log index `purged`. */
+struct ended_jobs {
+    slot_id slot;
+    raft_index purged;
+    uint64_t first_ms; /* when the first one ended; 0: there is none */
+    bool is_urgent;
+    enum err err;
+};
+
 struct purge_slot {
     raft_index purged; /* deletes up to this index are purged */
     struct purge_times times;
+    atomic_uint resets; /* how often `purged` has gone back to 0 */
+    struct ended_jobs ended;
     uint64_t since_ms; /* time of the first delete that is not purged; 0: there is none */
     uint64_t known_ms; /* this process has known of it since then (monotonic time); 0: not yet */
     /* During an install the deletes cannot be read or purged. Owed since the first one, else since the install began */
@@ -76,6 +87,7 @@ struct purge_slot {
     bool has_old;                     /* some of these deletes are not purged: the size of their messages is unknown */
     struct reads_gate gate, old_gate; /* for read_deletes and add_marks; for count_old */
     bool is_changed;                  /* since_ms and is_urgent have to be read again */
+    bool are_jobs_changed;            /* and so has `ended` */
     bool is_dropped;                  /* rows of a removed replica are not purged, */
     uint64_t dropped_ms;              /* and this process has known it since then (monotonic time) */
     bool is_urgent;                   /* a delete asked for an immediate purge */
@@ -95,6 +107,10 @@ struct purge {
     uint32_t newest_log; /* the files up to this one are to be deleted */
     struct disk_task task;
     bool is_saving;
+
+    struct node_background_job jobs_reader;
+    struct ended_jobs *ended; /* owned; room for all slots */
+    uint32_t ended_count;     /* unless it is 0, the background thread owns `ended` */
 
     struct node_background_job job;
     bool is_busy; /* the background thread owns the fields below */
@@ -160,6 +176,7 @@ void purge_dropped(struct group *group)
     if (MUTANT(purge_members_only))
         return;
     slot->purged = slot->times.count = 0;
+    atomic_fetch_add(&slot->resets, 1);
     slot->wanted = slot->refused_to = slot->old_mark = 0;
     slot->excuses_until_ms = 0;
     slot->dropped_ms = group->node->now_ms;
@@ -195,6 +212,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
         purge_dropped(group);
     /* The install can bring deletes, and end before the next look. If it takes long, other slots do not wait. */
     slot->is_changed |= !MUTANT(purge_needs_event);
+    slot->are_jobs_changed |= !MUTANT(purge_needs_event);
     slot->is_taken &= group->node->purge->is_saving;
     count_none(slot);
 }
@@ -218,7 +236,12 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
 
 void purge_look(struct group *group)
 {
-    slot_of(group)->is_changed = true;
+    slot_of(group)->is_changed = slot_of(group)->are_jobs_changed = true;
+}
+
+unsigned purge_count_resets(const struct group *group)
+{
+    return atomic_load(&slot_of(group)->resets);
 }
 
 void purge_load(struct group *group)
@@ -304,19 +327,69 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
 
 /* ---- what is to be purged -------------------------------------------------------------------- */
 
-/* Finds the first job for a user that ended after the last purge. *ret_ms: when; 0: there is none. */
-static enum err read_jobs(const struct group *group, const struct purge_slot *slot, uint64_t *ret_ms,
-                          bool *ret_is_urgent)
+static void jobs_run(struct node_background_job *job)
 {
-    struct store_iter *iter = store_iter_user_deletions(group->node->store, NULL, group->slot);
-    while (store_iter_next(iter)) {
-        const struct row_user_deletion *row = store_iter_user_deletion(iter);
-        if (row->state == USER_DELETION_RUNNING || row->changed_index <= slot->purged)
-            continue;
-        *ret_is_urgent |= row->erases;
-        *ret_ms = *ret_ms == 0 || row->ended_ms < *ret_ms ? row->ended_ms : *ret_ms;
+    struct purge *purge = job->node->purge;
+    for (struct ended_jobs *ended = purge->ended; ended < purge->ended + purge->ended_count; ended++) {
+        struct store_iter *iter = store_iter_user_deletions(job->node->store, NULL, ended->slot);
+        while (store_iter_next(iter)) {
+            const struct row_user_deletion *row = store_iter_user_deletion(iter);
+            if (row->state == USER_DELETION_RUNNING || row->changed_index <= ended->purged)
+                continue;
+            ended->is_urgent |= row->erases;
+            ended->first_ms = ended->first_ms == 0 ? row->ended_ms : MIN(row->ended_ms, ended->first_ms);
+        }
+        ended->err = store_iter_done(iter);
     }
-    return store_iter_done(iter);
+}
+
+static void jobs_done(struct node_background_job *job)
+{
+    struct node *node = job->node;
+    struct purge *purge = node->purge;
+    for (const struct ended_jobs *ended = purge->ended; ended < purge->ended + purge->ended_count; ended++) {
+        struct purge_slot *slot = &purge->slots[ended->slot];
+        if (ended->err != OK && ended->err != ERR_CORRUPT) {
+            node_fail(node, ended->err, "cannot read which jobs are purged");
+            break;
+        }
+        if (ended->purged != slot->purged || !replica_is_complete(&node->groups[ended->slot])) {
+            slot->are_jobs_changed = true;
+            continue;
+        }
+        if (ended->err == ERR_CORRUPT) {
+            slot->are_jobs_changed = true;
+            damage_found(node, ended->slot);
+        }
+        if (ended->first_ms != slot->ended.first_ms || ended->is_urgent != slot->ended.is_urgent) {
+            slot->is_changed = true;
+            purge->looked_ms = 0;
+        }
+        slot->ended = *ended;
+    }
+    purge->ended_count = 0;
+}
+
+static void jobs_forget(struct node_background_job *job)
+{
+    job->node->purge->ended_count = 0;
+}
+
+/* Each slot has a row for every job of the last weeks, and for every blocked user: too many for the loop. */
+static void read_jobs(struct node *node)
+{
+    struct purge *purge = node->purge;
+    if (purge->ended_count > 0)
+        return;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct purge_slot *slot = &purge->slots[i];
+        if (slot->are_jobs_changed && slot->is_loaded && replica_is_complete(&node->groups[i])) {
+            slot->are_jobs_changed = false;
+            purge->ended[purge->ended_count++] = (struct ended_jobs){.slot = i, .purged = slot->purged};
+        }
+    }
+    if (purge->ended_count > 0)
+        background_submit(node, &purge->jobs_reader);
 }
 
 /* No install repairs a mark. So a damaged one is replaced by one that covers the whole log. */
@@ -480,10 +553,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot, struc
     enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, why);
     if (err == OK)
         err = msg_sum_deletes(group->node->msg, group->slot, slot->purged, UINT64_MAX, 1, &first, why);
-    uint64_t ended_ms = 0;
-    bool is_urgent = false;
-    if (err == OK)
-        err = read_jobs(group, slot, &ended_ms, &is_urgent);
+    uint64_t ended_ms = slot->ended.first_ms;
     if (err == OK) {
         bool is_new = slot->since_ms == 0; /* the time of deletes without a record is unknown */
         slot->since_ms = first.count > 0               ? first.oldest_ms
@@ -492,7 +562,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot, struc
                                                        : slot->since_ms;
         slot->since_ms =
             ended_ms != 0 && (slot->since_ms == 0 || ended_ms < slot->since_ms) ? ended_ms : slot->since_ms;
-        slot->is_urgent = state.erase > slot->purged || is_urgent;
+        slot->is_urgent = state.erase > slot->purged || slot->ended.is_urgent;
         slot->is_undated =
             state.floor > slot->purged || slot->since_ms > node_time_ms(group->node) + NODE_PURGE_DROPPED_MS;
     }
@@ -537,10 +607,6 @@ static void read_ahead(struct node *node, slot_id slot, uint64_t purged)
         err = msg_sum_deletes(node->msg, slot, purged, UINT64_MAX, 1, &(struct msg_deletes_sum){0}, NULL);
     if (err == OK)
         err = store_get_mark(node->store, slot, STORE_SLOT_REMAINS, &(struct row_mark){0});
-    struct store_iter *iter = store_iter_user_deletions(node->store, NULL, slot);
-    while (err == OK && store_iter_next(iter))
-        continue;
-    err = store_iter_done(iter);
     (void)err;
 }
 
@@ -564,7 +630,8 @@ static void look(struct group *group, uint64_t *max_records)
         owed_set(&slot->install, group->node->now_ms - age_ms, replica_is_removed(group) ? NULL : "installing");
         slot->since_ms = 0;
         slot->is_urgent = false;
-        slot->is_changed = true;
+        slot->is_changed = slot->are_jobs_changed = true;
+        slot->ended = (struct ended_jobs){0};
         count_none(slot);
     } else if (err == OK) {
         slot->install.blocked_by = NULL;
@@ -781,7 +848,8 @@ static void save_done(struct disk_task *task)
             slot->taken = (struct unpurged){0};
             slot->counted = slot->old_end; /* at most `target` */
             slot->has_old = false;
-            slot->is_changed = true; /* there may be later deletes */
+            slot->ended = (struct ended_jobs){0};
+            slot->is_changed = slot->are_jobs_changed = true; /* there may be later ones */
             slots++;
         }
     }
@@ -852,12 +920,15 @@ void purge_tick(struct node *node)
         return;
     purge->looked_ms = node->now_ms;
     for (uint32_t i = 0; i <= node->groups_count / NODE_COMPACT_GROUPS; i++) {
-        purge->slots[purge->next].is_changed |= !MUTANT(purge_needs_event);
+        if (!MUTANT(purge_needs_event))
+            purge_look(&node->groups[purge->next]);
         purge->next = (purge->next + 1) % node->groups_count;
     }
     uint64_t max_records = NODE_PURGE_COUNT_MAX;
     for (uint32_t i = 0; i < node->groups_count && !node->is_failed; i++)
         look(&node->groups[i], &max_records);
+    if (!node->is_failed)
+        read_jobs(node);
     if (node->is_failed || node->now_ms < purge->resume_ms)
         return;
     if (take_slots(node)) {
@@ -875,7 +946,10 @@ struct purge *purge_new(uint32_t slots)
     purge->slots = alloc_array(slots, sizeof(*purge->slots));
     purge->parts = alloc_array(slots, sizeof(*purge->parts));
     for (uint32_t i = 0; i < slots; i++)
-        purge->slots[i].is_changed = true;
+        purge->slots[i].is_changed = purge->slots[i].are_jobs_changed = true;
+    purge->ended = alloc_array(slots, sizeof(*purge->ended));
+    purge->jobs_reader = (struct node_background_job){
+        .lane = NODE_BACKGROUND_COMPACTION, .run = jobs_run, .done = jobs_done, .forget = jobs_forget};
     purge->job = (struct node_background_job){
         .lane = NODE_BACKGROUND_COMPACTION, .run = files_run, .done = files_done, .forget = files_forget};
     purge->task = (struct disk_task){.run = save_run, .done = save_done, .forget = save_forget};
@@ -886,6 +960,7 @@ void purge_free(struct purge *purge)
 {
     store_purge_done(&purge->files);
     free(purge->parts);
+    free(purge->ended);
     free(purge->slots);
     free(purge);
 }

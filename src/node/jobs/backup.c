@@ -50,6 +50,7 @@ struct backups {
     bool replaces;    /* WORK_MAKE: the new backup replaces all others */
     uint64_t *purged; /* WORK_MAKE: owned; as in a record of the catalog, before the copy begins */
     uint64_t *logged; /* likewise: the last log index of the slot; UINT64_MAX: the files may have rows of later ones */
+    unsigned *resets; /* likewise: purge_count_resets */
     char id[NODE_BACKUP_ID_BYTES], job_id[NODE_JOB_ID_BYTES];
     enum err err;
     struct why why;
@@ -63,6 +64,7 @@ struct backups *backups_new(const struct node_options *options, struct store *st
     catalog_init(&backups->catalog, store, options->data_dir, options->backup_dir);
     backups->purged = alloc_array(store_identity(store)->slot_count, sizeof(*backups->purged));
     backups->logged = alloc_array(store_identity(store)->slot_count, sizeof(*backups->logged));
+    backups->resets = alloc_array(store_identity(store)->slot_count, sizeof(*backups->resets));
     return backups;
 }
 
@@ -97,6 +99,7 @@ void backups_free(struct backups *backups)
     catalog_done(&backups->catalog);
     free(backups->purged);
     free(backups->logged);
+    free(backups->resets);
     free(backups);
 }
 
@@ -339,6 +342,13 @@ bool backups_copy_is_empty(struct node *node, uint32_t slot, const struct backup
            (is_unchanged || MUTANT(backup_misses_arrival));
 }
 
+/* An install of an older state brings purged messages back. They stay in the files when their deletes are applied again. */
+bool backups_copy_went_back(const struct group *group, const struct backup_slot *copy, uint64_t purged, unsigned resets)
+{
+    return (purged != UINT64_MAX && copy->applied.index < purged) ||
+           (purge_count_resets(group) != resets && !MUTANT(backup_misses_older_rows));
+}
+
 /* A payload that was not stored may be that of any earlier message of its slot. So may the rows of a replica that has come. */
 static void look_for_unforeseen(struct node *node, const struct backup_manifest *made)
 {
@@ -361,7 +371,7 @@ static void set_purged(struct node *node, struct catalog_record *record, const s
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct backup_slot *slot = &made->slots[i];
         uint64_t before = node->backups->purged[i], logged = node->backups->logged[i];
-        bool went_back = before != UINT64_MAX && slot->applied.index < before; /* an install of an older state */
+        bool went_back = backups_copy_went_back(&node->groups[i], slot, before, node->backups->resets[i]);
         record->purged[i] = went_back ? 0 : before;
         bool is_known = slot->state == BACKUP_SLOT_WHOLE && logged != UINT64_MAX;
         record->lacks_from[i] = is_known ? MAX(logged, slot->log_index) + 1 : 0;
@@ -504,6 +514,7 @@ void backups_run(struct node *node)
             struct group *group = &node->groups[k];
             purge_load(group);
             backups->purged[k] = backups_purged_now(group);
+            backups->resets[k] = purge_count_resets(group);
             backups->logged[k] = purge_has_removed_rows(group) ? UINT64_MAX : MAX(group->last.index, group->applied);
         }
         jobs_set_subject(node->job_table, backups->job_id, backups->id);

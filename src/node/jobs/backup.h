@@ -29,6 +29,10 @@ bool backups_copy_is_empty(struct node *node, uint32_t slot, const struct backup
 /* Whether the Raft log of a copy that has ended may have got a payload that was not stored, after the purge up to the log
  * index `purged`. In doubt: true. Thread: any */
 bool backups_copy_has_unstored(struct node *node, uint32_t slot, const struct backup_slot *copy, uint64_t purged);
+/* Whether a copy that has ended may have messages that were purged when it began. purged, resets: backups_purged_now and
+ * purge_count_resets at that time. Thread: any */
+bool backups_copy_went_back(const struct group *group, const struct backup_slot *copy, uint64_t purged,
+                            unsigned resets);
 /* Answers NODE_JOB_ASK_BACKUPS_WITH; newest first, in arena. Errors: ERR_BAD_FORMAT */
 MUST_USE enum err backups_with_deletes(struct node *node, struct bytes question, struct arena *arena,
                                        struct node_backups *ret, struct why *why);

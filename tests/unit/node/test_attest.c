@@ -327,6 +327,48 @@ START_TEST(the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job)
 }
 END_TEST
 
+/* Steps of reads that the loop makes for a look of the purge, and for the certificate of the newest job. */
+static unsigned count_reads_of_loop(struct rig *rig)
+{
+    struct node *node = world_node(rig->world, rig->leader);
+    struct bytes job = bytes_of_string(rig->job);
+    step_everywhere(rig, USER_DELETION_BEGIN, true);
+    world_run(rig->world, 20000);
+    struct purge_asked *asked = purge_ask(node, 0, SLOTS);
+    struct buf out = BUF_INIT;
+    struct why why = {0};
+    atomic_uint reads = 0;
+    store_count_reads(&reads);
+    purge_read_for_job(node, 0, purge_hash_job(job));
+    ck_assert_msg(purge_attest_job(node, job, asked, &out, &why) == OK, "%s", why.text);
+    for (slot_id slot = 0; slot < SLOTS; slot++)
+        purge_look(&node->groups[slot]);
+    node->now_ms += NODE_SECOND_MS;
+    purge_tick(node);
+    node->now_ms -= NODE_SECOND_MS;
+    store_count_reads(NULL);
+    buf_done(&out);
+    free(asked);
+    return reads;
+}
+
+START_TEST(ended_jobs_cost_the_loop_nothing)
+{
+    enum { JOBS = 50 };
+    char name[32];
+    struct rig rig = rig_new();
+    unsigned before = count_reads_of_loop(&rig);
+    rig.job = name;
+    for (int i = 0; i < JOBS; i++) {
+        snprintf(name, sizeof(name), "user-old-%d", i);
+        step_everywhere(&rig, USER_DELETION_BEGIN, false);
+    }
+    rig.job = "user-2";
+    ck_assert_uint_lt(count_reads_of_loop(&rig), before + JOBS);
+    rig_free(&rig);
+}
+END_TEST
+
 START_TEST(the_rows_of_the_certificate_of_a_job_are_read_again)
 {
     struct rig rig = rig_with_erased_message();
@@ -846,7 +888,7 @@ Suite *suite_attest(void)
         a_backup_knows_a_retry_that_is_not_applied, the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
         the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
         the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
-        the_rows_of_the_certificate_of_a_job_are_read_again,
+        the_rows_of_the_certificate_of_a_job_are_read_again, ended_jobs_cost_the_loop_nothing,
         a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
         the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
         constant_retries_do_not_prevent_a_certificate, nodes_do_not_sign_while_they_have_a_refused_payload,
