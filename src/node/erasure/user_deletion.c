@@ -29,6 +29,9 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
+/* ENDs of all slots that are proposed and not applied. When a member returns, a whole backlog can end. */
+enum { ENDS_MAX = 256 };
+
 struct plan {
     struct arena arena;
     struct msg_forgets forgets;
@@ -59,6 +62,7 @@ struct deletion {
 struct led_slot {
     raft_term term;               /* of this node's leadership when the jobs were listed; 0: never */
     bool is_changed;              /* they must be listed again */
+    bool has_more_ends;           /* jobs wait only for the ENDs of earlier ones */
     struct list searching, clean; /* of struct deletion, owned; oldest first */
     raft_index waits_for;         /* commands up to this index were proposed, the last one at since_ms */
     uint64_t since_ms;
@@ -451,9 +455,11 @@ static void end_clean_jobs(struct group *group)
 {
     struct user_deletions_work *work = work_of(group->node);
     struct led_slot *slot = &work->slots[group->slot];
+    slot->has_more_ends = false;
     bool is_listing = work->is_busy && work->is_list && work->slot == group->slot;
     if (slot->is_changed || slot->term != group->term || is_listing || !may_work(group, slot))
         return;
+    uint32_t room = MAX(ENDS_MAX / group->node->groups_count, 1);
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct deletion *item = item_at(at);
         struct command command = {.kind = COMMAND_USER_DELETION,
@@ -465,8 +471,13 @@ static void end_clean_jobs(struct group *group)
                                                     .last_index = item->last_index,
                                                     .channels_in_doubt = item->channels_in_doubt}};
         struct raft_pos pos;
-        if (item->is_ending)
+        slot->has_more_ends = room == 0;
+        if (room == 0)
+            return;
+        if (item->is_ending) {
+            room--;
             continue;
+        }
         if (!is_applied_everywhere(group, item->clean_index))
             return;
         if (are_rows_needed(slot, item))
@@ -474,6 +485,7 @@ static void end_clean_jobs(struct group *group)
         if (route_propose_own(group, &command, &pos) != OK)
             return;
         item->is_ending = true;
+        room--;
     }
 }
 
@@ -564,6 +576,7 @@ void user_deletion_changed(struct group *group, raft_index index, const struct b
     struct command command;
     const struct command_user_deletion *step = &command.user_deletion;
     work->is_active = true;
+    work->is_time_to_end |= slot->has_more_ends;
     purge_look(group);
     if (slot->term != group->term || encoded == NULL ||
         command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK)

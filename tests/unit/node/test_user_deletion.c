@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Jobs that delete the messages of a selection, on three nodes. The simulator draws them with all faults. */
+#include <stdio.h>
+
 #include "helpers.h"
+#include "node/engine/engine.h"
 
 Suite *suite_user_deletion(void);
 
@@ -369,11 +372,42 @@ START_TEST(a_consumer_that_does_not_confirm_becomes_overdue)
 }
 END_TEST
 
+/* Sends must not wait behind the ENDs of all jobs. */
+START_TEST(a_backlog_ends_in_steps)
+{
+    enum { JOBS = 600 };
+    char name[32];
+    node_id leader;
+    struct world *world = test_world(3, &leader);
+    node_id down = leader % 3 + 1;
+    world_crash(world, down, MEMDISK_KEEP_ALL);
+    for (int i = 0; i < JOBS; i++) {
+        snprintf(name, sizeof(name), "job-%d", i);
+        step(world, leader,
+             &(struct command_user_deletion){.step = USER_DELETION_BEGIN,
+                                             .job = bytes_of_string(name),
+                                             .selection.from_uid = bytes_of_string(name)});
+    }
+    world_run(world, 5000);
+    const struct group *group = &world_node(world, leader)->groups[0];
+    raft_index before = group->applied;
+    world->weather.delay_ms = 20;
+    test_start(world, down);
+    for (int ms = 0; ms < 10000 && group->applied < before + JOBS; ms++) {
+        world_run(world, 1);
+        ck_assert_uint_lt(group->last.index - group->applied, JOBS / 2);
+    }
+    ck_assert_uint_ge(group->applied, before + JOBS);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_user_deletion(void)
 {
     return UNIT_SUITE("user_deletion", 60, a_job_ends_when_every_member_has_deleted, a_job_deletes_only_what_it_selects,
                       a_cancelled_job_deletes_nothing_more, a_restart_does_not_continue_a_cancelled_job,
                       a_blocked_user_cannot_send, a_job_that_meets_damage_does_not_stop_others,
                       a_job_that_waits_for_a_member_becomes_overdue, a_job_without_progress_becomes_overdue,
-                      blocked_work_is_reported_until_it_is_done, a_consumer_that_does_not_confirm_becomes_overdue);
+                      blocked_work_is_reported_until_it_is_done, a_consumer_that_does_not_confirm_becomes_overdue,
+                      a_backlog_ends_in_steps);
 }
