@@ -761,7 +761,7 @@ static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, stru
     struct rocks *rocks = rocks_of(engine);
     close_promise(rocks);
     enum err err = file_read(rocks->promise, max_bytes, ret, why);
-    return err == OK ? file_open(rocks->promise, O_RDWR, 0, &rocks->promise_fd, why) : err;
+    return err == OK && !rocks->is_read_only ? file_open(rocks->promise, O_RDWR, 0, &rocks->promise_fd, why) : err;
 }
 
 static enum err rocks_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset, struct why *why)
@@ -771,7 +771,8 @@ static enum err rocks_write_promise(struct engine *engine, struct bytes bytes, u
 
 static enum err rocks_sync_promise(struct engine *engine, struct why *why)
 {
-    return file_sync_data(rocks_of(engine)->promise_fd, why);
+    const struct rocks *rocks = rocks_of(engine);
+    return rocks->is_read_only ? OK : file_sync_data(rocks->promise_fd, why);
 }
 
 /* ---- open and close ----------------------------------------------------------------------------- */
@@ -799,6 +800,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 {
     struct rocks *rocks = rocks_of(engine);
     rocks->cache_bytes = options->block_cache_bytes;
+    rocks->is_read_only = options->read_only;
 
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
     rocks->damage.is_read_only = options->read_only;

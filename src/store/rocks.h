@@ -28,7 +28,8 @@ struct rocks {
     atomic_uint_fast64_t block_hits, block_misses;
     char *dir, *path; /* owned; path of the database */
     char *promise;    /* owned; path of the promise file */
-    int promise_fd;   /* owned; -1 until open_promise */
+    int promise_fd;   /* owned; -1 until open_promise, or if read-only */
+    bool is_read_only;
     struct rocks_damage damage;
     struct rocks_space space;
     atomic_bool damage_failed;              /* the list of damaged blocks could not be written */

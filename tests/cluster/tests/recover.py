@@ -11,6 +11,7 @@ from lib.client import answered
 from lib.context import PATIENCE, expect, wait_until
 from lib.history import now, outcome
 from lib.members import ask
+from lib.programs import LETHED, run as run_program
 from lib.rescue import lethed, new_node, whole_channel
 
 TITLE = "majority lost: survey, recovery, old nodes are refused"
@@ -28,6 +29,15 @@ def survey(cluster, survivor):
         expect(slot["members"] == [1, 2, 3] and slot["last_index"] >= max(slot["applied_index"], 1),
                f"survey: {slot}")
     return source
+
+
+def survey_read_only(node, code, text):
+    """The survey opens no file for writing, so it works on a read-only mount."""
+    if os.geteuid() != 0 or run_program(["unshare", "-m", "true"], may_fail=True)[0] != 0:
+        return
+    script = 'mount --bind -o ro "$1" "$1" && exec "$0" recover --survey "$1"'
+    got, out, err = run_program(["unshare", "-m", "sh", "-c", script, LETHED, node.data_dir], may_fail=True)
+    expect(got == code and text in out + err, f"on a read-only mount: {got}: {out}{err}")
 
 
 def refuse(survivor, into):
@@ -75,10 +85,12 @@ def run(context):
     time.sleep(context.seconds / 2)
     survivor, channels = cluster.node(1), load.shared.channels
     known_until = catch_up(context.client(cluster), survivor, channels)
+    survey_read_only(survivor, 1, "a node is using")
     for node in (cluster.node(2), cluster.node(3), survivor):
         node.kill()
     load.stop()
     source = survey(cluster, survivor)
+    survey_read_only(survivor, 0, "node 1 of cluster 'test'")
     into = os.path.join(context.directory, "recovered")
     words = refuse(survivor, into)
     lethed(*words, code=0, text="of cluster 'test', with the new identity")
