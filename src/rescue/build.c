@@ -230,7 +230,17 @@ static uint64_t count_beyond(const struct build *build, uint32_t number, uint64_
     return term >= chosen->log_term && index > known ? index - known : 0;
 }
 
-/* The same for all sources: one has promised entries that are lost, or its log is newer than the chosen one. */
+/* The same for the entries that a backup has lost since its manifest was written. */
+static uint64_t count_listed(const struct build *build, const struct rescue_source *source, uint32_t number,
+                             uint64_t after)
+{
+    const struct backup_slot *listed = source->listed == NULL ? NULL : &source->listed[number];
+    if (listed == NULL || listed->log_index <= source->slots[number].log_index || MUTANT(restore_ignores_manifest))
+        return 0;
+    return count_beyond(build, number, after, listed->log_term, listed->log_index);
+}
+
+/* The same for all sources. In a recovery: one has promised entries that are lost, or its log is newer than the chosen one. */
 static uint64_t count_lost(const struct build *build, uint32_t number, uint64_t after)
 {
     uint64_t lost = 0;
@@ -238,6 +248,10 @@ static uint64_t count_lost(const struct build *build, uint32_t number, uint64_t 
         const struct rescue_source *source = &build->options->sources[i];
         const struct rescue_slot *own = &source->slots[number];
         struct promise_row promise = {0};
+        if (build->options->needs_journal) {
+            lost = MAX(lost, count_listed(build, source, number, after));
+            continue;
+        }
         if (own->has_lost_log && !source->is_backup && store_promise(source->store) != NULL)
             promise_get(store_promise(source->store), number, &promise);
         uint64_t promised = count_beyond(build, number, after, promise.last_term, promise.last_index);
@@ -279,9 +293,9 @@ static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, 
     struct rescue_slot_report *slot = &build->report->slots[number];
     uint32_t from = 0, to = 0;
     bool has_doubt = false;
-    if (slot->source < 0 || build->options->needs_journal)
+    if (slot->source < 0)
         return OK;
-    enum err err = find_doubt(build, number, &has_doubt, why);
+    enum err err = build->options->needs_journal ? OK : find_doubt(build, number, &has_doubt, why);
     if (err != OK)
         return err;
     journal_slot(build->journal, number, &from, &to);
@@ -364,8 +378,9 @@ static enum err judge_gaps(struct build *build, bool has_lost, struct why *why)
         return why_set(why, ERR_CONFLICT,
                        "the Raft log has lost entries, and %u slots may lack deletes, first slot %u. Their "
                        "messages would return, and %" PRIu64 " intact messages after the lost entries would be "
-                       "dropped. Name another data directory or a journal, or use --accept-resurrection",
-                       report->slots_with_gaps, first, report->dropped);
+                       "dropped. Name another %s journal, or use --accept-resurrection",
+                       report->slots_with_gaps, first, report->dropped,
+                       options->needs_journal ? "backup or a later" : "data directory or a");
     if (report->unknown_max == UINT64_MAX)
         return why_set(why, ERR_CONFLICT,
                        "the journal ends before the backup in %u slots, first in slot %u. At least "

@@ -18,6 +18,7 @@
 
 #include "base/why.h"
 #include "raft/types.h"
+#include "store/backup.h"
 #include "store/store.h"
 #include "wire/identity.h"
 #include "wire/members.h"
@@ -59,11 +60,12 @@ struct rescue_source {
     struct msg *msg;     /* owned */
     struct store_identity identity;
     struct cluster_identity cluster;
-    uint64_t created_ms;       /* for a backup */
-    struct rescue_slot *slots; /* owned; identity.slot_count */
-    struct members table;      /* owned; the newest member table that it has; revision 0: none */
-    bool is_removed;           /* the node was removed, by this source or another one */
-    bool is_outdated;          /* it is an old copy of its node's data, by this source or another one */
+    uint64_t created_ms;        /* for a backup */
+    struct rescue_slot *slots;  /* owned; identity.slot_count */
+    struct members table;       /* owned; the newest member table that it has; revision 0: none */
+    struct backup_slot *listed; /* owned; the slots in the manifest of a backup, else NULL */
+    bool is_removed;            /* the node was removed, by this source or another one */
+    bool is_outdated;           /* it is an old copy of its node's data, by this source or another one */
 };
 
 /* Opens data directories of stopped nodes, or backups, and reads their state. On success, the
@@ -132,7 +134,7 @@ struct rescue_slot_report {
 struct rescue_report {
     struct rescue_slot_report *slots; /* owned */
     uint32_t slots_count, slots_with_gaps;
-    uint32_t slots_with_loss; /* of a recovery: they lack entries that a source has acknowledged, or may have */
+    uint32_t slots_with_loss; /* they lack entries that a source has acknowledged, or may have */
     uint64_t deletes, entries, dropped, channels, unknown_min, unknown_max, journal_records;
     uint32_t backups,
         unknown_catalogs;     /* of the old cluster that the new node knows; nodes whose backups it does not */

@@ -142,8 +142,13 @@ static enum err open_store(struct rescue_source *source, struct why *why)
         if (err != OK)
             return err;
         source->created_ms = manifest.created_ms;
+        err = backup_open(source->dir, &source->store, why);
+        if (err == OK && store_identity(source->store)->slot_count != manifest.identity.slot_count)
+            err = why_set(why, ERR_CORRUPT, "the manifest is of another backup");
+        source->listed = manifest.slots;
+        manifest.slots = NULL;
         backup_manifest_done(&manifest);
-        return backup_open(source->dir, &source->store, why);
+        return err;
     }
     enum err err = check_unused(source->dir, why);
     if (err != OK)
@@ -350,6 +355,7 @@ void rescue_close(struct rescue_source *sources, uint32_t count)
         store_close(sources[i].store);
         members_done(&sources[i].table);
         free(sources[i].slots);
+        free(sources[i].listed);
         free(sources[i].dir);
     }
     free(sources);

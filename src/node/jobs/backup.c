@@ -142,10 +142,14 @@ static bool applied_is_equal(const struct row_applied *a, const struct row_appli
 static const char *find_fault(struct reading *reading, struct store *copy, struct msg *msg, uint32_t slot,
                               struct msg_check *found, struct why *why)
 {
-    struct row_applied applied;
+    struct backup_slot has = {0};
     const struct backup_slot *said = &reading->manifest->slots[slot];
-    if (store_get_applied(copy, NULL, slot, &applied) != OK || !applied_is_equal(&applied, &said->applied))
+    if (backup_read_slot(copy, slot, &has, why) != OK)
+        return why->text;
+    if (!applied_is_equal(&has.applied, &said->applied))
         return "its state is not the one in the manifest";
+    if (has.log_index < said->log_index)
+        return "its log has lost entries";
     if (said->state == BACKUP_SLOT_INCOMPLETE)
         return NULL; /* it has no digest to compare with */
     reading->slot_bytes = 0;

@@ -807,6 +807,31 @@ START_TEST(a_damaged_backup_is_found)
 }
 END_TEST
 
+START_TEST(a_backup_with_a_short_log_is_damaged)
+{
+    char *dir = unit_temp_dir(), backups[700], path[800], id[NODE_JOB_ID_BYTES];
+    struct node *node = start(dir);
+    struct arena arena;
+    struct node_job job;
+    struct backup_manifest manifest;
+    arena_init(&arena);
+    backup(node, "one", &arena, &job);
+    ck_assert_int_eq(job.state, NODE_JOB_DONE);
+    (void)snprintf(backups, sizeof(backups), "%s/backups", dir);
+    (void)snprintf(path, sizeof(path), "%s/one", backups);
+    ck_assert_int_eq(backup_read_manifest(path, &manifest, NULL), OK);
+    manifest.slots[0].log_index++;
+    ck_assert_int_eq(backup_write_manifest(backups, &manifest, NULL), OK);
+    backup_manifest_done(&manifest);
+    ck_assert_int_eq(node_start_verify(node, bytes_of_string("one"), id, NULL), OK);
+    wait_job(node, id, &arena, &job);
+    ck_assert_ptr_nonnull(strstr(job.text, "its log has lost entries"));
+    node_stop(node, 5000);
+    arena_done(&arena);
+    free(dir);
+}
+END_TEST
+
 /* The HTTP threads sleep until the news of their calls. */
 struct ended {
     bool is_done; /* Thread: loop */
@@ -911,5 +936,5 @@ Suite *suite_real(void)
                       options_change_under_load, a_start_with_too_little_free_space_is_refused,
                       an_expired_backup_that_stays_is_overdue, a_damaged_backup_is_found,
                       a_call_that_applies_nothing_is_reported, the_thread_takes_the_jobs_of_a_slow_disk,
-                      a_loop_that_hangs_between_turns_stops_the_node);
+                      a_loop_that_hangs_between_turns_stops_the_node, a_backup_with_a_short_log_is_damaged);
 }

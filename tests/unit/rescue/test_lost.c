@@ -230,10 +230,72 @@ START_TEST(a_removed_node_is_no_source)
 }
 END_TEST
 
+/* Restores the backup "one" with a journal that reaches up to this index. */
+static enum err restore_backup(const char *base, const char *name, uint64_t through, uint32_t *ret_slots_with_loss)
+{
+    char dir[600], into[600], journal[600];
+    const char *dirs[] = {dir}, *journals[] = {journal};
+    struct buf lines = BUF_INIT;
+    struct rescue_source *source = NULL;
+    struct rescue_report report = {0};
+    snprintf(dir, sizeof(dir), "%s/one", base);
+    snprintf(into, sizeof(into), "%s/%s", base, name);
+    snprintf(journal, sizeof(journal), "%s/journal", base);
+    for (uint32_t i = 0; i < OLD_SLOTS; i++)
+        line_mark(&lines, i, 0, through);
+    write_file(journal, &lines);
+    ck_assert_ok(rescue_open(dirs, 1, &source, why));
+    const struct rescue_options options = {.sources = source,
+                                           .sources_count = 1,
+                                           .data_dir = into,
+                                           .node_id = 7,
+                                           .address = "",
+                                           .http_address = "",
+                                           .journals = journals,
+                                           .journals_count = 1,
+                                           .needs_journal = true,
+                                           .accept_missing_slots = true,
+                                           .seq_margin = 1000,
+                                           .now_ms = 99000,
+                                           .incarnation = 555,
+                                           .cluster = {.id = {5}, .began_ms = 99000}};
+    enum err err = rescue_build(&options, &report, &(struct why){0});
+    *ret_slots_with_loss = report.slots_with_loss;
+    rescue_report_done(&report);
+    rescue_close(source, 1);
+    buf_done(&lines);
+    return err;
+}
+
+START_TEST(a_backup_without_its_log_may_lack_deletes)
+{
+    char *base = unit_temp_dir(), log[600];
+    struct old old;
+    struct backup_manifest manifest;
+    uint32_t slots_with_loss;
+    old_open(&old, base, 1);
+    old_append(&old, "a", "x", true);
+    ck_assert_ok(msg_apply_flush(old.msg, why));
+    uint64_t last = old_delete(&old, "a", 1, 1, false);
+    ck_assert_ok(backup_make(old.store, base, "one", 500, &manifest, why));
+    backup_manifest_done(&manifest);
+    old_close(&old);
+    ck_assert_int_eq(restore_backup(base, "whole", last - 1, &slots_with_loss), OK);
+    ck_assert_uint_eq(slots_with_loss, 0);
+
+    snprintf(log, sizeof(log), "%s/one/log", base);
+    ck_assert_ok(file_remove_tree(log, why));
+    ck_assert_int_eq(restore_backup(base, "refused", last - 1, &slots_with_loss), ERR_CONFLICT);
+    ck_assert_int_eq(restore_backup(base, "covered", last, &slots_with_loss), OK);
+    ck_assert_uint_eq(slots_with_loss, 1);
+    free(base);
+}
+END_TEST
+
 Suite *suite_lost(void)
 {
     return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, rows_that_a_moved_slot_left_are_no_source,
                       all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
                       a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source,
-                      a_majority_needs_a_replica_that_can_lead);
+                      a_majority_needs_a_replica_that_can_lead, a_backup_without_its_log_may_lack_deletes);
 }
