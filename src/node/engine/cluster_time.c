@@ -4,6 +4,8 @@
  * there is one node, or no majority agrees, the earliest clock that is not behind the time known so far is the best
  * one. If a majority does not answer, the offset stays as it is.
  *
+ * A node that belongs to no cluster yet does not judge clocks: it would bring a time of its own into the cluster that adds it.
+ * For the same reason, it then waits up to TIME_FRESH_MS for all members.
  * Nodes of a new cluster have no time known so far. For them the time is unknown until a majority agrees. A machine that
  * starts cannot tell how long it was off. Until a majority agrees, or a member tells the time, nothing gets older by that, and
  * there is a time for new messages only if all clocks that answer show it.
@@ -215,7 +217,9 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     if (clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS) {
         peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
         peer->clock_heard_ms = boot_ms;
-        peer->knows_time = clock->time_ms != 0;
+        /* A member that has learned a step, but has not made it, has a time from before that step. */
+        bool lacks_step = clock->time_ms + TIME_STEP_MS < clock->step_ms && !MUTANT(time_before_step_counts);
+        peer->knows_time = clock->time_ms != 0 && !lacks_step;
         peer->time_ms = offset_of(clock->time_ms, boot_ms - trip_ms / 2);
         peer->time_steps = clock->steps;
         learn_time(node, clock, peer);
@@ -315,15 +319,19 @@ static bool has_lasted(struct node *node, int64_t offset_ms, uint64_t for_ms)
     return boot_ms - time->said_since_ms >= for_ms || MUTANT(majority_at_once);
 }
 
+/* The member has just told its time, and has made the same steps as this node. */
+static bool has_same_steps(const struct node *node, const struct peer *peer, uint64_t for_ms)
+{
+    return peer->knows_time && is_fresh(peer, boot_now(node), for_ms) && peer->time_steps == node->time->steps;
+}
+
 /* Another member has this time already. Then this machine did not run for a while: that time has passed. */
 static bool is_known_to_others(const struct node *node, int64_t offset_ms)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
-        if (peer->member.id != node->options.id && peer->knows_time && is_fresh(peer, boot_now(node), TIME_FRESH_MS) &&
-            is_near(peer->time_ms, offset_ms)) {
+        if (has_same_steps(node, peer, TIME_FRESH_MS) && is_near(peer->time_ms, offset_ms))
             return true;
-        }
     }
     return false;
 }
@@ -366,7 +374,7 @@ static void follow_later_time(struct node *node)
         return;
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
-        if (peer->knows_time && is_fresh(peer, boot_now(node), TIME_RECENT_MS) && peer->time_steps == time->steps &&
+        if (has_same_steps(node, peer, TIME_RECENT_MS) &&
             peer->time_ms > atomic_load(&time->offset_ms) + TIME_STEP_MS) {
             atomic_store(&time->offset_ms, peer->time_ms);
             time->stored_ms = 0;
@@ -407,6 +415,10 @@ static void guess_time(struct node *node, int64_t from_ms, int64_t to_ms)
 static void judge(struct node *node)
 {
     struct cluster_time *time = node->time;
+    if (atomic_load(&node->history) == 0 && !MUTANT(blank_has_time)) { /* it belongs to no cluster yet */
+        time->started_ms = boot_now(node);
+        return;
+    }
     int64_t clocks[NODE_MEMBERS_MAX];
     uint32_t count = find_clocks(node, TIME_FRESH_MS, clocks);
     bool is_agreed = do_agree(node, clocks, count);
@@ -418,8 +430,10 @@ static void judge(struct node *node)
     if (!is_agreed && needs_agreement && !atomic_load(&time->has_basis))
         return;
     bool has_waited = boot_now(node) - time->started_ms >= TIME_FRESH_MS; /* a link may work in one direction */
-    if (!time->is_known && !is_agreed && !has_waited && !has_all_clocks(node))
-        return; /* the next clock may show which one is wrong */
+    bool is_new = !atomic_load(&time->has_basis) && !MUTANT(new_nodes_agree_alone);
+    bool has_heard = is_new ? count == node->peers_count : is_agreed || has_all_clocks(node);
+    if (!time->is_known && !has_waited && !has_heard)
+        return; /* the next member may know the time, or show which clock is wrong */
     int64_t to_ms = is_agreed ? clocks[count / 2] : most_plausible(clocks, count, offset_ms);
     if (MUTANT(own_clock_only))
         to_ms = own_offset(node);

@@ -1277,6 +1277,43 @@ START_TEST(new_nodes_that_outvote_a_slow_clock_make_nothing_old)
 }
 END_TEST
 
+static bool is_clock_of_first(const struct parcel *parcel, void *arg)
+{
+    (void)arg;
+    return parcel->kind == PARCEL_CLOCK && parcel->from == 1;
+}
+
+/* They meet each other first, and get the member table before the time. 1: their clocks are right, but jump meanwhile. */
+START_TEST(nodes_bring_no_time_into_the_cluster_that_adds_them)
+{
+    const int64_t shift_ms = 23 * INT64_C(3600000);
+    struct world *world = member_world(3, 1, 1);
+    uint64_t then_ms = node_time_ms(world_node(world, 1));
+    world_cut(world, 1, 0, true);
+    world_cut(world, 0, 1, true);
+    for (node_id id = 2; id <= 3; id++)
+        add_learner(world, id);
+    for (node_id id = 2; id <= 3; id++) {
+        world->machines[id].wall_shift_ms = _i == 0 ? shift_ms : -shift_ms;
+        test_start(world, id);
+    }
+    world_run(world, 15000);
+    if (_i == 1)
+        world->machines[2].wall_shift_ms = world->machines[3].wall_shift_ms = 0;
+    world_run(world, 15000);
+    world_cut(world, 1, 0, false);
+    world_cut(world, 0, 1, false);
+    world_drop_if(world, is_clock_of_first, NULL);
+    world_run(world, 5000);
+    world_drop_if(world, NULL, NULL);
+    world_run(world, 30000);
+    expect_no_age(world, then_ms, _i == 0 ? shift_ms : 0);
+    for (node_id id = 1; _i == 1 && id <= 3; id++)
+        ck_assert_uint_eq(node_skipped_ms(world_node(world, id)), 0);
+    world_free(world);
+}
+END_TEST
+
 /* The other members have run all the time, so they know that it was not off for that long. */
 START_TEST(a_machine_that_starts_with_a_corrected_clock_makes_nothing_old)
 {
@@ -1328,6 +1365,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
+    tcase_add_loop_test(tcase, nodes_bring_no_time_into_the_cluster_that_adds_them, 0, 2);
     tcase_add_loop_test(tcase, new_nodes_that_outvote_a_slow_clock_make_nothing_old, 0, 2);
     tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);

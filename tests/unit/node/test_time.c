@@ -224,6 +224,33 @@ START_TEST(a_missed_step_back_makes_nothing_old)
 }
 END_TEST
 
+/* Two clocks jump ahead while node 3 is cut off, and are corrected. 1: their processes restart for that. 2: their machines. */
+START_TEST(a_step_back_counts_although_a_member_has_missed_both_steps)
+{
+    struct world *world = time_world(3, _i == 2 ? RESTARTS_MACHINES : KEEPS_MACHINES);
+    uint64_t sent_ms = world_true_ms(world);
+    world_cut(world, 3, 0, true);
+    world_cut(world, 0, 3, true);
+    world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 1000 * (int64_t)HOUR_MS;
+    world_run(world, 30000);
+    for (node_id id = 1; _i > 0 && id <= 2; id++)
+        world_stop(world, id);
+    world->machines[1].wall_shift_ms = world->machines[2].wall_shift_ms = 0;
+    world_cut(world, 3, 0, false);
+    world_cut(world, 0, 3, false);
+    for (node_id id = 1; _i > 0 && id <= 2; id++)
+        test_start(world, id);
+    for (int i = 0; i < 300; i++) {
+        world_run(world, 100);
+        for (node_id id = 1; id <= 3; id++)
+            ck_assert_uint_lt(node_ago_ms(world_node(world, id), HOUR_MS), sent_ms);
+    }
+    for (node_id id = 1; id <= 3; id++)
+        ck_assert_uint_gt(node_ago_ms(world_node(world, id), 10000), sent_ms);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_time(void)
 {
     Suite *suite = suite_create("time");
@@ -237,6 +264,7 @@ Suite *suite_time(void)
     tcase_add_test(tcase, a_process_that_starts_does_not_take_a_frozen_time);
     tcase_add_test(tcase, machines_that_start_refuse_writes_until_a_majority_agrees);
     tcase_add_loop_test(tcase, a_minority_that_starts_takes_its_clocks_only_for_new_messages, 0, 2);
+    tcase_add_loop_test(tcase, a_step_back_counts_although_a_member_has_missed_both_steps, 0, 3);
     suite_add_tcase(suite, tcase);
     return suite;
 }
