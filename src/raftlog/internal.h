@@ -49,7 +49,9 @@ uint32_t record_sum(uint32_t all, uint32_t crc);
  * chain: checksum of the last record before. Returns that of the last one of the batch. */
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain);
 /* The header of a segment. */
-void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret);
+void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);
+/* 0: unknown. It has no checksum, so it counts only if both copies have it. */
+uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES]);
 /* Returns its generation. 0: the file is not in use, or (*ret_is_damaged) the header is invalid. */
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged);
 /* The version in a header whose checksum is correct, else 0. All versions keep it and the checksum in their places. */
@@ -88,7 +90,9 @@ struct segment {
 struct raftlog {
     struct log_files *files; /* owned */
     uint32_t slot_count;
+    uint32_t owner; /* as in the headers; not 0 */
     bool read_only;
+    bool is_foreign;     /* while it is loaded: a segment has another owner */
     uint64_t damaged_to; /* see raftlog_places */
 
     /* For writers, who take turns. */
@@ -118,7 +122,7 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place);
 void raftlog_add_segment(struct raftlog *log, const struct segment *segment);
 
 /* ---- load.c ----------------------------------------------------------------------------------- */
-/* Reads all segments. */
+/* Reads all segments. Errors: as raftlog_open */
 MUST_USE enum err raftlog_load(struct raftlog *log, struct why *why);
 
 #endif

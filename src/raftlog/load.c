@@ -192,6 +192,8 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
         drop(log, &segment);
         return OK;
     }
+    uint32_t owner = record_get_owner(head);
+    log->is_foreign |= segment.generation != 0 && owner != 0 && owner != log->owner && !MUTANT(log_of_anyone);
     raftlog_add_segment(log, &segment);
     return OK;
 }
@@ -228,6 +230,18 @@ static void drop_unbegun(struct raftlog *log)
     log->is_sealed = log->segments_count > 0;
 }
 
+/* An empty one remains if the creation of a data directory is interrupted. */
+static enum err drop_foreign(struct raftlog *log, struct why *why)
+{
+    for (const struct slot_log *slot = log->slots; slot < log->slots + log->slot_count; slot++)
+        if (slot->has_state || slot->base + slot->count > 0)
+            return why_set(why, ERR_WRONG_IDENTITY,
+                           "the folder 'log' has files of another data directory: restore the folder of this one");
+    drop_first(log, log->segments_count);
+    log->is_sealed = false;
+    return OK;
+}
+
 enum err raftlog_load(struct raftlog *log, struct why *why)
 {
     bool has_damaged = false; /* a file without a valid header */
@@ -253,5 +267,5 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
         drop_unbegun(log);
     if (has_damaged && log->is_sealed) /* it may have been the newest one */
         log->damaged_to = UINT64_MAX;
-    return err;
+    return err == OK && log->is_foreign ? drop_foreign(log, why) : err;
 }

@@ -322,7 +322,7 @@ static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
         log->spare.secret = secret;
         log->durable = place_of(generation, 0);
         log->chain = record_finish(&log->own, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable, 0);
-        record_put_segment(&start, generation, secret);
+        record_put_segment(&start, generation, secret, log->owner);
         buf_append_bytes(&start, buf_bytes(&log->own.records));
         err = log->files->ops->write(log->spare.file, buf_bytes(&start), 0, false, why);
     }
@@ -806,14 +806,15 @@ uint64_t raftlog_oldest(struct raftlog *log, uint32_t number, uint64_t entries_b
 }
 
 /* ---- open and close ------------------------------------------------------------------------- */
-enum err raftlog_open(struct log_files *files, uint32_t slot_count, bool creates, bool read_only, struct raftlog **ret,
-                      struct why *why)
+enum err raftlog_open(struct log_files *files, uint32_t slot_count, uint64_t owner, bool creates, bool read_only,
+                      struct raftlog **ret, struct why *why)
 {
     struct raftlog *log = alloc_zero(sizeof(*log));
     mutex_init(&log->write_lock);
     mutex_init(&log->lock);
     log->files = files;
     log->slot_count = slot_count;
+    log->owner = MAX((uint32_t)(owner ^ owner >> 32), 1u);
     log->read_only = files->read_only = read_only;
     log->slots = alloc_array(slot_count, sizeof(*log->slots));
     log->next_number = 1;

@@ -29,12 +29,13 @@ struct raftlog_bounds {
     uint32_t cuts; /* changes when entries are removed at the end, or all of them */
 };
 
-/* Takes ownership of files, also on failure.
+/* Takes ownership of files, also on failure. owner: a random number of the data directory. An empty log of another owner counts as none.
  * Errors: ERR_NOT_FOUND  there are no files, and creates is false
  *         ERR_WRONG_FORMAT  a newer version has written a file
+ *         ERR_WRONG_IDENTITY  a file has another owner
  *         ERR_DISK_FAILED, ERR_DISK_FULL, ERR_IO */
-MUST_USE enum err raftlog_open(struct log_files *files, uint32_t slot_count, bool creates, bool read_only,
-                               struct raftlog **ret, struct why *why);
+MUST_USE enum err raftlog_open(struct log_files *files, uint32_t slot_count, uint64_t owner, bool creates,
+                               bool read_only, struct raftlog **ret, struct why *why);
 void raftlog_close(struct raftlog *log); /* NULL is allowed */
 /* Places in the log. A later write has a higher one. */
 struct raftlog_places {

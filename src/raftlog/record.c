@@ -213,9 +213,9 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
 #define MAGIC "LETHELOG"
 
 /* It has two copies, because no record can be verified without it. */
-enum { COPY_BYTES = SEGMENT_HEAD_BYTES / 2, COPY_CRC_AT = 24 };
+enum { COPY_BYTES = SEGMENT_HEAD_BYTES / 2, COPY_CRC_AT = 24, COPY_OWNER_AT = 28 };
 
-void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret)
+void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner)
 {
     for (unsigned copy = 0; copy < 2; copy++) {
         size_t at = buf->len;
@@ -224,7 +224,7 @@ void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret)
         buf_put_le32(buf, generation);
         buf_put_le64(buf, secret);
         buf_put_le32(buf, crc32c(bytes_of(buf->data + at, COPY_CRC_AT)));
-        buf_put_le32(buf, 0);
+        buf_put_le32(buf, owner);
     }
 }
 
@@ -251,6 +251,12 @@ uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES])
             return version;
     }
     return 0;
+}
+
+uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES])
+{
+    struct reader first = reader_of(bytes_of(head + COPY_OWNER_AT, 4));
+    return memcmp(head + COPY_OWNER_AT, head + COPY_BYTES + COPY_OWNER_AT, 4) == 0 ? reader_le32(&first) : 0;
 }
 
 uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)

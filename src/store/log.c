@@ -229,13 +229,13 @@ enum err store_open_log(struct store *store, const struct store_options *options
 {
     struct engine *engine = store->engine;
     bool creates = store->identity.created || options->accept_short_log;
-    enum err err = raftlog_open(engine->ops->log_files(engine), store->identity.slot_count,
+    enum err err = raftlog_open(engine->ops->log_files(engine), store->identity.slot_count, store->identity.incarnation,
                                 creates && !options->read_only, options->read_only, &store->log, why);
     if (err == ERR_NOT_FOUND && options->read_only)
         return OK;
     if (err == ERR_NOT_FOUND)
         return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
-    if (err == OK && store->identity.created && has_entries(store))
+    if (store->identity.created && (err == ERR_WRONG_IDENTITY || (err == OK && has_entries(store))))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
     return err == OK ? fit_slots(store, options->accept_short_log || options->read_only, options->read_only, why) : err;
@@ -286,7 +286,7 @@ enum err store_copy_log(struct store *store, const char *dir, struct why *why)
     struct row_applied *applied =
         alloc_copy(store->applied, slot_count * sizeof(*applied)); /* the copy has these applies */
     mutex_unlock(&store->applied_lock);
-    enum err err = raftlog_open(log_dir_new(dir), slot_count, true, false, &to, why);
+    enum err err = raftlog_open(log_dir_new(dir), slot_count, store->identity.incarnation, true, false, &to, why);
     for (uint32_t slot = 0; err == OK && slot < slot_count; slot++)
         err = copy_slot(store, slot, &applied[slot], to, &batch, why);
     if (err == OK)

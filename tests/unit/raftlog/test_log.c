@@ -21,6 +21,7 @@ struct fixture {
     struct raftlog *log;
     struct raftlog_batch batch;
     struct why why;
+    uint64_t owner;
 };
 
 /* The files are small, so that each test needs several. */
@@ -30,7 +31,7 @@ static enum err try_open(struct fixture *f)
     files->first_bytes = FIRST_BYTES;
     files->most_bytes = 16 * FIRST_BYTES;
     files->block_bytes = 128; /* zones of 2048 bytes */
-    return raftlog_open(files, SLOTS, true, false, &f->log, &f->why);
+    return raftlog_open(files, SLOTS, f->owner, true, false, &f->log, &f->why);
 }
 
 static void reopen(struct fixture *f)
@@ -818,6 +819,28 @@ START_TEST(a_file_of_a_newer_version_is_refused)
 }
 END_TEST
 
+/* An interrupted creation of a data directory leaves an empty log. */
+START_TEST(the_log_of_another_owner_is_refused_unless_it_is_empty)
+{
+    struct fixture f;
+    struct raftlog_bounds bounds;
+    begin(&f);
+    f.owner = 2;
+    reopen(&f);
+    put(&f, 0, 1, 1, 10);
+    ck_assert_int_eq(raftlog_write(f.log, &f.batch, true, &f.why), OK);
+    raftlog_close(f.log);
+    f.log = NULL;
+    f.owner = 3;
+    ck_assert_int_eq(try_open(&f), ERR_WRONG_IDENTITY);
+    f.owner = 2;
+    reopen(&f);
+    raftlog_get_bounds(f.log, 0, &bounds);
+    ck_assert_uint_eq(bounds.last, 1);
+    end(&f);
+}
+END_TEST
+
 START_TEST(the_index_follows_the_number_of_entries)
 {
     enum { KEPT = 3000, STEP = 500, LAST = 4 * KEPT };
@@ -857,6 +880,7 @@ Suite *suite_log(void)
         a_renewal_of_many_files_has_steps);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
+    tcase_add_test(tcase, the_log_of_another_owner_is_refused_unless_it_is_empty);
     tcase_add_loop_test(tcase, random_writes_are_there_after_each_start, 0, (int)unit_rounds(10));
     suite_add_tcase(suite, tcase);
     return suite;
