@@ -967,7 +967,7 @@ static enum err put_table(struct build *build, struct why *why)
 static enum err put_time(const struct build *build, struct store_batch *batch, struct why *why)
 {
     enum { RAISE_TIME_MIN_MS = 3600000 };
-    uint64_t last_ms = 0, passed_ms = MIN(build->report->journal_last_ms, build->options->now_ms);
+    uint64_t last_ms = 0, last_steps = 0, passed_ms = MIN(build->report->journal_last_ms, build->options->now_ms);
     for (uint32_t i = 0; i < build->options->sources_count; i++) {
         struct store_value value;
         struct bytes bytes;
@@ -975,12 +975,14 @@ static enum err put_time(const struct build *build, struct store_batch *batch, s
         enum err err = store_get_slot_value(build->options->sources[i].store, NULL, 0, STORE_SLOT_TIME, &value, &bytes);
         struct reader reader = reader_of(err == OK ? bytes : BYTES_NONE);
         uint64_t time_ms = reader_le64(&reader);
-        if (err == OK && time_ms > last_ms) {
+        enum { BOOT_MS, BOOT_ID, STEPS, STEP_MS, SKIPPED_MS, FIELDS }; /* node/engine/cluster_time.c */
+        uint64_t fields[FIELDS];
+        for (int field = 0; field < FIELDS; field++)
+            fields[field] = reader_le64(&reader);
+        /* A node that has missed a step back has the later time, and the wrong one. */
+        if (err == OK && (fields[STEPS] == last_steps ? time_ms > last_ms : fields[STEPS] > last_steps)) {
             last_ms = time_ms;
-            enum { BOOT_MS, BOOT_ID, STEPS, STEP_MS, SKIPPED_MS, FIELDS }; /* node/engine/cluster_time.c */
-            uint64_t fields[FIELDS];
-            for (int field = 0; field < FIELDS; field++)
-                fields[field] = reader_le64(&reader);
+            last_steps = fields[STEPS];
             fields[BOOT_ID] = 0; /* of no start of a machine */
             uint64_t jumped_ms = build->journal->skipped_ms - MIN(build->journal->skipped_ms, fields[SKIPPED_MS]);
             uint64_t raised_ms = passed_ms - (MUTANT(restore_counts_jumps) ? 0 : MIN(passed_ms, jumped_ms));

@@ -292,10 +292,63 @@ START_TEST(a_backup_without_its_log_may_lack_deletes)
 }
 END_TEST
 
+/* The clocks were corrected while one of the two nodes was down. */
+START_TEST(the_time_is_that_of_the_node_with_the_most_steps)
+{
+    enum { RIGHT_MS = 50000, WRONG_MS = 7250000 };
+    char *base = unit_temp_dir(), paths[3][600];
+    const char *dirs[] = {paths[0], paths[1]};
+    for (int i = 0; i < 2; i++) {
+        struct old old;
+        struct buf time = BUF_INIT;
+        const uint64_t fields[] = {i == 0 ? RIGHT_MS : WRONG_MS, 0, 0, i == 0, 0, 0};
+        for (size_t k = 0; k < sizeof(fields) / sizeof(fields[0]); k++)
+            buf_put_le64(&time, fields[k]);
+        snprintf(paths[i], sizeof(paths[i]), "%s/%d", base, i + 1);
+        old_open(&old, base, (node_id)i + 1);
+        struct store_batch *batch = store_batch_new(old.store);
+        store_put_slot_value(batch, 0, STORE_SLOT_TIME, buf_bytes(&time));
+        ck_assert_ok(store_write(old.store, batch, true, why));
+        store_batch_free(batch);
+        buf_done(&time);
+        old_close(&old);
+    }
+    snprintf(paths[2], sizeof(paths[2]), "%s/new", base);
+    struct rescue_options options = {.sources_count = 2,
+                                     .data_dir = paths[2],
+                                     .node_id = 7,
+                                     .address = "",
+                                     .http_address = "",
+                                     .accept_resurrection = true,
+                                     .seq_margin = 1000,
+                                     .now_ms = 99000,
+                                     .incarnation = 555,
+                                     .cluster = {.id = {5}, .began_ms = 99000}};
+    struct rescue_source *sources = NULL, *built = NULL;
+    struct rescue_report report = {0};
+    ck_assert_ok(rescue_open(dirs, 2, &sources, why));
+    options.sources = sources;
+    ck_assert_ok(rescue_build(&options, &report, why));
+    ck_assert_ok(rescue_open(&options.data_dir, 1, &built, why));
+    struct store_value value;
+    struct bytes bytes;
+    store_value_init(&value);
+    ck_assert_ok(store_get_slot_value(built->store, NULL, 0, STORE_SLOT_TIME, &value, &bytes));
+    struct reader reader = reader_of(bytes);
+    ck_assert_uint_eq(reader_le64(&reader), RIGHT_MS);
+    store_value_done(&value);
+    rescue_report_done(&report);
+    rescue_close(built, 1);
+    rescue_close(sources, 2);
+    free(base);
+}
+END_TEST
+
 Suite *suite_lost(void)
 {
     return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, rows_that_a_moved_slot_left_are_no_source,
                       all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
                       a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source,
-                      a_majority_needs_a_replica_that_can_lead, a_backup_without_its_log_may_lack_deletes);
+                      a_majority_needs_a_replica_that_can_lead, a_backup_without_its_log_may_lack_deletes,
+                      the_time_is_that_of_the_node_with_the_most_steps);
 }
