@@ -1458,7 +1458,7 @@ paths:
         The reply is 400 if the cursor has another filter or lies in the future. In each
         slot in which the consumer has confirmed nothing, the feed from its stored cursor begins with a `lost` event for all
         messages, so that a copy from an earlier consumer keeps nothing that is gone. A restore moves every stored cursor
-        back to the start.
+        back to the start. The reply is 507 for a new consumer if the disk is nearly full, and for a confirmation if it is full.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'

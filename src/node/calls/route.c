@@ -73,7 +73,7 @@ static void route_propose(struct group *group, struct node_call *call)
     }
     /* Of single disks, only the leader's own one counts. Other nodes forward appends to a leader that
      * may have space. */
-    if (space_refuses_appends(group) && command_stores(command_kind_of(blob_bytes(call->command)))) {
+    if (space_refuses(group, blob_bytes(call->command))) {
         struct why why;
         space_explain(group, &why);
         waiter_finish(node, call, ERR_DISK_FULL, why.text);

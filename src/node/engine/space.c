@@ -71,6 +71,23 @@ bool space_refuses_appends(const struct group *group)
            (space_is_low(group->node) || raft_is_disk_low(group->raft));
 }
 
+/* One request for a consumer or a job writes an entry in every slot, so such requests would soon fill the disk. Those that
+ * begin or confirm a delete are accepted down to the hard mark. The removal of a consumer needs a creation before it. */
+bool space_refuses(const struct group *group, struct bytes encoded)
+{
+    struct node *node = group->node;
+    struct command command;
+    if (!space_refuses_appends(group))
+        return false;
+    uint8_t kind = command_kind_of(encoded);
+    if ((kind != COMMAND_CONSUMER && kind != COMMAND_USER_DELETION) || MUTANT(requests_fill_disk) ||
+        command_decode(encoded, &node->scratch, &command, NULL) != OK)
+        return command_stores(kind);
+    if (kind == COMMAND_USER_DELETION)
+        return command.user_deletion.step == USER_DELETION_BEGIN && node->space->is_hard;
+    return !command.consumer.removes && (command.consumer.since_index == 0 || node->space->is_hard);
+}
+
 uint64_t space_table_bytes(const struct node *node)
 {
     return atomic_load_explicit(&node->space->table_bytes, memory_order_relaxed);

@@ -21,8 +21,9 @@ void space_new(struct node *node, const struct node_boot *boot);
 void space_free(struct node *node);
 /* node->options changed */
 void space_follow_options(struct node *node, const struct node_options *before);
-bool space_is_low(const struct node *node);            /* below the soft mark. Thread: any */
-bool space_refuses_appends(const struct group *group); /* led here; its disks are full */
+bool space_is_low(const struct node *node);                          /* below the soft mark. Thread: any */
+bool space_refuses_appends(const struct group *group);               /* led here; its disks are full */
+bool space_refuses(const struct group *group, struct bytes encoded); /* this command, for that reason */
 /* Says why space_refuses_appends, and what to do. */
 void space_explain(const struct group *group, struct why *why);
 uint32_t space_free_mb(const struct node *node);           /* for raft_may_lead: at least 1. Thread: any */

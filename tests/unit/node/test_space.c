@@ -85,6 +85,45 @@ START_TEST(a_full_disk_frees_its_ballast)
 }
 END_TEST
 
+static enum err consumer_err(struct world *world, const char *name, uint64_t since_index, bool removes)
+{
+    const struct command command = {
+        .kind = COMMAND_CONSUMER,
+        .consumer = {.stated.name = bytes_of_string(name), .since_index = since_index, .removes = removes}};
+    return command_err(world, 1, command_encode(&command));
+}
+
+static enum err job_err(struct world *world, const char *id)
+{
+    const struct command command = {.kind = COMMAND_USER_DELETION,
+                                    .user_deletion = {.step = USER_DELETION_BEGIN,
+                                                      .job = bytes_of_string(id),
+                                                      .selection.channel_prefix = bytes_of_string("c")}};
+    return command_err(world, 1, command_encode(&command));
+}
+
+START_TEST(consumers_and_jobs_do_not_fill_the_disk)
+{
+    struct world *world = world_of(1, 1);
+    (void)world_elect(world, 0);
+    ck_assert_int_eq(consumer_err(world, "old", 0, false), OK);
+    raft_index since = last_of(world, 1);
+
+    leave(world, 1, 50 * MIB);
+    world_run(world, 2000);
+    ck_assert_int_eq(consumer_err(world, "new", 0, false), ERR_DISK_FULL);
+    ck_assert_int_eq(consumer_err(world, "old", since, false), OK);
+    ck_assert_int_eq(job_err(world, "first"), OK);
+
+    leave(world, 1, 10 * MIB);
+    world_run(world, 2000);
+    ck_assert_int_eq(consumer_err(world, "old", since, false), ERR_DISK_FULL);
+    ck_assert_int_eq(job_err(world, "second"), ERR_DISK_FULL);
+    ck_assert_int_eq(consumer_err(world, "old", 0, true), OK);
+    world_free(world);
+}
+END_TEST
+
 /* The space that the ballast freed is not used for appends. */
 START_TEST(the_ballast_is_made_again_when_there_is_space)
 {
@@ -213,5 +252,5 @@ Suite *suite_space(void)
 {
     return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
                       a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
-                      a_full_follower_accepts_appends_that_need_it);
+                      a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk);
 }
