@@ -3849,7 +3849,7 @@ components:
         too_stale: '503: this node has not applied the requested log index yet'
         proven_lost: '503: another leader replaced the command before it was committed'
         unready: '503: this replica is not ready to serve requests'
-        disk_full: '507: the disk is nearly full: appends are refused'
+        disk_full: '507: the disk is nearly full'
         outcome_unknown: '504: the write may or may not have happened'
         internal: '500: an internal error of the server'
     Encoding:

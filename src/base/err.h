@@ -64,7 +64,7 @@
     X(TOO_STALE, "too_stale", REFUSED, "this node has not applied the requested log index yet")                        \
     X(PROVEN_LOST, "proven_lost", REFUSED, "another leader replaced the command before it was committed")              \
     X(UNREADY, "unready", REFUSED, "this replica is not ready to serve requests")                                      \
-    X(DISK_FULL, "disk_full", REFUSED, "the disk is nearly full: appends are refused")                                 \
+    X(DISK_FULL, "disk_full", REFUSED, "the disk is nearly full")                                                      \
     /* UNKNOWN */                                                                                                      \
     X(OUTCOME_UNKNOWN, "outcome_unknown", UNKNOWN, "the write may or may not have happened")                           \
     /* BROKEN */                                                                                                       \

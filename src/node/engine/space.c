@@ -6,6 +6,9 @@
  *   hard mark  Something else fills the disk. The node removes the ballast, a file that only takes
  *              up space, so that deletes continue. As a follower it accepts no appends.
  *
+ * Deletes need space, too. When the ballast is gone and the rows in memory no longer fit into a table, the node accepts
+ * LAST_BYTES of them, and then none, as a leader or as a follower. What is left lets it answer reads, vote and start again.
+ *
  * Compactions stop at the hard mark, so they do not cost the ballast. Without a ballast they stop at
  * half of it, because only they can free the space of deleted messages.
  *
@@ -28,16 +31,20 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
+enum { LAST_BYTES = 1 << 20 };
+
 struct space {
     /* Thread: disk, after space_new */
     bool has_ballast;  /* the file exists */
     bool is_owed;      /* the ballast was freed: its space is not for appends */
     bool has_given_up; /* this file system cannot have one */
+    bool has_no_room;
+    uint64_t last_written_bytes; /* with has_no_room: the store may write up to this count */
 
-    bool is_hard, is_ballast_used;    /* as the disk thread last reported (struct space_seen) */
-    atomic_bool is_low;               /* below the soft mark. Thread: any reads */
-    atomic_uint_fast64_t table_bytes; /* Thread: any reads */
-    atomic_uint free_mb;              /* as raft_may_lead takes it. Thread: any reads */
+    bool is_hard, is_ballast_used, is_exhausted; /* as the disk thread last reported (struct space_seen) */
+    atomic_bool is_low;                          /* below the soft mark. Thread: any reads */
+    atomic_uint_fast64_t table_bytes;            /* Thread: any reads */
+    atomic_uint free_mb;                         /* as raft_may_lead takes it. Thread: any reads */
 };
 
 static void keep_free(struct node *node, uint64_t hard_bytes)
@@ -71,6 +78,13 @@ bool space_refuses_appends(const struct group *group)
            (space_is_low(group->node) || raft_is_disk_low(group->raft));
 }
 
+bool space_is_exhausted_for(const struct node *node, uint8_t kind)
+{
+    /* These free space, or lead to other nodes. */
+    bool helps = kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS;
+    return node->space->is_exhausted && !helps && !MUTANT(deletes_fill_disk);
+}
+
 /* One request for a consumer or a job writes an entry in every slot, so such requests would soon fill the disk. Those that
  * begin or confirm a delete are accepted down to the hard mark. The removal of a consumer needs a creation before it. */
 bool space_refuses(const struct group *group, struct bytes encoded)
@@ -80,6 +94,8 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     if (!space_refuses_appends(group))
         return false;
     uint8_t kind = command_kind_of(encoded);
+    if (space_is_exhausted_for(node, kind))
+        return true;
     if ((kind != COMMAND_CONSUMER && kind != COMMAND_USER_DELETION) || MUTANT(requests_fill_disk) ||
         command_decode(encoded, &node->scratch, &command, NULL) != OK)
         return command_stores(kind);
@@ -150,8 +166,19 @@ static void look_free(struct node *node, struct space_seen *ret)
     uint64_t owed = node->space->is_owed ? node->options.disk_ballast_bytes : 0;
     ret->total_bytes = stats.disk_total_bytes;
     ret->table_bytes = stats.live_sst_bytes;
+    ret->written_bytes = stats.written_bytes;
     ret->free_bytes = stats.disk_free_bytes;
     ret->spare_bytes = ret->free_bytes > owed ? ret->free_bytes - owed : 0;
+}
+
+static bool is_exhausted(struct node *node, const struct space_seen *seen)
+{
+    struct space *space = node->space;
+    bool had_no_room = space->has_no_room;
+    space->has_no_room = seen->is_soft && !space->has_ballast && !store_has_room(node->store, 0);
+    if (!had_no_room)
+        space->last_written_bytes = seen->written_bytes + MIN(seen->free_bytes / 8, (uint64_t)LAST_BYTES);
+    return space->has_no_room && seen->written_bytes > space->last_written_bytes;
 }
 
 static void ballast_free(struct node *node)
@@ -213,6 +240,7 @@ void space_look(struct node *node, struct space_seen *ret)
     ret->is_soft = ret->spare_bytes < soft_bytes;
     ret->is_hard = ret->spare_bytes < hard_bytes;
     ret->is_ballast_used = ret->free_bytes < hard_bytes;
+    ret->is_exhausted = is_exhausted(node, ret);
 }
 
 /* ---- what follows: loop ---------------------------------------------------------------------- */
@@ -294,6 +322,7 @@ void space_seen(struct node *node, const struct space_seen *seen)
     report(node, seen, was_soft);
     node->space->is_hard = seen->is_hard;
     node->space->is_ballast_used = seen->is_ballast_used;
+    node->space->is_exhausted = seen->is_exhausted;
     disk_report(node);
     if (seen->is_soft)
         hand_over(node);
@@ -301,10 +330,12 @@ void space_seen(struct node *node, const struct space_seen *seen)
 
 /* ---- a follower without free space: loop ----------------------------------------------------- */
 
-static bool is_append(const struct raft_entry *entry)
+static bool needs_space(const struct node *node, const struct raft_entry *entry)
 {
-    return entry->kind == RAFT_ENTRY_DATA && entry->payload != NULL &&
-           command_stores(command_kind_of(blob_bytes(entry->payload)));
+    if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
+        return false;
+    uint8_t kind = command_kind_of(blob_bytes(entry->payload));
+    return command_stores(kind) || space_is_exhausted_for(node, kind);
 }
 
 /* Whether nothing commits without this replica. at: the first append that was refused here. */
@@ -335,7 +366,7 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     if (group->refused != 0 && packet->commit >= group->refused)
         group->refused = 0; /* it was committed without this replica */
     uint32_t keep = 0;
-    while (keep < packet->entries_count && !is_append(&packet->entries[keep]))
+    while (keep < packet->entries_count && !needs_space(group->node, &packet->entries[keep]))
         keep++;
     if (keep == packet->entries_count || is_needed(group, packet->pos.index + 1 + keep))
         return packet;

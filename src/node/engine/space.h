@@ -12,9 +12,11 @@ struct group;
 struct space_seen {
     uint64_t total_bytes, free_bytes; /* total 0: a store in memory, which has no size */
     uint64_t table_bytes;             /* of the database */
+    uint64_t written_bytes;           /* to it, since the start */
     uint64_t spare_bytes;             /* free_bytes without the space of a removed ballast */
     bool is_soft, is_hard;            /* spare_bytes is below the mark */
     bool is_ballast_used;             /* free_bytes is below the hard mark: the space of the ballast is used up */
+    bool is_exhausted;                /* no room even for deletes */
 };
 
 void space_new(struct node *node, const struct node_boot *boot);
@@ -24,6 +26,8 @@ void space_follow_options(struct node *node, const struct node_options *before);
 bool space_is_low(const struct node *node);                          /* below the soft mark. Thread: any */
 bool space_refuses_appends(const struct group *group);               /* led here; its disks are full */
 bool space_refuses(const struct group *group, struct bytes encoded); /* this command, for that reason */
+/* The disk has no room even for a command of this kind that stores no message. */
+bool space_is_exhausted_for(const struct node *node, uint8_t kind);
 /* Says why space_refuses_appends, and what to do. */
 void space_explain(const struct group *group, struct why *why);
 uint32_t space_free_mb(const struct node *node);           /* for raft_may_lead: at least 1. Thread: any */

@@ -213,6 +213,42 @@ START_TEST(a_full_follower_accepts_deletes)
 }
 END_TEST
 
+/* The ballast is used up: on the leader, or on a follower that it needs. */
+static void fill_with_deletes(bool is_leader_full)
+{
+    struct world *world = world_of(is_leader_full ? 1 : 3, 5);
+    node_id leader = world_elect(world, 0), full = is_leader_full ? leader : other_than(leader, leader);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    world_run(world, 3000);
+    if (!is_leader_full)
+        world_crash(world, other_than(leader, full), MEMDISK_KEEP_ALL);
+    for (int i = 0; i < 2; i++) {
+        leave(world, full, MIB / 4);
+        world_run(world, 2000);
+    }
+    enum err err = OK;
+    unsigned deletes = 0;
+    for (; err == OK && deletes < 10000; deletes++) {
+        err = command_err(world, leader, test_delete("c", 1, 1));
+        world_run(world, 20);
+    }
+    ck_assert_uint_gt(deletes, 10);
+    ck_assert_int_eq(err, is_leader_full ? ERR_DISK_FULL : ERR_OUTCOME_UNKNOWN);
+    ck_assert_ptr_nonnull(world_node(world, full));
+    ck_assert_uint_gt(free_of(world, full), MIB / 16);
+    leave(world, full, 50 * MIB);
+    world_run(world, 5000);
+    ck_assert_int_eq(command_err(world, leader, test_delete("c", 1, 1)), OK);
+    world_free(world);
+}
+
+START_TEST(deletes_leave_the_last_bytes)
+{
+    fill_with_deletes(true);
+    fill_with_deletes(false);
+}
+END_TEST
+
 /* Appends were proposed before the disk was full, followed by a delete. The follower accepts
  * them. */
 START_TEST(a_full_follower_accepts_appends_that_need_it)
@@ -252,5 +288,6 @@ Suite *suite_space(void)
 {
     return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
                       a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
-                      a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk);
+                      a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
+                      deletes_leave_the_last_bytes);
 }
