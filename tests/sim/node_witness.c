@@ -386,11 +386,12 @@ static void apply_generation(struct witness *witness, slot_id id, uint64_t index
         memmove(slot->generations, slot->generations + 1, slot->generations_count * sizeof(slot->generations[0]));
         memmove(slot->started_ms, slot->started_ms + 1, slot->generations_count * sizeof(slot->started_ms[0]));
     }
+    for (size_t i = 0; i < slot->generations_count; i++)
+        slot->started_ms[i] = MIN(slot->started_ms[i], command->time_ms);
     if (slot->generations_count == WITNESS_GENERATIONS_MAX)
         return;
-    uint64_t previous_ms = slot->started_ms[slot->generations_count - 1];
     slot->generations[slot->generations_count] = index;
-    slot->started_ms[slot->generations_count++] = command->time_ms > previous_ms ? command->time_ms : previous_ms;
+    slot->started_ms[slot->generations_count++] = command->time_ms;
 }
 
 static void apply_command(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)

@@ -240,11 +240,12 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
     if (removed > 0 && !MUTANT(expired_records_stay))
         store_put_mark(msg->batch, slot->id, STORE_SLOT_EXPIRED, (struct row_mark){entry->index, time_ms});
     /* At the maximum the newest generation continues: its rows are kept longer than the window. */
-    if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
-        uint64_t started_ms = slot->state.generations[slot->state.generations_count - 1].started_ms;
+    if (slot->state.generations_count < MSG_GENERATIONS_MAX)
         slot->state.generations[slot->state.generations_count++] =
-            (struct generation){.id = entry->index, .started_ms = MAX(time_ms, started_ms)};
-    }
+            (struct generation){.id = entry->index, .started_ms = time_ms};
+    /* All have started by now, also those that got their time from clocks that were ahead. */
+    for (uint32_t i = 0; i < slot->state.generations_count; i++)
+        slot->state.generations[i].started_ms = MIN(slot->state.generations[i].started_ms, time_ms);
     put_generations(msg, slot, old_hash);
     if (entry->result != NULL)
         entry->result->removed = removed;

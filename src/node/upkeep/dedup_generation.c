@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes old records of client_msg_no, by which retries are recognized. The records belong to generations.
  * The leader proposes a new generation each quarter of dedup_window_ms, which also removes the generations
- * that are older than the whole window. */
+ * that are older than the whole window.
+ *
+ * After the clocks were set back, the newest generation can be in the future. Nothing would expire until then, so the
+ * leader proposes a new one, which gives the earlier ones its time. It first waits for FUTURE_MS: the time of a machine that
+ * was frozen is behind for some seconds, and records would expire early by it. */
 #include "node/calls/calls.h"
 #include "node/engine/cluster_time.h"
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-enum { LOOK_MAX_MS = 60000 };
+enum { LOOK_MAX_MS = 60000, FUTURE_MS = 60000 };
 
 static void read_state(struct node *node, slot_id slot, uint64_t unused)
 {
@@ -22,6 +26,8 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t window_ms = node->options.dedup_window_ms, quarter_ms = window_ms / 4;
     uint64_t look_ms = quarter_ms / 8 < LOOK_MAX_MS ? quarter_ms / 8 : LOOK_MAX_MS;
+    if (group->role != RAFT_LEADER || !time_is_steady(node))
+        upkeep->future_ms = 0;
     if (quarter_ms == 0 || group->role != RAFT_LEADER || replica_is_halted(group) ||
         node->now_ms - upkeep->generation_ms < look_ms) {
         return;
@@ -37,9 +43,15 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
         damage_found(node, group->slot);
     else if (err != OK)
         node_fail(node, err, why.text);
-    /* After the clock was set back, the newest generation may be in the future: wait until it is not. */
-    if (err == OK && state.dedup_rows > 0 && now_ms > state.dedup_started_ms &&
-        now_ms - state.dedup_started_ms >= quarter_ms) {
+    if (err != OK)
+        return;
+    if (state.dedup_started_ms < now_ms + quarter_ms)
+        upkeep->future_ms = 0;
+    else if (upkeep->future_ms == 0)
+        upkeep->future_ms = node->now_ms;
+    bool is_future =
+        upkeep->future_ms != 0 && (node->now_ms - upkeep->future_ms >= FUTURE_MS || MUTANT(future_at_once));
+    if (state.dedup_rows > 0 && (now_ms >= state.dedup_started_ms + quarter_ms || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION,
                                   .dedup_generation = {.window_ms = now_ms - node_ago_ms(node, window_ms)}};
         struct raft_pos pos;

@@ -27,6 +27,7 @@ struct slot_upkeep {
     raft_index commit;      /* log_retention.c: the last commit index that was written */
     raft_index flushing;    /* flush.c: applied index when the running flush began; 0: none */
     uint64_t generation_ms; /* last look of dedup_generation.c */
+    uint64_t future_ms;     /* since when all its looks have found a generation in the future; 0: the last has not */
     uint64_t collected_ms;  /* last look of delete_log_collection.c */
     struct reads_gate generation_gate, collection_gate, consumers_gate;
 

@@ -310,9 +310,10 @@ static void apply_generation(struct model_slot *slot, uint64_t index, const stru
     }
     ck_assert_uint_eq(result->removed, removed);
     ck_assert_uint_lt(slot->generations_count, 64);
-    uint64_t previous_ms = slot->started_ms[slot->generations_count - 1];
+    for (size_t i = 0; i < slot->generations_count; i++)
+        slot->started_ms[i] = MIN(slot->started_ms[i], command->time_ms);
     slot->generations[slot->generations_count] = index;
-    slot->started_ms[slot->generations_count++] = command->time_ms > previous_ms ? command->time_ms : previous_ms;
+    slot->started_ms[slot->generations_count++] = command->time_ms;
 }
 
 static void apply_floor(struct model_slot *slot, uint64_t index, const struct command *command,

@@ -251,6 +251,50 @@ START_TEST(a_step_back_counts_although_a_member_has_missed_both_steps)
 }
 END_TEST
 
+/* Sends a message with this client_msg_no. Returns whether it is a retry. */
+static bool is_retry(struct world *world, const char *client_msg_no)
+{
+    struct test_call call;
+    ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "x", client_msg_no), 1000), OK);
+    test_wait(world, &call, 1000);
+    ck_assert_int_eq(call.call.err, OK);
+    bool ret = call.call.result->appends[0].duplicate;
+    test_call_done(&call);
+    return ret;
+}
+
+static void pass_an_hour(struct world *world)
+{
+    world_run(world, 3000);
+    world_advance(world, HOUR_MS * 1000);
+    world_run(world, 3000);
+}
+
+/* A generation begins while the clock is 1,000 hours ahead. */
+START_TEST(retries_are_forgotten_after_a_step_back)
+{
+    struct world_options options;
+    world_options_init(&options, 1, 5);
+    options.node.dedup_window_ms = 8000;
+    struct world *world = test_world_of(&options, NULL);
+    world->machines[1].wall_shift_ms = 1000 * (int64_t)HOUR_MS;
+    world_run(world, 3000);
+    ck_assert(!is_retry(world, "no-1"));
+    pass_an_hour(world);
+    world->machines[1].wall_shift_ms = 0;
+    world_run(world, 3000);
+    ck_assert(!is_retry(world, "no-2"));
+    pass_an_hour(world);
+    /* For a while, it could also be this node whose time is wrong. */
+    world_run(world, 30000);
+    ck_assert_uint_gt(test_state(world, 1).dedup_started_ms, world_true_ms(world) + HOUR_MS);
+    ck_assert(is_retry(world, "no-2"));
+    world_run(world, 60000);
+    ck_assert_uint_eq(test_state(world, 1).dedup_rows, 0);
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_time(void)
 {
     Suite *suite = suite_create("time");
@@ -265,6 +309,7 @@ Suite *suite_time(void)
     tcase_add_test(tcase, machines_that_start_refuse_writes_until_a_majority_agrees);
     tcase_add_loop_test(tcase, a_minority_that_starts_takes_its_clocks_only_for_new_messages, 0, 2);
     tcase_add_loop_test(tcase, a_step_back_counts_although_a_member_has_missed_both_steps, 0, 3);
+    tcase_add_test(tcase, retries_are_forgotten_after_a_step_back);
     suite_add_tcase(suite, tcase);
     return suite;
 }
