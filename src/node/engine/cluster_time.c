@@ -504,7 +504,7 @@ bool time_turn(struct node *node)
         report_own(node);
         atomic_store(&time->has_guess, !time->is_known && is_undisputed(node));
     }
-    set_doubt(time, boot_ms);
+    set_doubt(time, boot_now(node)); /* boot_ms can be before judged_ms */
     bool is_due = time->stored_ms == 0 || boot_ms - time->stored_ms >= TIME_STORE_MS;
     bool is_last = node->was_drained && !time->is_last_stored;
     if (time->is_known && (is_due || is_last)) {
