@@ -5,6 +5,7 @@
 
 #include "helpers.h"
 #include "node/engine/cluster_time.h"
+#include "node/engine/engine.h"
 
 Suite *suite_time(void);
 
@@ -295,6 +296,29 @@ START_TEST(retries_are_forgotten_after_a_step_back)
 }
 END_TEST
 
+static uint64_t running_ms;
+
+static uint64_t running_clock(void *arg)
+{
+    (void)arg;
+    return ++running_ms;
+}
+
+/* The simulated clocks stand still during a turn. Real ones do not. */
+START_TEST(a_clock_that_runs_during_a_turn_is_not_doubted)
+{
+    struct world *world = time_world(3, KEEPS_MACHINES);
+    struct node *node = world_node(world, 1);
+    struct node_world simulated = node->world;
+    running_ms = simulated.boot_ms(simulated.arg) + 1000;
+    node->world.boot_ms = running_clock;
+    (void)time_turn(node);
+    ck_assert(time_is_steady(node));
+    node->world = simulated;
+    world_free(world);
+}
+END_TEST
+
 Suite *suite_time(void)
 {
     Suite *suite = suite_create("time");
@@ -310,6 +334,7 @@ Suite *suite_time(void)
     tcase_add_loop_test(tcase, a_minority_that_starts_takes_its_clocks_only_for_new_messages, 0, 2);
     tcase_add_loop_test(tcase, a_step_back_counts_although_a_member_has_missed_both_steps, 0, 3);
     tcase_add_test(tcase, retries_are_forgotten_after_a_step_back);
+    tcase_add_test(tcase, a_clock_that_runs_during_a_turn_is_not_doubted);
     suite_add_tcase(suite, tcase);
     return suite;
 }
