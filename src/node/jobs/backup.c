@@ -799,8 +799,7 @@ void backups_get_metrics(struct node *node, struct node_metrics *ret)
         }
         if (record->state == CATALOG_REMOVED)
             overdue_offer(ret, NODE_WORK_BACKUP, -1, (int64_t)(node_ago_ms(node, 0) - record->removed_ms), blocked_by);
-        if (is_intact(record) &&
-            (ret->backup_last_s == NODE_UNKNOWN || record->created_ms / 1000 >= ret->backup_last_s)) {
+        if (is_intact(record)) { /* the last one is the newest, also if an earlier one has a time in the future */
             ret->backup_last_s = record->created_ms / 1000;
             ret->backup_last_bytes = record->bytes;
         }
