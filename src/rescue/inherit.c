@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The journal has the catalog of each node that has answered. A source has its own, which counts unless the journal has a
+/* Each journal has the catalog of each node that has answered, and a source has its own. A catalog counts unless a journal has a
  * later one. The record of a source itself always counts: that backup exists, whatever its node has believed.
  *
  * `purged` of a record stays valid, because the new log continues above the old one. But it ends before an edit that the
@@ -65,11 +65,22 @@ static bool take_catalog(struct heir *heir, node_id node, struct bytes encoded, 
     return is_valid;
 }
 
-/* Returns false if its catalog cannot be read. That must not prevent a restore. */
-static bool take_source(struct heir *heir, const struct rescue_source *source, const struct journal *journal)
+/* Whether a journal has a later catalog of the node. A time in the future is from clocks that were ahead, and proves nothing. */
+static bool has_later(const struct journal *journal, uint64_t node, uint64_t than_ms, uint64_t now_ms)
 {
-    const struct journal_catalog *listed = journal_find_catalog(journal, source->identity.node_id);
-    bool is_older = source->is_backup && listed != NULL && listed->listed_ms > source->created_ms;
+    for (uint32_t i = 0; i < journal->catalogs_count; i++) {
+        const struct journal_catalog *one = &journal->catalogs[i];
+        if (one->node == node && one->listed_ms > than_ms && (one->listed_ms <= now_ms || MUTANT(future_catalog_wins)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns false if its catalog cannot be read. That must not prevent a restore. */
+static bool take_source(struct heir *heir, const struct rescue_source *source, const struct journal *journal,
+                        uint64_t now_ms)
+{
+    bool is_older = source->is_backup && has_later(journal, source->identity.node_id, source->created_ms, now_ms);
     struct store_value value;
     struct bytes encoded;
     store_value_init(&value);
@@ -80,18 +91,28 @@ static bool take_source(struct heir *heir, const struct rescue_source *source, c
     return is_read;
 }
 
+/* The position of the first catalog of the node, or the number of catalogs. */
+static uint32_t find_first(const struct journal *journal, uint64_t node)
+{
+    uint32_t at = 0;
+    while (at < journal->catalogs_count && journal->catalogs[at].node != node)
+        at++;
+    return at;
+}
+
 /* Counts the nodes whose backups neither the journal nor a source has listed. */
 static uint32_t count_unknown(const struct rescue_options *options, const struct journal *journal, const bool *is_read)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < journal->catalogs_count; i++) {
-        bool is_known = journal->catalogs[i].listed_ms != 0;
+        uint64_t node = journal->catalogs[i].node;
+        bool is_known = has_later(journal, node, 0, UINT64_MAX);
         for (uint32_t k = 0; k < options->sources_count; k++)
-            is_known |= is_read[k] && options->sources[k].identity.node_id == journal->catalogs[i].node;
-        count += !is_known;
+            is_known |= is_read[k] && options->sources[k].identity.node_id == node;
+        count += !is_known && find_first(journal, node) == i;
     }
     for (uint32_t k = 0; k < options->sources_count; k++)
-        count += !is_read[k] && journal_find_catalog(journal, options->sources[k].identity.node_id) == NULL;
+        count += !is_read[k] && find_first(journal, options->sources[k].identity.node_id) == journal->catalogs_count;
     return count;
 }
 
@@ -101,10 +122,13 @@ enum err inherit_backups(const struct rescue_options *options, const struct jour
     struct heir heir = {.slots = report->slots, .slot_count = report->slots_count};
     bool is_read[RESCUE_SOURCES_MAX];
     assert(options->sources_count <= RESCUE_SOURCES_MAX);
-    for (uint32_t i = 0; i < journal->catalogs_count && !MUTANT(restore_forgets_backups); i++)
-        (void)take_catalog(&heir, journal->catalogs[i].node, journal->catalogs[i].encoded, 0); /* it was checked */
+    for (uint32_t i = 0; i < journal->catalogs_count && !MUTANT(restore_forgets_backups); i++) {
+        const struct journal_catalog *one = &journal->catalogs[i];
+        if (!has_later(journal, one->node, one->listed_ms, options->now_ms))
+            (void)take_catalog(&heir, one->node, one->encoded, 0); /* it was checked */
+    }
     for (uint32_t i = 0; i < options->sources_count; i++)
-        is_read[i] = take_source(&heir, &options->sources[i], journal);
+        is_read[i] = take_source(&heir, &options->sources[i], journal, options->now_ms);
     report->backups = heir.count;
     report->unknown_catalogs = count_unknown(options, journal, is_read);
     struct buf encoded = BUF_INIT;

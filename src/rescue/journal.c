@@ -199,14 +199,6 @@ static bool read_base64(struct journal *journal, const struct jvalue *object, co
            ret->len <= max;
 }
 
-const struct journal_catalog *journal_find_catalog(const struct journal *journal, uint64_t node)
-{
-    for (uint32_t i = 0; i < journal->catalogs_count; i++)
-        if (journal->catalogs[i].node == node)
-            return &journal->catalogs[i];
-    return NULL;
-}
-
 static bool is_catalog(struct bytes encoded, uint32_t slot_count)
 {
     struct catalog_record *records;
@@ -227,13 +219,8 @@ static enum err read_catalog(struct journal *journal, const struct jvalue *objec
          !is_catalog(line.encoded, slot_count)))
         return bad(
             why, "'listed_at' or 'backups' is invalid, or the journal is from a cluster with another number of slots");
-    const struct journal_catalog *known = journal_find_catalog(journal, line.node);
-    if (known != NULL) {
-        journal->catalogs[known - journal->catalogs] = line.listed_ms > known->listed_ms ? line : *known;
-        return OK;
-    }
     if (journal->catalogs_count == JOURNAL_CATALOGS_MAX)
-        return why_set(why, ERR_CORRUPT, "there are lists of backups of more than %d nodes", JOURNAL_CATALOGS_MAX);
+        return why_set(why, ERR_CORRUPT, "there are more than %d lists of backups", JOURNAL_CATALOGS_MAX);
     if (journal->catalogs_count == journal->catalogs_capacity)
         journal->catalogs = arena_grow(&journal->arena, journal->catalogs, journal->catalogs_count,
                                        &journal->catalogs_capacity, sizeof(line));

@@ -49,13 +49,13 @@ struct journal_record {
     const struct journal_state *state; /* of a mark */
 };
 
-/* The newest catalog of a node. */
+/* The catalog of a node in one of the files. */
 struct journal_catalog {
-    uint64_t node, listed_ms; /* listed_ms 0: the node has never answered */
+    uint64_t node, listed_ms; /* listed_ms 0: the node has not answered */
     struct bytes encoded;     /* catalog_records_decode accepts it */
 };
 
-enum { JOURNAL_CLUSTER_SIZE = 17, JOURNAL_CATALOGS_MAX = 1024 };
+enum { JOURNAL_CLUSTER_SIZE = 17, JOURNAL_CATALOGS_MAX = 16384 };
 
 struct journal {
     char cluster[JOURNAL_CLUSTER_SIZE]; /* identity of the cluster in the marks; "": they have none */
@@ -81,7 +81,5 @@ MUST_USE enum err journal_add_line(struct journal *journal, struct bytes line, u
 MUST_USE enum err journal_sort(struct journal *journal, struct why *why);
 /* Returns the records of a slot: [*ret_from, *ret_to). Call journal_sort before. */
 void journal_slot(const struct journal *journal, uint32_t slot, uint32_t *ret_from, uint32_t *ret_to);
-/* NULL: no line is of this node. */
-const struct journal_catalog *journal_find_catalog(const struct journal *journal, uint64_t node);
 
 #endif

@@ -1435,6 +1435,12 @@ START_TEST(only_earlier_backups_keep_their_ends)
     buf_append_string(&c.lines, "{\"node\":2,\"listed_at\":2000,\"backups\":\"");
     base64_append(&c.lines, buf_bytes(&encoded));
     buf_append_string(&c.lines, "\"}\n");
+    buf_done(&encoded); /* a catalog with a time in the future does not replace that one */
+    encoded = (struct buf)BUF_INIT;
+    catalog_records_encode(made, 1, OLD_SLOTS, &encoded);
+    buf_append_string(&c.lines, "{\"node\":2,\"listed_at\":100000,\"backups\":\"");
+    base64_append(&c.lines, buf_bytes(&encoded));
+    buf_append_string(&c.lines, "\"}\n");
     mark_all(&c, 30);
     assert_built(&c);
     const char *into = c.into;
