@@ -196,7 +196,8 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
             written_done(node, job);
             break;
         case NODE_DISK_CARE:
-            space_seen(node, &job->space);
+            if (space_seen(node, &job->space))
+                route_retry_all(node);
             break;
         case NODE_DISK_PARTS:
             break;

@@ -49,7 +49,7 @@ void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_T
 /* Proposes a command that this leader makes itself, such as a retention delete. *ret_pos is its
  * place in the log. Errors: as raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
-void route_time_known(struct node *node); /* time_turn returned true */
+void route_retry_all(struct node *node); /* calls may have waited for the time, or for space_take */
 /* Of the voters that can lead, the one whose log is longest; 0: none is up. */
 node_id route_successor(const struct group *group);
 void route_drain(struct node *node); /* hands all leaderships over */

@@ -20,7 +20,7 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     /* The start of a generation decides when names are forgotten. */
     command_set_time(payload, node_time_ms(node));
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
-    enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
+    enum err err = space_take(group->node, payload->len) ? raft_propose(group->raft, &entry, 1, ret_pos) : ERR_BUSY;
     if (err == OK) {
         group_keep_payload(group, payload);
         group_dirty(group);
@@ -100,6 +100,11 @@ static void route_propose(struct group *group, struct node_call *call)
     struct blob *payload = call->priv.screened == NULL ? call->command : call->priv.screened->rest;
     if (payload == NULL) {
         route_answer_screened(node, call, (struct raft_pos){.index = group->applied, .term = group->term});
+        return;
+    }
+    if (!space_take(node, payload->len)) {
+        if (!leaderless_refused(group, call))
+            waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
     }
     command_set_time(payload, node_time_ms(node));
@@ -196,7 +201,7 @@ void route_transfer(struct group *group, struct node_call *call)
     group_dirty(group);
 }
 
-void route_time_known(struct node *node)
+void route_retry_all(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++)
         leaderless_retry(&node->groups[i]);

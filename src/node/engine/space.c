@@ -9,6 +9,9 @@
  * Deletes need space, too. When the ballast is gone and the rows in memory no longer fit into a table, the node accepts
  * LAST_BYTES of them, and then none, as a leader or as a follower. What is left lets it answer reads, vote and start again.
  *
+ * The node looks at the free space once a second, and a second of requests can fill a disk. So between two looks it accepts
+ * entries only for a share of the free space, and it looks again when half of that share is taken.
+ *
  * Compactions stop at the hard mark, so they do not cost the ballast. Without a ballast they stop at
  * half of it, because only they can free the space of deleted messages.
  *
@@ -31,7 +34,11 @@
 #include "sys/log.h"
 #include "wire/command.h"
 
-enum { LAST_BYTES = 1 << 20 };
+enum {
+    LAST_BYTES = 1 << 20,
+    SHARES =
+        32 /* an entry is also written to RocksDB's log and to a table, and those of the last share may be under way */
+};
 
 struct space {
     /* Thread: disk, after space_new */
@@ -42,6 +49,7 @@ struct space {
     uint64_t last_written_bytes; /* with has_no_room: the store may write up to this count */
 
     bool is_hard, is_ballast_used, is_exhausted; /* as the disk thread last reported (struct space_seen) */
+    uint64_t share_bytes, taken_bytes;           /* of entries, since that report */
     atomic_bool is_low;                          /* below the soft mark. Thread: any reads */
     atomic_uint_fast64_t table_bytes;            /* Thread: any reads */
     atomic_uint free_mb;                         /* as raft_may_lead takes it. Thread: any reads */
@@ -58,6 +66,7 @@ void space_new(struct node *node, const struct node_boot *boot)
     node->space = alloc_zero(sizeof(*node->space));
     node->space->has_ballast = boot->has_ballast;
     node->space->is_owed = boot->owes_ballast;
+    node->space->share_bytes = LAST_BYTES;
     atomic_init(&node->space->free_mb, UINT32_MAX);
     keep_free(node, node->options.disk_hard_free_bytes); /* a job may begin before the first look */
 }
@@ -102,6 +111,17 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     if (kind == COMMAND_USER_DELETION)
         return command.user_deletion.step == USER_DELETION_BEGIN && node->space->is_hard;
     return !command.consumer.removes && (command.consumer.since_index == 0 || node->space->is_hard);
+}
+
+bool space_take(struct node *node, uint64_t bytes)
+{
+    struct space *space = node->space;
+    if (space->taken_bytes > space->share_bytes && !MUTANT(burst_fills_disk))
+        return false;
+    space->taken_bytes += bytes;
+    if (space->taken_bytes > space->share_bytes / 2)
+        disk_want_care(node);
+    return true;
 }
 
 uint64_t space_table_bytes(const struct node *node)
@@ -245,10 +265,9 @@ void space_look(struct node *node, struct space_seen *ret)
 
 /* ---- what follows: loop ---------------------------------------------------------------------- */
 
-/* The voter with free space that has most of the log; 0: none. */
-static node_id find_successor(const struct group *group)
+/* The voter with more free space than least_mb that has most of the log; 0: none. */
+static node_id find_successor(const struct group *group, uint64_t least_mb)
 {
-    uint32_t soft_mb = space_low_mb(&group->node->options);
     const struct raft_progress_status *best = NULL;
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -257,7 +276,7 @@ static node_id find_successor(const struct group *group)
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         if (peer->peer != status.self && peer->active && peer->may_lead && peer->state == RAFT_REPLICATE &&
-            peer->disk_free_mb > soft_mb && (best == NULL || peer->match > best->match)) {
+            peer->disk_free_mb > least_mb && (best == NULL || peer->match > best->match)) {
             best = peer;
         }
     }
@@ -265,15 +284,19 @@ static node_id find_successor(const struct group *group)
 }
 
 /* A leader below the soft mark refuses appends although a majority may have free space, so it hands
- * over to a member that has. If none has, it stays the leader, for deletes. */
+ * over to a member that has. If none has, it stays the leader, for deletes. If it refuses those too, any member
+ * above the hard mark is better. */
 static void hand_over(struct node *node)
 {
     if (MUTANT(full_leader_stays))
         return;
+    bool must_go = node->space->is_exhausted && node->space->is_hard && !MUTANT(exhausted_leader_stays);
+    uint64_t least_mb = must_go ? (node->options.disk_hard_free_bytes >> 20) + 1 : space_low_mb(&node->options);
     uint32_t moved = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        node_id to = group->role == RAFT_LEADER && !raft_is_disk_low(group->raft) ? find_successor(group) : 0;
+        bool goes = group->role == RAFT_LEADER && (must_go || !raft_is_disk_low(group->raft));
+        node_id to = goes ? find_successor(group, least_mb) : 0;
         if (to != 0 && raft_transfer(group->raft, to) == OK) {
             group_dirty(group);
             moved++;
@@ -312,8 +335,9 @@ static void report(struct node *node, const struct space_seen *seen, bool was_so
     }
 }
 
-void space_seen(struct node *node, const struct space_seen *seen)
+bool space_seen(struct node *node, const struct space_seen *seen)
 {
+    bool was_taken = node->space->taken_bytes > node->space->share_bytes;
     bool was_soft = atomic_exchange_explicit(&node->space->is_low, seen->is_soft, memory_order_relaxed);
     uint64_t free_mb = seen->spare_bytes >> 20;
     free_mb = free_mb > UINT32_MAX ? UINT32_MAX : free_mb == 0 ? 1 : free_mb;
@@ -323,9 +347,12 @@ void space_seen(struct node *node, const struct space_seen *seen)
     node->space->is_hard = seen->is_hard;
     node->space->is_ballast_used = seen->is_ballast_used;
     node->space->is_exhausted = seen->is_exhausted;
+    node->space->share_bytes = seen->total_bytes == 0 ? UINT64_MAX : seen->free_bytes / SHARES;
+    node->space->taken_bytes = 0;
     disk_report(node);
     if (seen->is_soft)
         hand_over(node);
+    return was_taken;
 }
 
 /* ---- a follower without free space: loop ----------------------------------------------------- */
@@ -353,7 +380,7 @@ static bool is_needed(struct group *group, raft_index at)
     return now_ms < group->needed_until_ms;
 }
 
-const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
+static const struct raft_packet *admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
 {
     if (MUTANT(full_follower_acks))
         return packet;
@@ -375,4 +402,13 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     *cut = *packet;
     cut->entries_count = keep;
     return cut;
+}
+
+const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
+{
+    const struct raft_packet *taken = admit(group, packet, cut);
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; taken != NULL && i < taken->entries_count; i++)
+        bytes += taken->entries[i].size_bytes;
+    return bytes == 0 || space_take(group->node, bytes) ? taken : NULL;
 }

@@ -28,6 +28,8 @@ bool space_refuses_appends(const struct group *group);               /* led here
 bool space_refuses(const struct group *group, struct bytes encoded); /* this command, for that reason */
 /* The disk has no room even for a command of this kind that stores no message. */
 bool space_is_exhausted_for(const struct node *node, uint8_t kind);
+/* Counts an entry for the log. Returns false if it has to wait for the next look at the free space. */
+bool space_take(struct node *node, uint64_t bytes);
 /* Says why space_refuses_appends, and what to do. */
 void space_explain(const struct group *group, struct why *why);
 uint32_t space_free_mb(const struct node *node);           /* for raft_may_lead: at least 1. Thread: any */
@@ -35,7 +37,8 @@ uint64_t space_table_bytes(const struct node *node);       /* as last measured. 
 uint32_t space_low_mb(const struct node_options *options); /* the soft mark in MiB, rounded up */
 
 void space_look(struct node *node, struct space_seen *ret); /* Thread: disk */
-void space_seen(struct node *node, const struct space_seen *seen);
+/* Thread: loop. Returns whether entries may have waited for this look, see space_take. */
+bool space_seen(struct node *node, const struct space_seen *seen);
 
 /* Limits what this node accepts as a follower to the free space. Returns packet, or a shortened
  * copy in *cut, or NULL if it accepts nothing. */

@@ -249,6 +249,60 @@ START_TEST(deletes_leave_the_last_bytes)
 }
 END_TEST
 
+/* They all arrive between two regular looks at the free space. */
+START_TEST(a_burst_does_not_fill_the_disk)
+{
+    enum { CALLS = 100, RANGES = 500 };
+    static struct range ranges[RANGES];
+    static struct test_call calls[CALLS];
+    struct world *world = world_of(1, 6);
+    (void)world_elect(world, 0);
+    ck_assert_int_eq(command_err(world, 1, test_append("c", "x", NULL)), OK);
+    for (int i = 0; i < 2; i++) {
+        leave(world, 1, MIB / 4);
+        world_run(world, 2000);
+    }
+    for (uint64_t i = 0; i < RANGES; i++)
+        ranges[i] = (struct range){1 + (i << 32), 1 + (i << 32)};
+    struct command command = {.kind = COMMAND_DELETE,
+                              .flags = COMMAND_CLAMP,
+                              .delete_ = {.channel = test_channel("c"), .ranges = ranges, .ranges_count = RANGES}};
+    for (int i = 0; i < CALLS; i++)
+        ck_assert_int_eq(test_call_command(world, 1, &calls[i], 0, command_encode(&command), 5000), OK);
+    for (int i = 0; i < CALLS; i++) {
+        test_wait(world, &calls[i], 6000);
+        ck_assert(calls[i].call.err == OK || calls[i].call.err == ERR_DISK_FULL); /* they wait for a look */
+        test_call_done(&calls[i]);
+    }
+    ck_assert_uint_gt(free_of(world, 1), MIB / 8);
+    world_free(world);
+}
+END_TEST
+
+/* All nodes are below the soft mark, but the others have room for deletes. */
+START_TEST(a_leader_that_refuses_deletes_hands_over)
+{
+    struct world *world = world_of(3, 7);
+    node_id leader = world_elect(world, 0);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    for (node_id id = 1; id <= 3; id++)
+        leave(world, id, 50 * MIB);
+    world_run(world, 3000);
+    leader = world_elect(world, 0);
+    node_id other = other_than(leader, leader);
+    for (int i = 0; i < 2; i++) {
+        leave(world, leader, MIB / 4);
+        world_run(world, 2000);
+    }
+    for (int i = 0; i < 1000; i++) {
+        (void)command_err(world, other, test_delete("c", 1, 1));
+        world_run(world, 20);
+    }
+    ck_assert_int_eq(command_err(world, other, test_delete("c", 1, 1)), OK);
+    world_free(world);
+}
+END_TEST
+
 /* Appends were proposed before the disk was full, followed by a delete. The follower accepts
  * them. */
 START_TEST(a_full_follower_accepts_appends_that_need_it)
@@ -289,5 +343,6 @@ Suite *suite_space(void)
     return UNIT_SUITE("space", 60, a_full_disk_frees_its_ballast, the_ballast_is_made_again_when_there_is_space,
                       a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
                       a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
-                      deletes_leave_the_last_bytes);
+                      deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk,
+                      a_leader_that_refuses_deletes_hands_over);
 }
