@@ -160,10 +160,10 @@ void damage_stops_apply(struct group *group, const char *text)
         node_fail(group->node, ERR_CORRUPT, text);
         return;
     }
+    if (group_is_only_voter(group))
+        withheld_load(group);               /* before other threads see the new state */
     if (group->state != REPLICA_INSTALLING) /* else the entry was handed to the disk before the install began */
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
-    if (group_is_only_voter(group))
-        withheld_load(group);
     receiver_halt(group);
     if (!group_is_only_voter(group)) {
         digest_quarantine_damaged(group, text);

@@ -36,8 +36,8 @@
 
 enum {
     LAST_BYTES = 1 << 20,
-    SHARES =
-        32 /* an entry is also written to RocksDB's log and to a table, and those of the last share may be under way */
+    /* An entry is also written to a table, and those of the last share may be under way. */
+    SHARES = 32
 };
 
 struct space {
