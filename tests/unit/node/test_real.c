@@ -607,6 +607,39 @@ START_TEST(an_expired_backup_that_stays_is_overdue)
 }
 END_TEST
 
+START_TEST(a_backup_in_the_future_does_not_stay_the_last)
+{
+    char *dir = unit_temp_dir(), here[512], away[512];
+    struct node *node = start(dir);
+    struct arena arena;
+    struct node_job job;
+    struct node_backup *list;
+    struct node_metrics metrics;
+    struct backup_manifest manifest;
+    struct why why = {0};
+    arena_init(&arena);
+    (void)snprintf(here, sizeof(here), "%s/backups", dir);
+    (void)snprintf(away, sizeof(away), "%s/away", dir);
+    const struct real *real = node_world_arg(node);
+    uint64_t future_ms = node_time_ms(node) + 86400 * 1000;
+    ck_assert_int_eq(backup_make(real->store, away, "future", future_ms, &manifest, &why), OK);
+    manifest.verified_ms = future_ms;
+    ck_assert_int_eq(backup_write_manifest(away, &manifest, &why), OK);
+    backup_manifest_done(&manifest);
+    ck_assert_int_eq(file_rename(away, here, &why), OK);
+    while (list_backups(node, &arena, &list) == 0)
+        nap(10);
+    ck_assert_int_eq(list[0].state, NODE_BACKUP_VERIFIED);
+    backup(node, "later", &arena, &job);
+    ck_assert_msg(job.state == NODE_JOB_DONE, "%s", job.text);
+    node_get_metrics(node, &metrics);
+    ck_assert_uint_le(metrics.backup_last_s, node_time_ms(node) / 1000);
+    node_stop(node, 5000);
+    arena_done(&arena);
+    free(dir);
+}
+END_TEST
+
 START_TEST(a_backup_runs_beside_writes)
 {
     char *dir = unit_temp_dir();
@@ -936,5 +969,6 @@ Suite *suite_real(void)
                       options_change_under_load, a_start_with_too_little_free_space_is_refused,
                       an_expired_backup_that_stays_is_overdue, a_damaged_backup_is_found,
                       a_call_that_applies_nothing_is_reported, the_thread_takes_the_jobs_of_a_slow_disk,
-                      a_loop_that_hangs_between_turns_stops_the_node, a_backup_with_a_short_log_is_damaged);
+                      a_loop_that_hangs_between_turns_stops_the_node, a_backup_with_a_short_log_is_damaged,
+                      a_backup_in_the_future_does_not_stay_the_last);
 }
