@@ -28,8 +28,8 @@ static void take(struct heir *heir, struct catalog_record *record)
         if (one->created_ms == record->created_ms && one->old_node == record->old_node &&
             strcmp(one->id, record->id) == 0) {
             one->state = record->state == CATALOG_INHERITED ? record->state : one->state;
-            one->download_expire_ms = one->is_downloaded ? one->download_expire_ms : record->download_expire_ms;
-            one->is_downloaded |= record->is_downloaded;
+            if (record->is_downloaded && !(one->is_downloaded && MUTANT(restore_shortens_downloads)))
+                catalog_record_add_download(one, record->download_expire_ms);
             catalog_record_done(record);
             return;
         }

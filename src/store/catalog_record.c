@@ -21,6 +21,13 @@ void catalog_record_done(struct catalog_record *record)
     free(record->lacks_from);
 }
 
+void catalog_record_add_download(struct catalog_record *record, uint64_t expire_ms)
+{
+    uint64_t before_ms = record->is_downloaded ? record->download_expire_ms : expire_ms;
+    record->download_expire_ms = before_ms == 0 || expire_ms == 0 ? 0 : MAX(before_ms, expire_ms);
+    record->is_downloaded = true;
+}
+
 void catalog_records_free(struct catalog_record *records, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)

@@ -34,6 +34,8 @@ struct catalog_record {
 /* All numbers are 0. Copies dir. */
 void catalog_record_init(struct catalog_record *record, const char *dir, uint32_t slot_count);
 void catalog_record_done(struct catalog_record *record);
+/* Notes a copy that expires at this age; 0: never. The copy that stays longest counts. */
+void catalog_record_add_download(struct catalog_record *record, uint64_t expire_ms);
 /* Appends the records to out. */
 void catalog_records_encode(const struct catalog_record *records, uint32_t count, uint32_t slot_count, struct buf *out);
 /* No bytes are no records. Free *ret with catalog_records_free. Returns false, and no records, if the bytes are invalid. */

@@ -672,11 +672,8 @@ enum err node_note_download(struct node *node, struct bytes id, struct why *why)
     uint64_t expire_ms = TUNED(node, backup_expire_ms);
     mutex_lock(&catalog->lock);
     struct catalog_record *record = catalog_find(catalog, id);
-    if (record != NULL) {
-        uint64_t before_ms = record->is_downloaded ? record->download_expire_ms : expire_ms;
-        record->download_expire_ms = before_ms == 0 || expire_ms == 0 ? 0 : MAX(before_ms, expire_ms);
-        record->is_downloaded = !MUTANT(catalog_forgets_downloads);
-    }
+    if (record != NULL && !MUTANT(catalog_forgets_downloads))
+        catalog_record_add_download(record, expire_ms);
     mutex_unlock(&catalog->lock);
     return record == NULL ? not_found(node, id, why) : catalog_save(catalog, why);
 }

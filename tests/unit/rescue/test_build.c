@@ -1420,27 +1420,28 @@ END_TEST
 START_TEST(only_earlier_backups_keep_their_ends)
 {
     struct case_of c;
-    struct catalog_record made[2], *records;
-    struct buf encoded = BUF_INIT;
+    struct catalog_record made[3], *records;
     case_init(&c);
     uint64_t applied = old_append(&c.old, A, "x", true);
     old_close(&c.old);
-    for (uint32_t i = 0; i < 2; i++) {
+    for (uint32_t i = 0; i < ARRAY_LEN(made); i++) {
         catalog_record_init(&made[i], "", OLD_SLOTS);
         strcpy(made[i].id, "backup");
         made[i].created_ms = 1000 + i;
         made[i].lacks_from[old_slot(A)] = applied + 1 + i;
     }
-    catalog_records_encode(made, 2, OLD_SLOTS, &encoded);
-    buf_append_string(&c.lines, "{\"node\":2,\"listed_at\":2000,\"backups\":\"");
-    base64_append(&c.lines, buf_bytes(&encoded));
-    buf_append_string(&c.lines, "\"}\n");
-    buf_done(&encoded); /* a catalog with a time in the future does not replace that one */
-    encoded = (struct buf)BUF_INIT;
-    catalog_records_encode(made, 1, OLD_SLOTS, &encoded);
-    buf_append_string(&c.lines, "{\"node\":2,\"listed_at\":100000,\"backups\":\"");
-    base64_append(&c.lines, buf_bytes(&encoded));
-    buf_append_string(&c.lines, "\"}\n");
+    /* The catalog of 2000 replaces that of 1500. One with a time in the future replaces none. */
+    static const int times[] = {1500, 100000, 2000}, counts[] = {3, 1, 2};
+    for (uint32_t i = 0; i < ARRAY_LEN(times); i++) {
+        struct buf encoded = BUF_INIT;
+        made[0].is_downloaded = true;
+        made[0].download_expire_ms = 10 + i; /* the longest counts */
+        catalog_records_encode(made, (uint32_t)counts[i], OLD_SLOTS, &encoded);
+        buf_printf(&c.lines, "{\"node\":2,\"listed_at\":%d,\"backups\":\"", times[i]);
+        base64_append(&c.lines, buf_bytes(&encoded));
+        buf_append_string(&c.lines, "\"}\n");
+        buf_done(&encoded);
+    }
     mark_all(&c, 30);
     assert_built(&c);
     const char *into = c.into;
@@ -1454,12 +1455,12 @@ START_TEST(only_earlier_backups_keep_their_ends)
     ck_assert(catalog_records_decode(stored, OLD_SLOTS, &records, &count) && count == 2);
     ck_assert_uint_eq(records[0].lacks_from[old_slot(A)], applied + 1);
     ck_assert_uint_eq(records[1].lacks_from[old_slot(A)], 0);
+    ck_assert_uint_eq(records[0].download_expire_ms, 12);
     catalog_records_free(records, count);
-    catalog_record_done(&made[0]);
-    catalog_record_done(&made[1]);
+    for (uint32_t i = 0; i < ARRAY_LEN(made); i++)
+        catalog_record_done(&made[i]);
     store_value_done(&value);
     rescue_close(result, 1);
-    buf_done(&encoded);
     case_done(&c);
 }
 END_TEST
