@@ -283,9 +283,26 @@ static node_id find_successor(const struct group *group, uint64_t least_mb)
     return best == NULL ? 0 : best->peer;
 }
 
+/* Whether the other voters with more free space than least_mb can commit without this leader. */
+static bool others_can_commit(const struct group *group, uint64_t least_mb)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    uint32_t voters = 1, with_room = 0;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        if (peer->peer == status.self || peer->learner)
+            continue;
+        voters++;
+        with_room += peer->active && peer->disk_free_mb > least_mb;
+    }
+    return with_room > voters / 2 || MUTANT(minority_takes_deletes);
+}
+
 /* A leader below the soft mark refuses appends although a majority may have free space, so it hands
- * over to a member that has. If none has, it stays the leader, for deletes. If it refuses those too, any member
- * above the hard mark is better. */
+ * over to a member that has. If none has, it stays the leader, for deletes. If it refuses those too, it goes if a majority
+ * is above the hard mark. Otherwise its successor would log deletes that cannot commit, and they would block the first entry
+ * of the next term, and so all reads. */
 static void hand_over(struct node *node)
 {
     if (MUTANT(full_leader_stays))
@@ -295,7 +312,8 @@ static void hand_over(struct node *node)
     uint32_t moved = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        bool goes = group->role == RAFT_LEADER && (must_go || !raft_is_disk_low(group->raft));
+        bool goes = group->role == RAFT_LEADER &&
+                    (must_go ? others_can_commit(group, least_mb) : !raft_is_disk_low(group->raft));
         node_id to = goes ? find_successor(group, least_mb) : 0;
         if (to != 0 && raft_transfer(group->raft, to) == OK) {
             group_dirty(group);

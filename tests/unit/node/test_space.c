@@ -303,6 +303,31 @@ START_TEST(a_leader_that_refuses_deletes_hands_over)
 }
 END_TEST
 
+/* Only one node has room. As the leader, it would log deletes that never commit. */
+START_TEST(a_leader_stays_if_no_majority_has_room)
+{
+    struct world *world = world_of(3, 7);
+    node_id leader = world_elect(world, 0);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    for (node_id id = 1; id <= 3; id++)
+        leave(world, id, 50 * MIB);
+    world_run(world, 3000);
+    leader = world_elect(world, 0);
+    for (int i = 0; i < 2; i++) {
+        leave(world, leader, MIB / 4);
+        leave(world, other_than(leader, leader), MIB / 2);
+        world_run(world, 2000);
+    }
+    for (int i = 0; i < 2000; i++) {
+        enum err err = command_err(world, leader, test_delete("c", 1, 1));
+        ck_assert(err == OK || err == ERR_DISK_FULL);
+        world_run(world, 20);
+    }
+    ck_assert_int_eq(command_err(world, leader, test_delete("c", 1, 1)), ERR_DISK_FULL);
+    world_free(world);
+}
+END_TEST
+
 /* Appends were proposed before the disk was full, followed by a delete. The follower accepts
  * them. */
 START_TEST(a_full_follower_accepts_appends_that_need_it)
@@ -344,5 +369,5 @@ Suite *suite_space(void)
                       a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
                       a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
                       deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk,
-                      a_leader_that_refuses_deletes_hands_over);
+                      a_leader_that_refuses_deletes_hands_over, a_leader_stays_if_no_majority_has_room);
 }
