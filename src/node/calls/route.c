@@ -14,7 +14,7 @@
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
 {
     const struct node *node = group->node;
-    if (!time_is_known(node) || space_is_exhausted_for(node, command->kind))
+    if (!time_is_known(node) || space_is_exhausted_for(group, command->kind))
         return ERR_BUSY;
     struct blob *payload = command_encode(command);
     /* The start of a generation decides when names are forgotten. */

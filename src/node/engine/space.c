@@ -7,7 +7,8 @@
  *              up space, so that deletes continue. As a follower it accepts no appends.
  *
  * Deletes need space, too. When the ballast is gone and the rows in memory no longer fit into a table, the node accepts
- * LAST_BYTES of them, and then none, as a leader or as a follower. What is left lets it answer reads, vote and start again.
+ * LAST_BYTES of them. Then it is exhausted: it proposes no more, and nor does a leader that needs it. As a follower it accepts as
+ * much again, for those under way. What is left lets it answer reads, vote and start again.
  *
  * The node looks at the free space once a second, and a second of requests can fill a disk. So between two looks it accepts
  * entries only for a share of the free space, and it looks again when half of that share is taken.
@@ -36,6 +37,7 @@
 
 enum {
     LAST_BYTES = 1 << 20,
+    EXHAUSTED_MB = 1, /* a node reports this free space only if it is exhausted */
     /* An entry is also written to a table, and those of the last share may be under way. */
     SHARES = 32
 };
@@ -46,13 +48,13 @@ struct space {
     bool is_owed;      /* the ballast was freed: its space is not for appends */
     bool has_given_up; /* this file system cannot have one */
     bool has_no_room;
-    uint64_t last_written_bytes; /* with has_no_room: the store may write up to this count */
+    uint64_t written_bytes, last_bytes; /* with has_no_room: the count of the store then, and what it may add */
 
-    bool is_hard, is_ballast_used, is_exhausted; /* as the disk thread last reported (struct space_seen) */
-    uint64_t share_bytes, taken_bytes;           /* of entries, since that report */
-    atomic_bool is_low;                          /* below the soft mark. Thread: any reads */
-    atomic_uint_fast64_t table_bytes;            /* Thread: any reads */
-    atomic_uint free_mb;                         /* as raft_may_lead takes it. Thread: any reads */
+    bool is_hard, is_ballast_used, is_exhausted, is_closed; /* as the disk thread last reported (struct space_seen) */
+    uint64_t share_bytes, taken_bytes;                      /* of entries, since that report */
+    atomic_bool is_low;                                     /* below the soft mark. Thread: any reads */
+    atomic_uint_fast64_t table_bytes;                       /* Thread: any reads */
+    atomic_uint free_mb;                                    /* as raft_may_lead takes it. Thread: any reads */
 };
 
 static void keep_free(struct node *node, uint64_t hard_bytes)
@@ -87,11 +89,27 @@ bool space_refuses_appends(const struct group *group)
            (space_is_low(group->node) || raft_is_disk_low(group->raft));
 }
 
-bool space_is_exhausted_for(const struct node *node, uint8_t kind)
+/* These commands free space, or lead to other nodes. */
+static bool helps(uint8_t kind)
 {
-    /* These free space, or lead to other nodes. */
-    bool helps = kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS;
-    return node->space->is_exhausted && !helps && !MUTANT(deletes_fill_disk);
+    return kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS || MUTANT(deletes_fill_disk);
+}
+
+/* An entry that they refuse would block the first entry of the next term, and so all reads. */
+static bool are_most_exhausted(const struct group *group)
+{
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    uint32_t exhausted = 0;
+    for (uint32_t i = 0; i < status.peers_count; i++)
+        exhausted += !status.peers[i].learner && status.peers[i].disk_free_mb == EXHAUSTED_MB;
+    return exhausted * 2 >= status.config.voters_count && !MUTANT(leader_ignores_exhausted);
+}
+
+bool space_is_exhausted_for(const struct group *group, uint8_t kind)
+{
+    return space_refuses_appends(group) && !helps(kind) &&
+           (group->node->space->is_exhausted || are_most_exhausted(group));
 }
 
 /* One request for a consumer or a job writes an entry in every slot, so such requests would soon fill the disk. Those that
@@ -103,7 +121,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     if (!space_refuses_appends(group))
         return false;
     uint8_t kind = command_kind_of(encoded);
-    if (space_is_exhausted_for(node, kind))
+    if (space_is_exhausted_for(group, kind))
         return true;
     if ((kind != COMMAND_CONSUMER && kind != COMMAND_USER_DELETION) || MUTANT(requests_fill_disk) ||
         command_decode(encoded, &node->scratch, &command, NULL) != OK)
@@ -191,14 +209,18 @@ static void look_free(struct node *node, struct space_seen *ret)
     ret->spare_bytes = ret->free_bytes > owed ? ret->free_bytes - owed : 0;
 }
 
-static bool is_exhausted(struct node *node, const struct space_seen *seen)
+static void look_last(struct node *node, struct space_seen *seen)
 {
     struct space *space = node->space;
     bool had_no_room = space->has_no_room;
     space->has_no_room = seen->is_soft && !space->has_ballast && !store_has_room(node->store, 0);
-    if (!had_no_room)
-        space->last_written_bytes = seen->written_bytes + MIN(seen->free_bytes / 8, (uint64_t)LAST_BYTES);
-    return space->has_no_room && seen->written_bytes > space->last_written_bytes;
+    if (!had_no_room) {
+        space->written_bytes = seen->written_bytes;
+        space->last_bytes = MIN(seen->free_bytes / 8, (uint64_t)LAST_BYTES);
+    }
+    uint64_t used_bytes = space->has_no_room ? seen->written_bytes - space->written_bytes : 0;
+    seen->is_exhausted = used_bytes > space->last_bytes;
+    seen->is_closed = used_bytes > 2 * space->last_bytes;
 }
 
 static void ballast_free(struct node *node)
@@ -260,7 +282,7 @@ void space_look(struct node *node, struct space_seen *ret)
     ret->is_soft = ret->spare_bytes < soft_bytes;
     ret->is_hard = ret->spare_bytes < hard_bytes;
     ret->is_ballast_used = ret->free_bytes < hard_bytes;
-    ret->is_exhausted = is_exhausted(node, ret);
+    look_last(node, ret);
 }
 
 /* ---- what follows: loop ---------------------------------------------------------------------- */
@@ -358,13 +380,15 @@ bool space_seen(struct node *node, const struct space_seen *seen)
     bool was_taken = node->space->taken_bytes > node->space->share_bytes;
     bool was_soft = atomic_exchange_explicit(&node->space->is_low, seen->is_soft, memory_order_relaxed);
     uint64_t free_mb = seen->spare_bytes >> 20;
-    free_mb = free_mb > UINT32_MAX ? UINT32_MAX : free_mb == 0 ? 1 : free_mb;
+    free_mb = free_mb > UINT32_MAX ? UINT32_MAX : MAX(free_mb, (uint64_t)EXHAUSTED_MB + 1);
+    free_mb = seen->is_exhausted ? EXHAUSTED_MB : free_mb;
     atomic_store_explicit(&node->space->free_mb, (unsigned)free_mb, memory_order_relaxed);
     atomic_store_explicit(&node->space->table_bytes, seen->table_bytes, memory_order_relaxed);
     report(node, seen, was_soft);
     node->space->is_hard = seen->is_hard;
     node->space->is_ballast_used = seen->is_ballast_used;
     node->space->is_exhausted = seen->is_exhausted;
+    node->space->is_closed = seen->is_closed;
     node->space->share_bytes = seen->total_bytes == 0 ? UINT64_MAX : seen->free_bytes / SHARES;
     node->space->taken_bytes = 0;
     disk_report(node);
@@ -380,7 +404,7 @@ static bool needs_space(const struct node *node, const struct raft_entry *entry)
     if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
         return false;
     uint8_t kind = command_kind_of(blob_bytes(entry->payload));
-    return command_stores(kind) || space_is_exhausted_for(node, kind);
+    return command_stores(kind) || (node->space->is_closed && !helps(kind));
 }
 
 /* Whether nothing commits without this replica. at: the first append that was refused here. */

@@ -17,6 +17,7 @@ struct space_seen {
     bool is_soft, is_hard;            /* spare_bytes is below the mark */
     bool is_ballast_used;             /* free_bytes is below the hard mark: the space of the ballast is used up */
     bool is_exhausted;                /* no room even for deletes */
+    bool is_closed;                   /* nor for those of another leader */
 };
 
 void space_new(struct node *node, const struct node_boot *boot);
@@ -26,8 +27,8 @@ void space_follow_options(struct node *node, const struct node_options *before);
 bool space_is_low(const struct node *node);                          /* below the soft mark. Thread: any */
 bool space_refuses_appends(const struct group *group);               /* led here; its disks are full */
 bool space_refuses(const struct group *group, struct bytes encoded); /* this command, for that reason */
-/* The disk has no room even for a command of this kind that stores no message. */
-bool space_is_exhausted_for(const struct node *node, uint8_t kind);
+/* Led here; this disk, or those of most others, have no room even for a command of this kind that stores no message. */
+bool space_is_exhausted_for(const struct group *group, uint8_t kind);
 /* Counts an entry for the log. Returns false if it has to wait for the next look at the free space. */
 bool space_take(struct node *node, uint64_t bytes);
 /* Says why space_refuses_appends, and what to do. */

@@ -303,6 +303,27 @@ START_TEST(a_leader_that_refuses_deletes_hands_over)
 }
 END_TEST
 
+START_TEST(a_leader_with_room_refuses_what_the_others_cannot_take)
+{
+    struct world *world = world_of(3, 7);
+    node_id leader = world_elect(world, 0);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    for (int i = 0; i < 2; i++) {
+        for (node_id id = 1; id <= 3; id++)
+            if (id != leader)
+                leave(world, id, MIB / 2);
+        world_run(world, 2000);
+    }
+    enum err err = OK;
+    for (int i = 0; err == OK && i < 2000; i++) {
+        err = command_err(world, leader, test_delete("c", 1, 1));
+        world_run(world, 20);
+    }
+    ck_assert_int_eq(err, ERR_DISK_FULL);
+    world_free(world);
+}
+END_TEST
+
 /* Only one node has room. As the leader, it would log deletes that never commit. */
 START_TEST(a_leader_stays_if_no_majority_has_room)
 {
@@ -369,5 +390,6 @@ Suite *suite_space(void)
                       a_small_disk_has_no_ballast, a_full_follower_refuses_appends, a_full_follower_accepts_deletes,
                       a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
                       deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk,
-                      a_leader_that_refuses_deletes_hands_over, a_leader_stays_if_no_majority_has_room);
+                      a_leader_that_refuses_deletes_hands_over, a_leader_stays_if_no_majority_has_room,
+                      a_leader_with_room_refuses_what_the_others_cannot_take);
 }
