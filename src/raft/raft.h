@@ -179,7 +179,7 @@ enum raft_role raft_role(const struct raft *raft);
 raft_term raft_current_term(const struct raft *raft);
 bool raft_is_fit(const struct raft *raft);               /* neither in amnesia nor quarantined */
 bool raft_is_voter(const struct raft *raft, node_id id); /* in a joint configuration: of the old or the new voters */
-/* Whether this node leads, and a majority of the voters has less than disk_low_mb free. */
+/* Whether this node leads, and no majority of the voters has disk_low_mb free. */
 bool raft_is_disk_low(const struct raft *raft);
 /* On a leader: the last entry that all members have, without those that are silent. Otherwise: the last entry. */
 raft_index raft_shared(const struct raft *raft);

@@ -19,20 +19,20 @@ raft_term raft_term_at(const struct raft *raft, raft_index index)
     return log_term(&raft->log, index);
 }
 
-static int disk_is_low(const void *arg, node_id voter)
+static int has_space(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     const struct progress *p = voter == raft->self ? NULL : member_peer(raft, voter);
     uint32_t free_mb = voter == raft->self ? raft->disk_free_mb : p == NULL ? 0 : p->disk_free_mb;
     /* 0: unknown, because the peer has not connected yet. */
-    return free_mb != 0 && free_mb < raft->options.disk_low_mb ? 1 : -1;
+    return free_mb != 0 && free_mb < raft->options.disk_low_mb ? -1 : 1;
 }
 
 bool raft_is_disk_low(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     return raft->role == RAFT_LEADER &&
-           quorum_majority_vote(config->voters, config->voters_count, disk_is_low, raft) == QUORUM_WON;
+           quorum_majority_vote(config->voters, config->voters_count, has_space, raft) == QUORUM_LOST;
 }
 
 bool raft_is_fit(const struct raft *raft)

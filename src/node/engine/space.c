@@ -23,7 +23,7 @@
  * the follower catches up later. But the log may contain appends from before the leader knew of the
  * full disks, with a delete after them, and may need this follower to commit them. So if nothing
  * commits for NODE_SPACE_WAIT_MS, the follower accepts them, as long as the space of the ballast
- * lasts. A leader that sees a majority below the soft mark proposes no further appends. */
+ * lasts. A leader that sees no majority above the soft mark proposes no further appends. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -95,14 +95,20 @@ static bool helps(uint8_t kind)
     return kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS || MUTANT(deletes_fill_disk);
 }
 
-/* An entry that they refuse would block the first entry of the next term, and so all reads. */
+/* An entry that they refuse would block the first entry of the next term, and so all reads. A follower below the
+ * hard mark that is behind counts, too: if it has refused an append, it accepts nothing after it, and never gets exhausted. */
 static bool are_most_exhausted(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
+    uint64_t hard_mb = group->node->options.disk_hard_free_bytes >> 20;
     uint32_t exhausted = 0;
-    for (uint32_t i = 0; i < status.peers_count; i++)
-        exhausted += !status.peers[i].learner && status.peers[i].disk_free_mb == EXHAUSTED_MB;
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        const struct raft_progress_status *peer = &status.peers[i];
+        bool is_stuck = status.read_ready && peer->match < status.commit && peer->disk_free_mb != 0 &&
+                        peer->disk_free_mb <= hard_mb && !MUTANT(leader_counts_on_stuck);
+        exhausted += !peer->learner && (peer->disk_free_mb == EXHAUSTED_MB || is_stuck);
+    }
     return exhausted * 2 >= status.config.voters_count && !MUTANT(leader_ignores_exhausted);
 }
 

@@ -303,6 +303,24 @@ START_TEST(a_leader_that_refuses_deletes_hands_over)
 }
 END_TEST
 
+static void fill(struct world *world, node_id id)
+{
+    for (int i = 0; i < 2; i++) { /* the second time takes the space of the ballast */
+        leave(world, id, MIB / 2);
+        world_run(world, 2000);
+    }
+}
+
+static enum err delete_until_refused(struct world *world, node_id id)
+{
+    enum err err = OK;
+    for (int i = 0; err == OK && i < 2000; i++) {
+        err = command_err(world, id, test_delete("c", 1, 1));
+        world_run(world, 20);
+    }
+    return err;
+}
+
 START_TEST(a_leader_with_room_refuses_what_the_others_cannot_take)
 {
     struct world *world = world_of(3, 7);
@@ -314,12 +332,34 @@ START_TEST(a_leader_with_room_refuses_what_the_others_cannot_take)
                 leave(world, id, MIB / 2);
         world_run(world, 2000);
     }
-    enum err err = OK;
-    for (int i = 0; err == OK && i < 2000; i++) {
-        err = command_err(world, leader, test_delete("c", 1, 1));
-        world_run(world, 20);
-    }
-    ck_assert_int_eq(err, ERR_DISK_FULL);
+    ck_assert_int_eq(delete_until_refused(world, leader), ERR_DISK_FULL);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(one_full_voter_of_two_is_enough_to_refuse)
+{
+    struct world *world = world_of(2, 7);
+    node_id leader = world_elect(world, 0);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    fill(world, leader == 1 ? 2 : 1);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "y", NULL)), ERR_DISK_FULL);
+    ck_assert_int_eq(command_err(world, leader, test_delete("c", 1, 1)), OK);
+    ck_assert_int_eq(delete_until_refused(world, leader), ERR_DISK_FULL);
+    world_free(world);
+}
+END_TEST
+
+START_TEST(a_full_follower_that_is_behind_takes_no_deletes)
+{
+    struct world *world = world_of(3, 7);
+    node_id leader = world_elect(world, 0);
+    node_id first = other_than(leader, leader);
+    fill(world, first);
+    ck_assert_int_eq(command_err(world, leader, test_append("c", "x", NULL)), OK);
+    fill(world, other_than(leader, first));
+    ck_assert_int_eq(command_err(world, leader, test_delete("c", 1, 1)), OK);
+    ck_assert_int_eq(delete_until_refused(world, leader), ERR_DISK_FULL);
     world_free(world);
 }
 END_TEST
@@ -391,5 +431,6 @@ Suite *suite_space(void)
                       a_full_follower_accepts_appends_that_need_it, consumers_and_jobs_do_not_fill_the_disk,
                       deletes_leave_the_last_bytes, a_burst_does_not_fill_the_disk,
                       a_leader_that_refuses_deletes_hands_over, a_leader_stays_if_no_majority_has_room,
-                      a_leader_with_room_refuses_what_the_others_cannot_take);
+                      a_leader_with_room_refuses_what_the_others_cannot_take, one_full_voter_of_two_is_enough_to_refuse,
+                      a_full_follower_that_is_behind_takes_no_deletes);
 }
