@@ -14,7 +14,7 @@ SECONDS = 40
 MIB = 1 << 20
 CHANNEL = (2, "full-three")
 SETTINGS = {"storage": {"memory_bytes": "8MiB", "soft_free_bytes": "24MiB",
-                        "ballast_bytes": "16MiB"}}
+                        "hard_free_bytes": "4MiB", "ballast_bytes": "16MiB"}}
 
 
 def one_round(context, cluster, client, disks, which):
