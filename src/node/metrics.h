@@ -81,7 +81,7 @@
     X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
     X(unapplied_entries, "unapplied_entries", "Committed log entries that are not applied yet.") \
     X(slots_full, "slots_full", \
-      "Slots led by this node that refuse appends because its disk, or those of a majority, are full.") \
+      "Slots led by this node that refuse appends because its disk is full, or no majority has space.") \
     X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
       "Time of the oldest delete or refused send whose bytes may still be in files of this node; 0: none.") \
     X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \

@@ -385,6 +385,7 @@ START_TEST(a_leader_stays_if_no_majority_has_room)
         world_run(world, 20);
     }
     ck_assert_int_eq(command_err(world, leader, test_delete("c", 1, 1)), ERR_DISK_FULL);
+    ck_assert_uint_eq(world_elect(world, 0), leader);
     world_free(world);
 }
 END_TEST
