@@ -185,14 +185,14 @@ START_TEST(a_full_disk_refuses_appends_and_takes_deletes)
 {
     struct world *world = test_world(1, NULL);
     (void)test_send(world, 1, "x");
-    memdisk_set_space(world->machines[1].disk, 1 << 20, 1ull << 40);
+    memdisk_set_space(world->machines[1].disk, 3 << 20, 1ull << 40);
     world_run(world, 2500);
     struct test_call call;
     ck_assert_int_eq(test_call_command(world, 1, &call, 0, test_append("c", "y", NULL), 1000), OK);
     test_wait(world, &call, 1000);
     ck_assert_int_eq(call.call.err, ERR_DISK_FULL);
     ck_assert_str_eq(call.call.why.text, "free some disk space, or enlarge the disk: appends need 512 MiB of free "
-                                         "space (storage.soft_free_bytes), and node 1 has 1 MiB");
+                                         "space (storage.soft_free_bytes), and node 1 has 3 MiB");
     struct node_cluster cluster;
     node_get_cluster(world_node(world, 1), &cluster);
     ck_assert_uint_eq(cluster.slots_full, cluster.slots_total);
