@@ -109,8 +109,6 @@ def add_nodes(cluster, count):
     context = types.SimpleNamespace(directory=cluster.directory, clusters=[cluster], random=random)
     while len(cluster.nodes) < count:
         node = members.make_joiner(context, cluster, len(cluster.nodes) + 1)
-        del node.settings["storage"], node.settings["http"]["request_timeout"]  # those of tests
-        node.write_config()
         node.arguments += cluster.node(1).arguments[2:]
         members.add(context, cluster, node)
     members.wait_done(cluster.nodes, 1800)
