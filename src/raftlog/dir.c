@@ -86,7 +86,7 @@ static enum err dir_remove(struct log_files *files, uint32_t number, struct why 
     char *path = path_of(files, number);
     enum err err = file_remove_tree(path, why);
     free(path);
-    return err;
+    return err == OK ? file_sync_dir(CONTAINER_OF(files, struct log_dir, files)->path, why) : err;
 }
 
 static enum err dir_read(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why)

@@ -26,6 +26,7 @@ struct log_files_ops {
     enum err (*open)(struct log_files *files, uint32_t number, bool creates, struct log_file **ret, uint64_t *ret_bytes,
                      struct why *why);
     void (*close)(struct log_file *file);
+    /* Durable: a power cut must not bring back what a purge has removed. */
     enum err (*remove)(struct log_files *files, uint32_t number, struct why *why);
     /* Errors: ERR_CORRUPT  the file has fewer bytes */
     enum err (*read)(struct log_file *file, void *ret_data, size_t len, uint64_t offset, struct why *why);

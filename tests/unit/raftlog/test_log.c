@@ -866,6 +866,39 @@ START_TEST(the_index_follows_the_number_of_entries)
 }
 END_TEST
 
+/* The linker sends calls of fsync here. The log uses it for its directory only. */
+int __real_fsync(int fd);
+int __wrap_fsync(int fd);
+static struct fixture *watched;
+static uint32_t durable_files; /* of watched, at the last sync */
+
+int __wrap_fsync(int fd)
+{
+    if (watched != NULL)
+        durable_files = count_files(watched);
+    return __real_fsync(fd);
+}
+
+START_TEST(the_removal_of_a_file_is_durable)
+{
+    struct fixture f;
+    begin(&f);
+    watched = &f;
+    for (uint64_t index = 1; index <= 40; index++) {
+        put(&f, 0, index, 1, FIRST_BYTES);
+        write_all(&f, true);
+    }
+    uint32_t before = count_files(&f);
+    raftlog_put_base(&f.batch, 0, 40, 1);
+    write_all(&f, true);
+    ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
+    ck_assert_uint_lt(count_files(&f), before);
+    ck_assert_uint_eq(durable_files, count_files(&f));
+    watched = NULL;
+    end(&f);
+}
+END_TEST
+
 Suite *suite_log(void)
 {
     Suite *suite = UNIT_SUITE(
@@ -877,7 +910,7 @@ Suite *suite_log(void)
         a_changed_byte_in_the_header_of_a_file_costs_nothing, a_renewed_log_has_no_removed_entries,
         zeros_are_written_ahead_of_short_writes_only, a_reused_file_is_as_old_as_its_bytes,
         the_index_follows_the_number_of_entries, a_file_of_a_newer_version_is_refused, a_renewal_reads_each_file_once,
-        a_renewal_of_many_files_has_steps);
+        a_renewal_of_many_files_has_steps, the_removal_of_a_file_is_durable);
     TCase *tcase = tcase_create("random");
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, the_log_of_another_owner_is_refused_unless_it_is_empty);
