@@ -47,7 +47,9 @@ bool route_screens(const struct group *group);
 void route_answer_screened(struct node *node, struct node_call *call, struct raft_pos pos);
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
 /* Proposes a command that this leader makes itself, such as a retention delete. *ret_pos is its
- * place in the log. Errors: as raft_propose */
+ * place in the log.
+ * Errors: ERR_BUSY  also while the node does not know the time, or the disks have no room; try again later
+ *         as raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
 void route_retry_all(struct node *node); /* calls may have waited for the time, or for space_take */
 /* Of the voters that can lead, the one whose log is longest; 0: none is up. */
