@@ -24,6 +24,19 @@ def points(context):
     yield "receiver.resume", 1
 
 
+def start_alone(behind):
+    """Starts the node while the others are paused, so only its disk can tell it that a slot is incomplete."""
+    cluster, third = behind.cluster, behind.third
+    for node in behind.staying:
+        node.pause()
+    third.start()
+    states = [wait_until(lambda slot=slot: cluster.slot(third, slot), PATIENCE, f"node {third.id} shows slot {slot}")
+              ["replica_state"] for slot in range(cluster.slot_count)]
+    for node in behind.staying:
+        node.resume()
+    expect("installing" in states, f"node {third.id} has forgotten its open catch-up: {states}")
+
+
 def one_point(behind, name, nth, full):
     """Returns whether the failpoint was reached."""
     third = behind.third
@@ -39,7 +52,10 @@ def one_point(behind, name, nth, full):
     was_reached = not third.is_running()
     if was_reached:
         expect(third.failed_at() == name, f"the node stopped for another reason\n{third.log_tail(15)}")
-        third.start()
+        if name == "receiver.rows":
+            start_alone(behind)
+        else:
+            third.start()
     behind.wait_whole()
     return was_reached
 
