@@ -26,42 +26,43 @@ bool request_can_be_refused(const struct request *req)
            (strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0);
 }
 
-static void add_header(struct MHD_Response *response, const char *name, const char *value)
+/* A NULL value adds nothing. The library fails without memory, and for line breaks, which the server never sends. */
+static bool add_header(struct MHD_Response *response, const char *name, const char *value)
 {
-    /* The library refuses names and values with line breaks, which the server never sends. */
-    if (MHD_add_response_header(response, name, value) != MHD_YES)
-        log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a reply header", "name=%s", name);
+    if (value == NULL || MHD_add_response_header(response, name, value) == MHD_YES)
+        return true;
+    log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a reply header; closing the connection", "name=%s", name);
+    return false;
 }
 
-static void add_headers(struct exchange *ex, struct MHD_Response *response)
+/* Returns whether the response has all its headers. */
+static bool add_headers(struct exchange *ex, struct MHD_Response *response)
 {
-    const char *type = reply_media_type(ex->req.media);
-    if (type != NULL)
-        add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
-    add_header(response, "X-Request-Id", ex->req.id);
     char number[DIGITS_SIZE];
-    add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
+    bool ok = add_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply_media_type(ex->req.media));
+    ok &= add_header(response, "X-Request-Id", ex->req.id);
+    ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
     if (ex->req.has_applied_index)
-        add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
-    if (ex->req.location != NULL)
-        add_header(response, MHD_HTTP_HEADER_LOCATION, ex->req.location);
+        ok &= add_header(response, "Lethe-Applied-Index", digits_of(ex->req.applied_index, number));
+    ok &= add_header(response, MHD_HTTP_HEADER_LOCATION, ex->req.location);
     if (ex->req.etag[0] != '\0')
-        add_header(response, MHD_HTTP_HEADER_ETAG, ex->req.etag);
-    if (ex->req.retry_after != NULL)
-        add_header(response, MHD_HTTP_HEADER_RETRY_AFTER, ex->req.retry_after);
+        ok &= add_header(response, MHD_HTTP_HEADER_ETAG, ex->req.etag);
+    ok &= add_header(response, MHD_HTTP_HEADER_RETRY_AFTER, ex->req.retry_after);
     if (ex->req.status == 401 && ex->wants_token)
-        add_header(response, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
-                   ex->has_bad_token ? "Bearer realm=\"lethe\", error=\"invalid_token\"" : "Bearer realm=\"lethe\"");
-    if (ex->allow != NULL && (ex->req.status == 405 || ex->req.status == 204))
-        add_header(response, MHD_HTTP_HEADER_ALLOW, ex->allow);
+        ok &= add_header(response, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
+                         ex->has_bad_token ? "Bearer realm=\"lethe\", error=\"invalid_token\""
+                                           : "Bearer realm=\"lethe\"");
+    if (ex->req.status == 405 || ex->req.status == 204)
+        ok &= add_header(response, MHD_HTTP_HEADER_ALLOW, ex->allow);
     for (uint32_t i = 0; i < ex->req.extra_count; i++)
-        add_header(response, ex->req.extra[i].name, ex->req.extra[i].value);
+        ok &= add_header(response, ex->req.extra[i].name, ex->req.extra[i].value);
     struct cors_header cors[CORS_HEADERS_MAX];
     uint32_t cors_count = cors_headers(&loop_of(ex)->http->cors, &ex->req, cors);
     for (uint32_t i = 0; i < cors_count; i++)
-        add_header(response, cors[i].name, cors[i].value);
+        ok &= add_header(response, cors[i].name, cors[i].value);
     if (ex->on_lines == NULL && (ex->must_close || http_is_stopping(ex->req.http)))
-        add_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
+        ok &= add_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
+    return ok;
 }
 
 void response_indent(struct exchange *ex)
@@ -255,13 +256,15 @@ enum MHD_Result response_queue(struct exchange *ex)
     struct MHD_Response *response = new_response(ex);
     if (response == NULL)
         abort();
-    add_headers(ex, response);
+    bool is_complete = add_headers(ex, response);
     if (ex->stream_more == NULL && ex->on_lines == NULL)
         exchange_forget(ex);
     inflight_set(ex, exchange_memory(ex));
     ex->stage = REQUEST_REPLIED;
     connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
-    enum MHD_Result ret = MHD_queue_response(connection_with(ex)->handle, (unsigned)ex->req.status, response);
+    /* No reply is better than one without a header: Lethe-Deleted, for one, tells a reader what to drop. */
+    enum MHD_Result ret =
+        is_complete ? MHD_queue_response(connection_with(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
     MHD_destroy_response(response);
     return ret;
 }

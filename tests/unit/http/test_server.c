@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server over a socket, with a simulated node: errors of the cluster, waiting, stopping, and
  * requests that try to mislead the parser. (tests/api uses a real daemon.) */
+#include <microhttpd.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "client.h"
@@ -70,6 +72,38 @@ START_TEST(sends_reads_deletes)
     ck_assert_int_eq(ask("GET", MESSAGES "/1", NULL, NULL), 410);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"hi\",\"client_msg_no\":\"1\"}"), 200);
     ck_assert(client_has(&client, "\"deleted\":true"));
+    stop();
+}
+END_TEST
+
+/* The linker sends calls of MHD_add_response_header here. */
+enum MHD_Result __real_MHD_add_response_header(struct MHD_Response *response, const char *name, const char *value);
+enum MHD_Result __wrap_MHD_add_response_header(struct MHD_Response *response, const char *name, const char *value);
+static const char *_Atomic refused_header;
+
+enum MHD_Result __wrap_MHD_add_response_header(struct MHD_Response *response, const char *name, const char *value)
+{
+    const char *refused = refused_header;
+    return refused != NULL && strcmp(name, refused) == 0 ? MHD_NO
+                                                         : __real_MHD_add_response_header(response, name, value);
+}
+
+START_TEST(a_reply_that_lacks_a_header_is_not_sent)
+{
+    static const char *const names[] = {"Content-Type", "Lethe-Applied-Index", "Lethe-Deleted"};
+    start();
+    for (int i = 0; i < 3; i++)
+        ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
+    ck_assert_int_eq(ask("DELETE", MESSAGES "?start_seq=2&end_seq=2", NULL, NULL), 200);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        ck_assert_int_eq(ask("GET", MESSAGES, "Accept: application/x-ndjson\r\n", NULL), 200);
+        ck_assert_msg(client_has(&client, names[i]), "no %s", names[i]);
+        refused_header = names[i];
+        ck_assert_int_eq(ask("GET", MESSAGES, "Accept: application/x-ndjson\r\n", NULL), 0);
+        refused_header = NULL;
+        client_close(&client);
+        client_open(&client, http_address(http));
+    }
     stop();
 }
 END_TEST
@@ -896,6 +930,7 @@ static const TTest *const *all_tests(size_t *ret_count)
 {
     static const TTest *tests[40];
     const TTest *const rows[] = {sends_reads_deletes,
+                                 a_reply_that_lacks_a_header_is_not_sent,
                                  deletes_in_parts,
                                  deletes_of_many_seqs_are_several_commands,
                                  most_deletes_are_short,
