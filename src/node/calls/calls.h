@@ -51,7 +51,7 @@ void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_T
  * Errors: ERR_BUSY  also while the node does not know the time, or the disks have no room; try again later
  *         as raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
-void route_retry_all(struct node *node); /* calls may have waited for the time, or for space_take */
+void route_retry_all(struct node *node); /* calls may have waited for the time, or for space_has_share */
 /* Of the voters that can lead, the one whose log is longest; 0: none is up. */
 node_id route_successor(const struct group *group);
 void route_drain(struct node *node); /* hands all leaderships over */

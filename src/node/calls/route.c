@@ -14,14 +14,15 @@
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
 {
     const struct node *node = group->node;
-    if (!time_is_known(node) || space_is_exhausted_for(group, command->kind))
+    if (!time_is_known(node) || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
     struct blob *payload = command_encode(command);
     /* The start of a generation decides when names are forgotten. */
     command_set_time(payload, node_time_ms(node));
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
-    enum err err = space_take(group->node, payload->len) ? raft_propose(group->raft, &entry, 1, ret_pos) : ERR_BUSY;
+    enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
+        space_take(group->node, payload->len);
         group_keep_payload(group, payload);
         group_dirty(group);
     }
@@ -102,7 +103,7 @@ static void route_propose(struct group *group, struct node_call *call)
         route_answer_screened(node, call, (struct raft_pos){.index = group->applied, .term = group->term});
         return;
     }
-    if (!space_take(node, payload->len)) {
+    if (!space_has_share(node)) {
         if (!leaderless_refused(group, call))
             waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
@@ -119,6 +120,7 @@ static void route_propose(struct group *group, struct node_call *call)
             waiter_finish(node, call, err, NULL);
         return;
     }
+    space_take(node, payload->len);
     group_keep_payload(group, payload);
     call->priv.index = pos.index;
     call->priv.term = pos.term;

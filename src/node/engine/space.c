@@ -137,15 +137,17 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     return !command.consumer.removes && (command.consumer.since_index == 0 || node->space->is_hard);
 }
 
-bool space_take(struct node *node, uint64_t bytes)
+bool space_has_share(const struct node *node)
+{
+    return node->space->taken_bytes <= node->space->share_bytes || MUTANT(burst_fills_disk);
+}
+
+void space_take(struct node *node, uint64_t bytes)
 {
     struct space *space = node->space;
-    if (space->taken_bytes > space->share_bytes && !MUTANT(burst_fills_disk))
-        return false;
     space->taken_bytes += bytes;
     if (space->taken_bytes > space->share_bytes / 2)
         disk_want_care(node);
-    return true;
 }
 
 uint64_t space_table_bytes(const struct node *node)
@@ -458,5 +460,10 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
     uint64_t bytes = 0;
     for (uint32_t i = 0; taken != NULL && i < taken->entries_count; i++)
         bytes += taken->entries[i].size_bytes;
-    return bytes == 0 || space_take(group->node, bytes) ? taken : NULL;
+    if (bytes == 0)
+        return taken;
+    if (!space_has_share(group->node))
+        return NULL;
+    space_take(group->node, bytes);
+    return taken;
 }

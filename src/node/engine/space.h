@@ -29,8 +29,9 @@ bool space_refuses_appends(const struct group *group);               /* led here
 bool space_refuses(const struct group *group, struct bytes encoded); /* this command, for that reason */
 /* Led here; this disk, or those of most others, have no room even for a command of this kind that stores no message. */
 bool space_is_exhausted_for(const struct group *group, uint8_t kind);
-/* Counts an entry for the log. Returns false if it has to wait for the next look at the free space. */
-bool space_take(struct node *node, uint64_t bytes);
+bool space_has_share(const struct node *node); /* false: entries have to wait for the next look at the free space */
+/* Counts an entry for the log. Not one that was refused: each look tries it again, and it would cause the next look. */
+void space_take(struct node *node, uint64_t bytes);
 /* Says why space_refuses_appends, and what to do. */
 void space_explain(const struct group *group, struct why *why);
 uint32_t space_free_mb(const struct node *node);           /* for raft_may_lead: at least 1. Thread: any */
@@ -38,7 +39,7 @@ uint64_t space_table_bytes(const struct node *node);       /* as last measured. 
 uint32_t space_low_mb(const struct node_options *options); /* the soft mark in MiB, rounded up */
 
 void space_look(struct node *node, struct space_seen *ret); /* Thread: disk */
-/* Thread: loop. Returns whether entries may have waited for this look, see space_take. */
+/* Thread: loop. Returns whether entries may have waited for this look, see space_has_share. */
 bool space_seen(struct node *node, const struct space_seen *seen);
 
 /* Limits what this node accepts as a follower to the free space. Returns packet, or a shortened
