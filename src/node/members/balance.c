@@ -228,7 +228,12 @@ void balance_second(struct node *node)
     struct balance_slot *slots = arena_zero(&node->scratch, node->groups_count * sizeof(*slots));
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
-        set_leader(&slots[i], atomic_load(&group->holds) ? group->leader : group->reported_leader, &plan);
+        bool holds = atomic_load(&group->holds);
+        /* A new leader of slot 0 has no reports yet. It would count too few slots for the others, and pass slot 0 on. */
+        if (!holds && group->reported_leader == 0 && group->handover_ms != 0 &&
+            node->now_ms - group->handover_ms < UP_MS && !MUTANT(balance_without_reports))
+            return;
+        set_leader(&slots[i], holds ? group->leader : group->reported_leader, &plan);
     }
     if (!is_uneven(node, &plan, room))
         return;
