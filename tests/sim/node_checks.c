@@ -565,6 +565,9 @@ static void watch_clocks(struct world *world)
     world->sim->has_skewed_stamps |= is_skewed;
     /* A machine does not know how long it was off, and a single node has no other clock. */
     world->sim->has_wrong_ages |= is_lost && (members > 1 || is_skewed || world_restarts_machines(world));
+    /* Until it follows its corrected wall clock, a node has only its boot clock. */
+    world->sim->has_lost_time |= is_lost && wrong > 0;
+    world->sim->has_wrong_ages |= world->sim->has_lost_time && is_skewed && members == 1;
 }
 
 void check_world(struct world *world)

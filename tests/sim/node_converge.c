@@ -89,9 +89,10 @@ static enum step why_not(struct world *world)
  * all started with different clocks. */
 static void heal_first_clocks(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
+    const struct members *table = world_table(world);
     uint32_t members = 0, right = 0, channels = 0;
     for (node_id id = 1; id <= world->nodes; id++) {
-        members += world_is_member(world, id);
+        members += world_is_member(world, id) || (table != NULL && members_is_live(members_find(table, id)));
         right += world_is_member(world, id) && in[id] && world->machines[id].wall_shift_ms == 0;
     }
     for (slot_id slot = 0; slot < world->slots; slot++)
@@ -269,7 +270,7 @@ static uint32_t open_writes(const struct world *world, node_id id, uint32_t from
     uint32_t ret = 0;
     for (uint32_t k = from; k < to; k++) {
         const struct op *op = world->sim->clients->ops[k];
-        ret += op->is_open && op->node == id && (op->kind == OP_SEND || op->kind == OP_DELETE);
+        ret += op->is_open && op->node == id && op->kind != OP_READ && op->kind != OP_SYNC;
     }
     return ret;
 }

@@ -69,9 +69,10 @@ static uint64_t index_of(const uint8_t *head)
     return reader_le64(&reader);
 }
 
+/* Index 0: a torn write has ended after the head. */
 static bool is_purged_entry(const struct search *search, const uint8_t *head)
 {
-    return head[8] == RECORD_ENTRY && (head[10] | head[11] << 8) == (int)search->slot &&
+    return head[8] == RECORD_ENTRY && (head[10] | head[11] << 8) == (int)search->slot && index_of(head) != 0 &&
            index_of(head) <= search->purged;
 }
 

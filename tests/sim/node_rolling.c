@@ -74,8 +74,8 @@ static bool get_voters(struct world *world, slot_id slot, struct raft_config *re
     return can_spare;
 }
 
-/* I74. marks: what each slot had applied when the last node returned. Returns whether all slots can spare a voter. */
-static bool check_majorities(struct world *world, node_id without, const raft_index *marks)
+/* I74. marks: for each node, what the slots had applied when it returned. Returns whether all slots can spare a voter. */
+static bool check_majorities(struct world *world, node_id without, raft_index marks[][WORLD_SLOTS_MAX])
 {
     bool can_spare = true;
     for (slot_id slot = 0; slot < world->slots; slot++) {
@@ -89,7 +89,7 @@ static bool check_majorities(struct world *world, node_id without, const raft_in
         for (uint8_t i = 0; i < config.voters_count; i++) {
             node_group_status(world_node(world, config.voters[i]), slot, &status);
             complete += config.voters[i] != without && !status.installing && !status.amnesia && !status.quarantined &&
-                        status.applied >= marks[slot];
+                        status.applied >= marks[config.voters[i]][slot];
         }
         if (complete <= config.voters_count / 2u)
             world_fail(world, "I74: all nodes are ready, but slot %u has no majority without node %llu", slot,
@@ -118,7 +118,7 @@ static bool stay_down(struct world *world, node_id down, uint64_t ms, bool can_s
 
 enum step verb_rolling(struct world *world, const struct words *words)
 {
-    raft_index marks[WORLD_SLOTS_MAX] = {0};
+    raft_index marks[WORLD_NODES_MAX + 1][WORLD_SLOTS_MAX] = {{0}};
     if (!world_heal_all(world) || !world_run(world, NOTICE_MS) || !world_restart_all(world))
         return STEP_FAILED;
     for (node_id id = 1; id <= world->nodes; id++)
@@ -137,7 +137,7 @@ enum step verb_rolling(struct world *world, const struct words *words)
         if (!stay_down(world, id, words_number(words, "down", 0), can_spare))
             return STEP_FAILED;
         for (slot_id slot = 0; slot < world->slots; slot++)
-            marks[slot] = world->sim->witness->slots[slot].applied;
+            marks[id][slot] = world->sim->witness->slots[slot].applied;
         if (!world_restart_all(world))
             return STEP_FAILED;
         tally_add(&world->sim->events, "ROLLED", can_spare);

@@ -73,6 +73,7 @@ struct sim {
     /* Too many wall clocks were wrong to know the time: for stamps, and for deletes by age.
      * Stay set. */
     bool has_wrong_stamps, has_wrong_ages;
+    bool has_lost_time;                /* most members have had a wrong wall clock */
     bool has_skewed_stamps;            /* the boot clock of a member has had the wrong speed */
     uint64_t changed_us, wiped_us;     /* time of the last change of members, and of the last lost
                                     * disk */

@@ -55,6 +55,14 @@ enum step verb_lose(struct world *world, const struct words *words)
     const struct members_row *row = table == NULL ? NULL : members_find(table, machine->id);
     if (spare == NULL || row == NULL || row->incarnation == 0 || world->options.is_on_rocks)
         return STEP_NOTHING;
+    bool is_alone = true; /* then the empty node rightly begins a new cluster */
+    for (node_id id = 1; id <= world->nodes; id++) {
+        const struct members_row *other = members_find(table, id);
+        is_alone &=
+            world->machines[id].name == machine->name || !members_is_live(other) || other->state == MEMBERS_LEAVING;
+    }
+    if (is_alone)
+        return STEP_NOTHING;
     bool is_safe = may_lose(world, machine->id);
     if (!is_safe && words_number(words, "force", 0) == 0)
         return STEP_NOTHING;
@@ -104,7 +112,7 @@ void world_return_needed(struct world *world)
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
         const struct members_row *row = table == NULL ? NULL : members_find(table, id);
-        if (machine->history->must_return && (table == NULL || members_is_live(row)))
+        if (machine->history->must_return && (row == NULL || members_is_live(row))) /* NULL: the table is too old */
             bring_back(machine);
     }
 }

@@ -162,7 +162,7 @@ static void model_append(struct witness *witness, slot_id slot, struct witness_c
     channel->messages =
         room_for_one(channel->messages, channel->last_seq, &channel->capacity, sizeof(*channel->messages));
     channel->created_ms = channel->row_index == 0 ? time_ms : channel->created_ms;
-    channel->row_index = channel->row_index == 0 ? index : channel->row_index;
+    channel->row_index = channel->row_index == 0 || original->end_seq != 0 ? index : channel->row_index;
     if (original->timestamp_ms != 0 && witness_limits(&witness->slots[slot], channel).max_idle_ms != 0)
         channel->created_ms = MAX(channel->created_ms, time_ms);
     if (original->timestamp_ms != 0)
@@ -534,6 +534,8 @@ void witness_page(struct witness *witness, node_id node, slot_id slot, struct ch
 
 static bool append_fits(const struct msg_append_result *want, const struct msg_append_result *got)
 {
+    if (want->err == ERR_TIMESTAMP_IN_FUTURE && got->err == ERR_TIMESTAMP_TOO_EARLY)
+        return want->timestamp_ms != 0; /* see witness_refuses_original */
     return want->err == got->err &&
            (want->err != OK ||
             (want->seq == got->seq && want->message_id == got->message_id && want->timestamp_ms == got->timestamp_ms &&
