@@ -67,6 +67,8 @@ def lose_catalog(context):
     node.start().wait_ready()
     expect(ask(node, "GET", "/v1/channels/2/a/messages", expect_status=200)[1]["messages"] == [], "the message is back")
     wait_until(lambda: node.get(path)[0] == 200, PATIENCE, "the certificate", pause=0.1)
+    wait_until(lambda: not any(one["verified"] for one in ask(node, "GET", "/v1/admin/backups")[1]["backups"]),
+               PATIENCE, "the node has looked for the files")
     ask(node, "DELETE", "/v1/admin/backups/away")  # if the removal was not stored
     found = ask(node, "GET", path, expect_status=200)[1]["backups"]
     expect([one["id"] for one in found] == ["away"], f"the downloaded backup is not listed: {found}")
