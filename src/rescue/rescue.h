@@ -80,7 +80,7 @@ MUST_USE enum err rescue_open_stores(struct store *const *stores, uint32_t count
                                      struct why *why);
 void rescue_close(struct rescue_source *sources, uint32_t count);
 /* Returns the source with the highest (term, index) in the slot's log among those with a
- * complete copy, or -1. */
+ * complete copy. -1: there is none, or the slot has moved away from all of them. */
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* The first source that has the identity of a cluster, which an empty data directory has not; else the first one. */
 const struct rescue_source *rescue_first_member(const struct rescue_source *sources, uint32_t count);

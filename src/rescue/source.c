@@ -372,20 +372,23 @@ static bool is_left(const struct rescue_source *newest, const struct rescue_sour
 {
     const struct members *table = newest == NULL ? NULL : &newest->table;
     return table != NULL && slot < table->places_count && table->places[slot].count > 0 &&
-           table->operation.state != MEMBERS_OPERATION_RUNNING &&
-           !members_has(&table->places[slot], source->identity.node_id) && !MUTANT(restore_left_rows);
+           !members_is_changing(table) && !members_has(&table->places[slot], source->identity.node_id) &&
+           !MUTANT(restore_left_rows);
 }
 
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t number)
 {
     int best = -1;
+    bool has_replica = false;
     const struct rescue_source *newest = rescue_newest_table(sources, count);
     for (uint32_t i = 0; i < count; i++) {
         const struct rescue_slot *slot = &sources[i].slots[number];
-        if (!is_whole(slot) || is_left(newest, &sources[i], number))
+        if (!is_whole(slot))
             continue;
+        /* Rows that seem left can still be the newest: after a cancel, the table does not show that slots move back. */
+        has_replica |= !is_left(newest, &sources[i], number);
         if (best < 0 || rescue_is_newer(slot, &sources[best].slots[number]))
             best = (int)i;
     }
-    return best;
+    return has_replica ? best : -1;
 }

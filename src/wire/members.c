@@ -76,6 +76,14 @@ struct members_row *members_insert(struct members *members, node_id id)
     return &members->rows[at];
 }
 
+bool members_is_changing(const struct members *table)
+{
+    bool ret = table->operation.state == MEMBERS_OPERATION_RUNNING;
+    for (uint32_t i = 0; i < table->earlier_count; i++)
+        ret |= table->earlier[i].state == MEMBERS_OPERATION_RUNNING;
+    return ret;
+}
+
 bool members_is_live(const struct members_row *row)
 {
     return row != NULL && row->state != MEMBERS_REMOVED;

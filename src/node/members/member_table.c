@@ -650,8 +650,7 @@ void members_tick(struct node *node)
 static void watch_operation(struct node *node)
 {
     struct membership *membership = node->membership;
-    bool is_owed =
-        node->groups[0].role == RAFT_LEADER && membership->table.operation.state == MEMBERS_OPERATION_RUNNING;
+    bool is_owed = node->groups[0].role == RAFT_LEADER && members_is_changing(&membership->table);
     uint32_t settled = announce_count_settled(node);
     owed_set(&membership->operation, node->now_ms, is_owed && settled == membership->settled ? "moving" : NULL);
     membership->settled = settled;

@@ -72,7 +72,7 @@ START_TEST(survey_tells_who_knows_most)
 }
 END_TEST
 
-/* Node 3 knows most, but the slot has moved to node 1. */
+/* Node 3 knows most, but the slot has moved. */
 START_TEST(rows_that_a_moved_slot_left_are_no_source)
 {
     struct group g;
@@ -82,9 +82,15 @@ START_TEST(rows_that_a_moved_slot_left_are_no_source)
     members_done(table);
     *table = (struct members){.revision = 5, .places_count = OLD_SLOTS};
     table->places = alloc_array(OLD_SLOTS, sizeof(*table->places));
-    table->places[slot] = (struct members_place){.count = 1, .ids = {1}};
-    ck_assert_int_eq(rescue_best(g.sources, 3, slot), 0);
+    table->places[slot] = (struct members_place){.count = 1, .ids = {4}};
+    ck_assert_int_eq(rescue_best(g.sources, 3, slot), -1);
     table->operation.state = MEMBERS_OPERATION_RUNNING; /* it may not have moved yet */
+    ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
+    table->operation.state = MEMBERS_OPERATION_CANCELLED;
+    table->earlier[table->earlier_count++].state = MEMBERS_OPERATION_RUNNING;
+    ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
+    table->earlier_count = 0;
+    table->places[slot].ids[0] = 1; /* it may not have moved back yet: node 1 is a source, but knows less */
     ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
     group_done(&g);
 }
