@@ -158,7 +158,7 @@ static void print_report(const struct rescue_options *options, const struct resc
     else if (report->unknown_max > 0)
         printf("  at least %" PRIu64 " deletes are missing: their messages can be read again\n", report->unknown_min);
     if (report->slots_with_loss > 0)
-        printf("  %u slots lack log entries that these nodes may have acknowledged: messages may be missing\n",
+        printf("  %u slots lack log entries that the old nodes may have acknowledged: messages may be missing\n",
                report->slots_with_loss);
     if (report->backups > 0)
         printf(
@@ -170,9 +170,11 @@ static void print_report(const struct rescue_options *options, const struct resc
         printf("  dropped %" PRIu64 " messages whose seqs are unknown: they follow a lost log entry, or may not have "
                "been committed\n",
                report->dropped);
-    printf("  report: %s\n"
-           "Next, start one node of 'cluster.members' with this data directory, and the others with empty ones.\n",
-           path);
+    printf(
+        "  report: %s\n"
+        "Next, start one node of 'cluster.members' with this data directory, and the others with empty ones.\n"
+        "When you have checked the result, erase the data directories of all old nodes: no certificate covers them.\n",
+        path);
 }
 
 static int build(const char *name, struct rescue_options *options)

@@ -262,15 +262,16 @@ static uint64_t count_lost(const struct build *build, uint32_t number, uint64_t 
     return lost;
 }
 
-/* Whether the chosen log may lack entries of which no source has a trace: it is suspect itself, or suspect voters are a
- * majority, which can have committed entries without it. So can the old voters if a joint configuration was not committed. */
+/* Whether the chosen log may lack entries of which no source has a trace: the slot has moved, the log is suspect, or
+ * suspect voters are a majority, which can have committed entries without it. So can the old voters if a joint configuration
+ * was not committed. */
 static enum err find_doubt(const struct build *build, uint32_t number, bool *ret, struct why *why)
 {
     const struct rescue_options *options = build->options;
     const struct rescue_slot_report *slot = &build->report->slots[number];
     const struct raft_config *config = &options->sources[slot->log_source].slots[number].config;
     uint32_t suspects = 0, old_suspects = 0;
-    *ret = false;
+    *ret = slot->may_have_moved;
     for (int i = 0; i < (int)options->sources_count; i++) {
         const struct rescue_source *source = &options->sources[i];
         bool is_suspect = false;
@@ -303,7 +304,7 @@ static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, 
     uint64_t unknown = has_doubt ? UINT64_MAX : count_lost(build, number, journal_end);
     add_unknown(slot, 0, unknown);
     *has_lost |= unknown > 0;
-    build->report->slots_with_loss += has_doubt || count_lost(build, number, 0) > 0;
+    build->report->slots_with_loss += has_doubt || slot->may_have_moved || count_lost(build, number, 0) > 0;
     return OK;
 }
 
@@ -1098,19 +1099,30 @@ static enum err check_missing(const struct build *build, struct why *why)
 {
     const struct rescue_options *options = build->options;
     struct buf slots = BUF_INIT;
-    uint32_t count = 0;
+    uint32_t count = 0, moved = 0, first_moved = 0;
     for (uint32_t i = 0; i < build->report->slots_count; i++) {
         if (build->report->slots[i].source >= 0)
             continue;
         list_slot(&slots, count++, i);
+        if (build->report->slots[i].may_have_moved && moved++ == 0)
+            first_moved = i;
     }
+    const char *kind = options->sources[0].is_backup ? "backups" : "data directories";
+    bool refuses = count > 0 && !options->accept_missing_slots && !MUTANT(restore_no_source);
     enum err err = OK;
-    if (count > 0 && !options->accept_missing_slots && !MUTANT(restore_no_source))
+    if (refuses && moved > 0)
+        err = why_set(why, ERR_UNREADY,
+                      "no source has all data of %u slots. %u of them, first slot %u, have rows that may be from "
+                      "before a move. Name the %s of more nodes. %s",
+                      count, moved, first_moved, kind,
+                      options->needs_journal
+                          ? "--accept-missing-slots uses these rows"
+                          : "--accept-resurrection uses these rows; --accept-missing-slots leaves the slots empty");
+    else if (refuses)
         err = why_set(why, ERR_UNREADY,
                       "no source has all data of slots %s (%u of %u): their messages would be "
                       "missing. Name the %s of more nodes, or use --accept-missing-slots",
-                      buf_string(&slots), count, build->report->slots_count,
-                      options->sources[0].is_backup ? "backups" : "data directories");
+                      buf_string(&slots), count, build->report->slots_count, kind);
     buf_done(&slots);
     return err;
 }
@@ -1148,9 +1160,13 @@ static void choose_log(const struct rescue_options *options, uint32_t number, st
 static enum err choose_sources(struct build *build, struct why *why)
 {
     const struct rescue_options *options = build->options;
+    /* In a restore, the journal adds the deletes that old rows lack. */
+    bool accepts_old_rows = options->needs_journal ? options->accept_missing_slots : options->accept_resurrection;
     for (uint32_t i = 0; i < build->report->slots_count; i++) {
         struct rescue_slot_report *slot = &build->report->slots[i];
-        slot->source = slot->log_source = rescue_best(options->sources, options->sources_count, i);
+        int best = rescue_best(options->sources, options->sources_count, i);
+        slot->may_have_moved = best >= 0 && rescue_may_have_moved(options->sources, options->sources_count, i);
+        slot->source = slot->log_source = slot->may_have_moved && !accepts_old_rows ? -1 : best;
         if (slot->source >= 0)
             choose_log(options, i, slot);
     }

@@ -80,8 +80,11 @@ MUST_USE enum err rescue_open_stores(struct store *const *stores, uint32_t count
                                      struct why *why);
 void rescue_close(struct rescue_source *sources, uint32_t count);
 /* Returns the source with the highest (term, index) in the slot's log among those with a
- * complete copy. -1: there is none, or the slot has moved away from all of them. */
+ * complete copy, or -1. */
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
+/* Whether the newest member table places the slot on none of the sources with a complete copy. Their rows are up to date if
+ * the slot had not moved yet, or not moved back yet. Otherwise they lack all later writes and deletes. No source can tell. */
+bool rescue_may_have_moved(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* The first source that has the identity of a cluster, which an empty data directory has not; else the first one. */
 const struct rescue_source *rescue_first_member(const struct rescue_source *sources, uint32_t count);
 /* The source with the newest member table; NULL if none has one. */
@@ -105,8 +108,9 @@ struct rescue_options {
     const char *address, *http_address;
     const char *const *journals; /* files */
     uint32_t journals_count;
-    bool needs_journal;        /* for a restore: without a journal, all deletes since the backup are
+    bool needs_journal; /* for a restore: without a journal, all deletes since the backup are
                          * unknown */
+    /* A slot that may have moved has no source, unless a recovery has the first of these, or a restore the second. */
     bool accept_resurrection;  /* continue although deletes are missing in the journal */
     bool accept_missing_slots; /* slots without a source become empty */
     uint64_t seq_margin;       /* > 0 */
@@ -128,6 +132,7 @@ struct rescue_slot_report {
     uint64_t channels, base_index;     /* number of raised channels; index before the first entry
                                         * of the new log */
     uint64_t unknown_min, unknown_max; /* number of missing deletes; UINT64_MAX: unknown */
+    bool may_have_moved;               /* rescue_may_have_moved, and there are rows, used or not */
     bool is_short;                     /* the journal ends before the source */
 };
 

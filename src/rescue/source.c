@@ -366,29 +366,25 @@ static bool is_whole(const struct rescue_slot *slot)
     return strcmp(slot->state, "ok") == 0 || strcmp(slot->state, "suspect") == 0;
 }
 
-/* A slot that has moved to other nodes leaves its old rows behind until the node has removed them. They lack all
- * later writes and deletes. While slots are moving, any replica may be the newest one. */
-static bool is_left(const struct rescue_source *newest, const struct rescue_source *source, uint32_t slot)
-{
-    const struct members *table = newest == NULL ? NULL : &newest->table;
-    return table != NULL && slot < table->places_count && table->places[slot].count > 0 &&
-           !members_is_changing(table) && !members_has(&table->places[slot], source->identity.node_id) &&
-           !MUTANT(restore_left_rows);
-}
-
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t number)
 {
     int best = -1;
-    bool has_replica = false;
-    const struct rescue_source *newest = rescue_newest_table(sources, count);
     for (uint32_t i = 0; i < count; i++) {
         const struct rescue_slot *slot = &sources[i].slots[number];
-        if (!is_whole(slot))
-            continue;
-        /* Rows that seem left can still be the newest: after a cancel, the table does not show that slots move back. */
-        has_replica |= !is_left(newest, &sources[i], number);
-        if (best < 0 || rescue_is_newer(slot, &sources[best].slots[number]))
+        if (is_whole(slot) && (best < 0 || rescue_is_newer(slot, &sources[best].slots[number])))
             best = (int)i;
     }
-    return has_replica ? best : -1;
+    return best;
+}
+
+bool rescue_may_have_moved(const struct rescue_source *sources, uint32_t count, uint32_t slot)
+{
+    const struct rescue_source *newest = rescue_newest_table(sources, count);
+    if (newest == NULL || slot >= newest->table.places_count || newest->table.places[slot].count == 0 ||
+        MUTANT(restore_left_rows))
+        return false;
+    for (uint32_t i = 0; i < count; i++)
+        if (is_whole(&sources[i].slots[slot]) && members_should_hold(&newest->table, slot, sources[i].identity.node_id))
+            return false;
+    return true;
 }

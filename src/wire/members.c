@@ -76,12 +76,19 @@ struct members_row *members_insert(struct members *members, node_id id)
     return &members->rows[at];
 }
 
-bool members_is_changing(const struct members *table)
+bool members_may_move(const struct members *table)
 {
-    bool ret = table->operation.state == MEMBERS_OPERATION_RUNNING;
+    bool ret =
+        table->operation.state == MEMBERS_OPERATION_RUNNING || table->operation.state == MEMBERS_OPERATION_CANCELLED;
     for (uint32_t i = 0; i < table->earlier_count; i++)
         ret |= table->earlier[i].state == MEMBERS_OPERATION_RUNNING;
     return ret;
+}
+
+bool members_should_hold(const struct members *table, uint32_t slot, node_id id)
+{
+    const struct members_row *row = members_find(table, id);
+    return members_has(&table->places[slot], id) || (row != NULL && row->learner && row->state == MEMBERS_ACTIVE);
 }
 
 bool members_is_live(const struct members_row *row)

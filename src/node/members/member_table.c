@@ -650,8 +650,9 @@ void members_tick(struct node *node)
 static void watch_operation(struct node *node)
 {
     struct membership *membership = node->membership;
-    bool is_owed = node->groups[0].role == RAFT_LEADER && members_is_changing(&membership->table);
     uint32_t settled = announce_count_settled(node);
+    bool is_owed =
+        node->groups[0].role == RAFT_LEADER && settled < node->groups_count && members_may_move(&membership->table);
     owed_set(&membership->operation, node->now_ms, is_owed && settled == membership->settled ? "moving" : NULL);
     membership->settled = settled;
 }

@@ -856,6 +856,8 @@ static uint32_t count_moving(struct world *world, enum node_work work)
     uint32_t ret = 0;
     for (node_id id = 1; id <= 4; id++) {
         struct node_metrics metrics;
+        if (world_node(world, id) == NULL)
+            continue;
         node_get_metrics(world_node(world, id), &metrics);
         ret += metrics.overdue[work].ms > 0 && strcmp(metrics.overdue[work].blocked_by, "moving") == 0;
     }
@@ -885,6 +887,30 @@ START_TEST(a_change_that_stalls_is_overdue)
     wait_through(world);
     world_run(world, 30000);
     ck_assert_uint_eq(count_moving(world, NODE_WORK_PURGE) + count_moving(world, NODE_WORK_JOB), 0);
+    world_free(world);
+}
+END_TEST
+
+/* Node 1 is down, and some slots have moved from it to node 4. They cannot move back. */
+START_TEST(a_cancel_that_stalls_is_overdue)
+{
+    struct world *world = member_world(4, 3, 44);
+    fill(world, 2, 2);
+    world_stop(world, 1);
+    world_run(world, 10000);
+    test_start(world, 4);
+    (void)change(world, 2, adding(4, 1), NULL);
+    for (int ms = 0; order_of(world).moves_settled == 0; ms += 10) {
+        ck_assert_int_lt(ms, CHANGE_MS);
+        world_run(world, 10);
+    }
+    (void)change(world, 2, cancelling(order_of(world).revision), NULL);
+    world_run(world, 62 * 60000);
+    ck_assert_uint_eq(order_of(world).state, NODE_OPERATION_CANCELLED);
+    ck_assert_uint_eq(count_moving(world, NODE_WORK_JOB), 1);
+    test_start(world, 1);
+    wait_through(world);
+    ck_assert_uint_eq(count_moving(world, NODE_WORK_JOB), 0);
     world_free(world);
 }
 END_TEST
@@ -1358,6 +1384,7 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_node_without_a_replica_passes_a_compaction_on);
     tcase_add_test(tcase, a_change_that_cannot_finish_can_be_cancelled);
     tcase_add_test(tcase, a_change_that_stalls_is_overdue);
+    tcase_add_test(tcase, a_cancel_that_stalls_is_overdue);
     tcase_add_loop_test(tcase, a_removal_that_a_crash_interrupts_is_repeated, 0, 2);
     tcase_add_test(tcase, a_configuration_that_was_never_committed_does_not_keep_a_replica);
     tcase_add_test(tcase, two_changes_in_a_row_both_finish);

@@ -72,25 +72,31 @@ START_TEST(survey_tells_who_knows_most)
 }
 END_TEST
 
-/* Node 3 knows most, but the slot has moved. */
-START_TEST(rows_that_a_moved_slot_left_are_no_source)
+/* Node 3 knows most, but the table places the slot on node 4. */
+START_TEST(the_table_tells_whether_a_slot_may_have_moved)
 {
     struct group g;
     group_open(&g, 3);
     uint32_t slot = old_slot("a");
+    ck_assert(!rescue_may_have_moved(g.sources, 3, slot));
     struct members *table = &g.sources[1].table;
     members_done(table);
     *table = (struct members){.revision = 5, .places_count = OLD_SLOTS};
     table->places = alloc_array(OLD_SLOTS, sizeof(*table->places));
     table->places[slot] = (struct members_place){.count = 1, .ids = {4}};
-    ck_assert_int_eq(rescue_best(g.sources, 3, slot), -1);
-    table->operation.state = MEMBERS_OPERATION_RUNNING; /* it may not have moved yet */
-    ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
-    table->operation.state = MEMBERS_OPERATION_CANCELLED;
-    table->earlier[table->earlier_count++].state = MEMBERS_OPERATION_RUNNING;
-    ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
-    table->earlier_count = 0;
+    for (int state = MEMBERS_OPERATION_NONE; state <= MEMBERS_OPERATION_CANCELLED; state++) {
+        table->operation.state = (uint8_t)state;
+        ck_assert(rescue_may_have_moved(g.sources, 3, slot));
+        ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
+    }
+    struct members_row *row = members_insert(table, 2);
+    row->learner = true;
+    row->state = MEMBERS_ACTIVE;
+    ck_assert(!rescue_may_have_moved(g.sources, 3, slot));
+    row->state = MEMBERS_DRAINING;
+    ck_assert(rescue_may_have_moved(g.sources, 3, slot));
     table->places[slot].ids[0] = 1; /* it may not have moved back yet: node 1 is a source, but knows less */
+    ck_assert(!rescue_may_have_moved(g.sources, 3, slot));
     ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
     group_done(&g);
 }
@@ -352,7 +358,7 @@ END_TEST
 
 Suite *suite_lost(void)
 {
-    return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, rows_that_a_moved_slot_left_are_no_source,
+    return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, the_table_tells_whether_a_slot_may_have_moved,
                       all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
                       a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source,
                       a_majority_needs_a_replica_that_can_lead, a_backup_without_its_log_may_lack_deletes,
