@@ -198,7 +198,7 @@ $(TEST_LIB): $(call objects_of,$(wildcard tests/lib/*.c))
 	$(archive)
 
 $(BUILD)/unit/%: private LINK_FLAGS += -Wl,--wrap=_mark_point,--wrap=_tcase_add_test,--wrap=clock_gettime
-$(BUILD)/unit/raftlog: private LINK_FLAGS += -Wl,--wrap=fsync
+$(BUILD)/unit/raftlog $(BUILD)/unit/store: private LINK_FLAGS += -Wl,--wrap=fsync
 $(BUILD)/unit/http: private LINK_FLAGS += -Wl,--wrap=MHD_add_response_header
 define unit_rules
 $(BUILD)/unit/$(1): $$(call objects_of,$$(wildcard tests/unit/$(1)/*.c)) $(TEST_LIB) $$(call archives,$(1) $$(NEED_$(1)))

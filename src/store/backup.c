@@ -501,14 +501,16 @@ enum err backup_sweep(const char *dir, struct why *why)
     enum err err = file_list(dir, &names, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
+    bool has_removed = false;
     for (size_t i = 0; i < names.count; i++) {
         if (strncmp(names.items[i], ".part-", 6) != 0 && strncmp(names.items[i], ".gone-", 6) != 0)
             continue;
         char *path = path_in(dir, "", names.items[i]);
         enum err own = file_remove_tree(path, err == OK ? why : NULL);
         err = err == OK ? own : err;
+        has_removed = true;
         free(path);
     }
     file_names_done(&names);
-    return err;
+    return err == OK && has_removed ? file_sync_dir(dir, why) : err;
 }

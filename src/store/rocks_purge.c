@@ -238,6 +238,9 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     if (err == OK)
         *ret_kept = find_old_files(rocks, purge, &names);
     file_names_done(&names);
+    /* RocksDB does not sync its removals, and a power cut must not bring back the old files. */
+    if (err == OK && *ret_kept == NULL)
+        err = file_sync_dir(rocks->path, why);
     /* Rows that were written since the flush may still need the log. */
     if (err == OK && *ret_kept == kept_by_log)
         err = rocks_flush_if_room(rocks, why);

@@ -149,3 +149,15 @@ const char *__tsan_default_suppressions(void)
     return "called_from_lib:librocksdb.so\nrace:librocksdb.so\n";
 }
 #endif
+
+_Thread_local int fixture_syncs;
+
+/* The linker sends calls of fsync here. */
+int __real_fsync(int fd);
+int __wrap_fsync(int fd);
+
+int __wrap_fsync(int fd)
+{
+    fixture_syncs++;
+    return __real_fsync(fd);
+}

@@ -58,4 +58,7 @@ struct raftlog_entry entry_of(uint64_t index, uint64_t term, const char *text);
 /* The seqs that an iterator returns, and its error: "1,2,3" or "1,2 corrupt". */
 const char *seqs_of(struct store_iter *iter);
 
+/* Counts the calls of fsync by this thread. RocksDB's own are not among them. */
+extern _Thread_local int fixture_syncs;
+
 #endif

@@ -260,7 +260,9 @@ START_TEST(damaged_backups_are_listed_and_incomplete_ones_removed)
     assert_err(backup_remove(b.dir, "old", owner, NULL), ERR_NOT_FOUND);
     assert_err(backup_remove(b.dir, ".part-gone", owner, NULL), ERR_NOT_FOUND);
     assert_err(backup_remove(b.dir, "..", owner, NULL), ERR_NOT_FOUND);
+    fixture_syncs = 0;
     assert_ok(backup_sweep(b.dir, NULL));
+    ck_assert_int_eq(fixture_syncs, 1);
     struct file_names names;
     assert_ok(file_list(b.dir, &names, NULL));
     ck_assert_uint_eq(names.count, 2);
