@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 
 #include <assert.h>
+#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,8 +30,8 @@ void *alloc_array(size_t count, size_t size)
 void *alloc_resize(void *ptr, size_t count, size_t size)
 {
     size_t bytes;
-    if (__builtin_mul_overflow(count, size, &bytes))
-        abort();
+    bool overflows = __builtin_mul_overflow(count, size, &bytes);
+    assert(!overflows);
     return or_abort(realloc(ptr, bytes == 0 ? 1 : bytes));
 }
 

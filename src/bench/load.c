@@ -174,8 +174,7 @@ static void open_connection(struct connection *connection)
         connection->session = tls_open(load->tls, fd, target->name);
     connection->read_event = event_new(connection->worker->base, fd, EV_READ | EV_PERSIST, on_readable, connection);
     connection->write_event = event_new(connection->worker->base, fd, EV_WRITE, on_writable, connection);
-    if (connection->read_event == NULL || connection->write_event == NULL)
-        abort(); /* out of memory */
+    assert(connection->read_event != NULL && connection->write_event != NULL && "out of memory");
     event_add(connection->read_event, NULL);
     event_add(connection->write_event, NULL);
 }
@@ -680,8 +679,7 @@ static void init_worker(struct load *load, size_t index, uint64_t *next_numbers)
         event_config_set_flag(config, EVENT_BASE_FLAG_PRECISE_TIMER);
     worker->base = event_base_new_with_config(config);
     event_config_free(config);
-    if (worker->base == NULL)
-        abort(); /* no epoll */
+    assert(worker->base != NULL && "no epoll");
     worker->connections_count = options->clients / threads + (index < options->clients % threads);
     worker->connections = alloc_array(worker->connections_count, sizeof(*worker->connections));
     worker->idle = alloc_array(worker->connections_count, sizeof(struct connection *));

@@ -39,8 +39,7 @@ enum err tls_new(const char *ca_file, bool is_insecure, struct tls **ret_tls, st
     struct tls *tls = alloc_zero(sizeof(*tls));
     tls->is_insecure = is_insecure;
     tls->context = SSL_CTX_new(TLS_client_method());
-    if (tls->context == NULL)
-        abort(); /* out of memory */
+    assert(tls->context != NULL && "out of memory");
     (void)SSL_CTX_set_min_proto_version(tls->context, TLS1_2_VERSION);
     (void)SSL_CTX_set_session_cache_mode(tls->context, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_mode(tls->context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
@@ -88,8 +87,8 @@ struct tls_session *tls_open(struct tls *tls, int fd, const char *host)
     struct tls_session *session = alloc_zero(sizeof(*session));
     session->tls = tls;
     session->ssl = SSL_new(tls->context);
-    if (session->ssl == NULL || SSL_set_fd(session->ssl, fd) != 1 || !expect_host(session->ssl, host))
-        abort(); /* out of memory */
+    bool is_ready = session->ssl != NULL && SSL_set_fd(session->ssl, fd) == 1 && expect_host(session->ssl, host);
+    assert(is_ready && "out of memory");
     SSL_set_connect_state(session->ssl);
     return session;
 }

@@ -18,8 +18,8 @@ static void format_hex(const uint8_t *bytes, size_t count, char *ret_text)
 static struct bytes hash_of(struct bytes text, struct arena *arena)
 {
     uint8_t hash[SHA256_DIGEST_LENGTH];
-    if (EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL) != 1)
-        abort(); /* out of memory */
+    int status = EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL);
+    assert(status == 1 && "out of memory");
     static_assert(2 * sizeof(hash) == SELECTION_HASH_DIGITS, "the hash must fit into a selection");
     static_assert(2 * sizeof(hash) == CERTIFICATE_HASH_DIGITS, "and into a list");
     char *digits = arena_alloc(arena, CERTIFICATE_HASH_DIGITS + 1);

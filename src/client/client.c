@@ -44,8 +44,7 @@ struct client *client_new(const struct client_options *options)
     assert(options->servers_count > 0 && options->servers_count <= CLIENT_SERVERS_MAX);
     struct client *client = alloc_zero(sizeof(*client));
     client->curl = curl_easy_init();
-    if (client->curl == NULL)
-        abort(); /* out of memory */
+    assert(client->curl != NULL && "out of memory");
     for (size_t i = 0; i < options->servers_count; i++)
         client->servers[client->servers_count++] = alloc_string(options->servers[i]);
     client->token = options->token != NULL ? alloc_string(options->token) : NULL;
@@ -193,8 +192,7 @@ static void add_header(struct curl_slist **list, const char *name, const char *v
     struct buf line = BUF_INIT;
     buf_printf(&line, "%s:%s%s", name, value[0] != '\0' ? " " : "", value);
     struct curl_slist *more = curl_slist_append(*list, buf_string(&line));
-    if (more == NULL)
-        abort(); /* out of memory */
+    assert(more != NULL && "out of memory");
     *list = more;
     buf_done(&line);
 }

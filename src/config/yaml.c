@@ -216,8 +216,8 @@ enum err config_yaml_load(struct config *config, const char *path, struct bytes 
 {
     struct why own = {0};
     struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &own};
-    if (yaml_parser_initialize(&loader.parser) != 1)
-        abort(); /* out of memory */
+    int status = yaml_parser_initialize(&loader.parser);
+    assert(status == 1 && "out of memory");
     yaml_parser_set_input_string(&loader.parser, text.data, text.len);
     enum err err = take_stream(&loader);
     if (loader.has_event)

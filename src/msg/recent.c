@@ -29,15 +29,15 @@ struct recent {
 static struct ring *lock_ring(struct recent *recent, uint32_t slot)
 {
     assert(slot < recent->slot_count);
-    if (pthread_mutex_lock(&recent->rings[slot].lock) != 0)
-        abort();
+    int error = pthread_mutex_lock(&recent->rings[slot].lock);
+    assert(error == 0);
     return &recent->rings[slot];
 }
 
 static void unlock_ring(struct ring *ring)
 {
-    if (pthread_mutex_unlock(&ring->lock) != 0)
-        abort();
+    int error = pthread_mutex_unlock(&ring->lock);
+    assert(error == 0);
 }
 
 static struct recent_change *change_at(const struct recent *recent, const struct ring *ring, uint64_t n)
@@ -64,9 +64,10 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
     struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct ring));
     recent->slot_count = slot_count;
     recent->capacity = MAX((capacity != 0 ? capacity : CAPACITY) / slot_count, RING_LEAST);
-    for (uint32_t i = 0; i < slot_count; i++)
-        if (pthread_mutex_init(&recent->rings[i].lock, NULL) != 0)
-            abort();
+    for (uint32_t i = 0; i < slot_count; i++) {
+        int error = pthread_mutex_init(&recent->rings[i].lock, NULL);
+        assert(error == 0);
+    }
     return recent;
 }
 

@@ -261,8 +261,7 @@ struct ssl_st *net_tls_session(struct net_tls *tls)
     mutex_lock(&tls->lock);
     SSL *session = SSL_new(tls->context);
     mutex_unlock(&tls->lock);
-    if (session == NULL)
-        abort(); /* out of memory */
+    assert(session != NULL && "out of memory");
     return session;
 }
 

@@ -15,8 +15,8 @@ void random_fill(void *ret, size_t len)
     uint8_t *at = ret;
     while (len > 0) {
         size_t part = MIN(len, ENTROPY_MAX);
-        if (getentropy(at, part) != 0)
-            abort();
+        int status = getentropy(at, part);
+        assert(status == 0 && "the kernel gives no random bytes");
         at += part;
         len -= part;
     }

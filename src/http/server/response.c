@@ -254,8 +254,7 @@ enum MHD_Result response_queue(struct exchange *ex)
         keep_event_source(ex);
     }
     struct MHD_Response *response = new_response(ex);
-    if (response == NULL)
-        abort();
+    assert(response != NULL && "out of memory");
     bool is_complete = add_headers(ex, response);
     if (ex->stream_more == NULL && ex->on_lines == NULL)
         exchange_forget(ex);
