@@ -143,6 +143,15 @@ static int fail(const char *name, enum err err, const struct why *why)
     return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }
 
+static void print_stale(FILE *out, const struct rescue_options *options, const struct rescue_report *report)
+{
+    if (report->slots_stale > 0)
+        fprintf(
+            out,
+            "  %u of these slots have rows that may be stale, because the slot has moved or was moving: %s uses them\n",
+            report->slots_stale, options->needs_journal ? "--accept-missing-slots" : "--accept-resurrection");
+}
+
 static void print_report(const struct rescue_options *options, const struct rescue_report *report, const char *path)
 {
     const struct store_identity *from = &options->sources[0].identity;
@@ -157,6 +166,9 @@ static void print_report(const struct rescue_options *options, const struct resc
         printf("  deletes may be missing: their messages can be read again\n");
     else if (report->unknown_max > 0)
         printf("  at least %" PRIu64 " deletes are missing: their messages can be read again\n", report->unknown_min);
+    if (report->slots_missing > 0)
+        printf("  %u slots are empty: all their messages are missing\n", report->slots_missing);
+    print_stale(stdout, options, report);
     if (report->slots_with_loss > 0)
         printf("  %u slots lack log entries that the old nodes may have acknowledged: messages may be missing\n",
                report->slots_with_loss);
@@ -195,6 +207,8 @@ static int build(const char *name, struct rescue_options *options)
     if (err == OK)
         print_report(options, &report, buf_string(&path));
     int code = err == OK ? LETHED_OK : fail(name, err, &why);
+    if (err == ERR_UNREADY)
+        print_stale(stderr, options, &report);
     rescue_report_done(&report);
     buf_done(&text);
     buf_done(&path);

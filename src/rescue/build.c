@@ -262,7 +262,7 @@ static uint64_t count_lost(const struct build *build, uint32_t number, uint64_t 
     return lost;
 }
 
-/* Whether the chosen log may lack entries of which no source has a trace: the slot has moved, the log is suspect, or
+/* Whether the chosen log may lack entries of which no source has a trace: the rows may be stale, the log is suspect, or
  * suspect voters are a majority, which can have committed entries without it. So can the old voters if a joint configuration
  * was not committed. */
 static enum err find_doubt(const struct build *build, uint32_t number, bool *ret, struct why *why)
@@ -271,7 +271,7 @@ static enum err find_doubt(const struct build *build, uint32_t number, bool *ret
     const struct rescue_slot_report *slot = &build->report->slots[number];
     const struct raft_config *config = &options->sources[slot->log_source].slots[number].config;
     uint32_t suspects = 0, old_suspects = 0;
-    *ret = slot->may_have_moved;
+    *ret = slot->may_be_stale;
     for (int i = 0; i < (int)options->sources_count; i++) {
         const struct rescue_source *source = &options->sources[i];
         bool is_suspect = false;
@@ -304,7 +304,7 @@ static enum err find_lost(struct build *build, uint32_t number, bool *has_lost, 
     uint64_t unknown = has_doubt ? UINT64_MAX : count_lost(build, number, journal_end);
     add_unknown(slot, 0, unknown);
     *has_lost |= unknown > 0;
-    build->report->slots_with_loss += has_doubt || slot->may_have_moved || count_lost(build, number, 0) > 0;
+    build->report->slots_with_loss += has_doubt || slot->may_be_stale || count_lost(build, number, 0) > 0;
     return OK;
 }
 
@@ -834,7 +834,7 @@ static enum err read_last(struct build *build, struct channel_last *item, struct
 static enum err find_seq_base(struct build *build, struct why *why)
 {
     for (uint32_t i = 0; i < build->report->slots_count; i++) {
-        int source = build->report->slots[i].source;
+        int source = rescue_best(build->options->sources, build->options->sources_count, i); /* also if stale */
         struct msg_slot_state state;
         if (source < 0)
             continue;
@@ -1099,30 +1099,20 @@ static enum err check_missing(const struct build *build, struct why *why)
 {
     const struct rescue_options *options = build->options;
     struct buf slots = BUF_INIT;
-    uint32_t count = 0, moved = 0, first_moved = 0;
-    for (uint32_t i = 0; i < build->report->slots_count; i++) {
-        if (build->report->slots[i].source >= 0)
+    struct rescue_report *report = build->report;
+    for (uint32_t i = 0; i < report->slots_count; i++) {
+        if (report->slots[i].source >= 0)
             continue;
-        list_slot(&slots, count++, i);
-        if (build->report->slots[i].may_have_moved && moved++ == 0)
-            first_moved = i;
+        list_slot(&slots, report->slots_missing++, i);
+        report->slots_stale += report->slots[i].may_be_stale;
     }
-    const char *kind = options->sources[0].is_backup ? "backups" : "data directories";
-    bool refuses = count > 0 && !options->accept_missing_slots && !MUTANT(restore_no_source);
     enum err err = OK;
-    if (refuses && moved > 0)
-        err = why_set(why, ERR_UNREADY,
-                      "no source has all data of %u slots. %u of them, first slot %u, have rows that may be from "
-                      "before a move. Name the %s of more nodes. %s",
-                      count, moved, first_moved, kind,
-                      options->needs_journal
-                          ? "--accept-missing-slots uses these rows"
-                          : "--accept-resurrection uses these rows; --accept-missing-slots leaves the slots empty");
-    else if (refuses)
+    if (report->slots_missing > 0 && !options->accept_missing_slots && !MUTANT(restore_no_source))
         err = why_set(why, ERR_UNREADY,
                       "no source has all data of slots %s (%u of %u): their messages would be "
                       "missing. Name the %s of more nodes, or use --accept-missing-slots",
-                      buf_string(&slots), count, build->report->slots_count, kind);
+                      buf_string(&slots), report->slots_missing, report->slots_count,
+                      options->sources[0].is_backup ? "backups" : "data directories");
     buf_done(&slots);
     return err;
 }
@@ -1160,13 +1150,13 @@ static void choose_log(const struct rescue_options *options, uint32_t number, st
 static enum err choose_sources(struct build *build, struct why *why)
 {
     const struct rescue_options *options = build->options;
-    /* In a restore, the journal adds the deletes that old rows lack. */
-    bool accepts_old_rows = options->needs_journal ? options->accept_missing_slots : options->accept_resurrection;
+    /* In a restore, the journal adds the deletes that stale rows lack. */
+    bool accepts_stale = options->needs_journal ? options->accept_missing_slots : options->accept_resurrection;
     for (uint32_t i = 0; i < build->report->slots_count; i++) {
         struct rescue_slot_report *slot = &build->report->slots[i];
         int best = rescue_best(options->sources, options->sources_count, i);
-        slot->may_have_moved = best >= 0 && rescue_may_have_moved(options->sources, options->sources_count, i);
-        slot->source = slot->log_source = slot->may_have_moved && !accepts_old_rows ? -1 : best;
+        slot->may_be_stale = rescue_may_be_stale(options->sources, options->sources_count, i);
+        slot->source = slot->log_source = slot->may_be_stale && !accepts_stale ? -1 : best;
         if (slot->source >= 0)
             choose_log(options, i, slot);
     }
@@ -1262,7 +1252,7 @@ enum err rescue_fill(const struct rescue_options *options, const struct journal 
         err = build_all(&build, why);
     if (err == OK)
         err = inherit_backups(options, journal, store, &report, why);
-    if (err == OK || err == ERR_CONFLICT)
+    if (err == OK || err == ERR_CONFLICT || err == ERR_UNREADY)
         *ret_report = report;
     else
         rescue_report_done(&report);

@@ -43,15 +43,18 @@ void rescue_print_survey(const struct rescue_source *sources, uint32_t count, st
     }
     buf_printf(out, "%4s  %5s  %8s  %12s  %12s  %12s  %-32s  %-10s  %s\n", "SLOT", "NODE", "TERM", "LAST", "APPLIED",
                "LAST_DELETE", "DIGEST", "STATE", "MEMBERS");
+    bool has_stale = false;
     for (uint32_t slot = 0; slot < sources[0].identity.slot_count; slot++) {
         int best = rescue_best(sources, count, slot);
+        char mark = rescue_may_be_stale(sources, count, slot) ? '?' : '*';
+        has_stale |= mark == '?';
         for (uint32_t i = 0; i < count; i++) {
             const struct rescue_slot *at = &sources[i].slots[slot];
             char digest[HASH128_HEX_SIZE];
             hash128_hex(at->applied.digest, digest);
             buf_printf(out,
                        "%4u  %4" PRIu64 "%c  %8" PRIu64 "  %12" PRIu64 "  %12" PRIu64 "  %12" PRIu64 "  %s  %-10s  ",
-                       slot, sources[i].identity.node_id, best == (int)i ? '*' : ' ', at->log_term, at->log_index,
+                       slot, sources[i].identity.node_id, best == (int)i ? mark : ' ', at->log_term, at->log_index,
                        at->applied.index, at->last_delete, digest, at->state);
             json_t *voters = voters_json(&at->config);
             for (size_t k = 0; k < json_array_size(voters); k++)
@@ -61,6 +64,8 @@ void rescue_print_survey(const struct rescue_source *sources, uint32_t count, st
         }
     }
     buf_append_string(out, "* the most recent state of the slot, which a recovery would use\n");
+    if (has_stale)
+        buf_append_string(out, "? the same, but it may be stale, because the slot has moved or was moving\n");
 }
 
 static json_t *slot_json(const struct rescue_slot *at, uint32_t slot)

@@ -82,9 +82,9 @@ void rescue_close(struct rescue_source *sources, uint32_t count);
 /* Returns the source with the highest (term, index) in the slot's log among those with a
  * complete copy, or -1. */
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
-/* Whether the newest member table places the slot on none of the sources with a complete copy. Their rows are up to date if
- * the slot had not moved yet, or not moved back yet. Otherwise they lack all later writes and deletes. No source can tell. */
-bool rescue_may_have_moved(const struct rescue_source *sources, uint32_t count, uint32_t slot);
+/* Whether sources have rows of the slot, but by the newest member table it is moving to them or has moved away. The rows
+ * may then lack any writes and deletes. They can also be up to date, and no source can tell. */
+bool rescue_may_be_stale(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* The first source that has the identity of a cluster, which an empty data directory has not; else the first one. */
 const struct rescue_source *rescue_first_member(const struct rescue_source *sources, uint32_t count);
 /* The source with the newest member table; NULL if none has one. */
@@ -110,7 +110,7 @@ struct rescue_options {
     uint32_t journals_count;
     bool needs_journal; /* for a restore: without a journal, all deletes since the backup are
                          * unknown */
-    /* A slot that may have moved has no source, unless a recovery has the first of these, or a restore the second. */
+    /* A slot whose rows may be stale has no source, unless a recovery has the first of these, or a restore the second. */
     bool accept_resurrection;  /* continue although deletes are missing in the journal */
     bool accept_missing_slots; /* slots without a source become empty */
     uint64_t seq_margin;       /* > 0 */
@@ -132,14 +132,15 @@ struct rescue_slot_report {
     uint64_t channels, base_index;     /* number of raised channels; index before the first entry
                                         * of the new log */
     uint64_t unknown_min, unknown_max; /* number of missing deletes; UINT64_MAX: unknown */
-    bool may_have_moved;               /* rescue_may_have_moved, and there are rows, used or not */
+    bool may_be_stale;                 /* rescue_may_be_stale, whether the rows are used or not */
     bool is_short;                     /* the journal ends before the source */
 };
 
 struct rescue_report {
     struct rescue_slot_report *slots; /* owned */
     uint32_t slots_count, slots_with_gaps;
-    uint32_t slots_with_loss; /* they lack entries that a source has acknowledged, or may have */
+    uint32_t slots_missing, slots_stale; /* without a source; those of them with rows that may be stale */
+    uint32_t slots_with_loss;            /* they lack entries that a source has acknowledged, or may have */
     uint64_t deletes, entries, dropped, channels, unknown_min, unknown_max, journal_records;
     uint32_t backups,
         unknown_catalogs;     /* of the old cluster that the new node knows; nodes whose backups it does not */
@@ -152,7 +153,7 @@ void rescue_print_report(const struct rescue_options *options, const struct resc
 
 /* Creates or fills the data directory. After a failure it is as before, or why says that it must be emptied.
  * The caller owns *ret_report, also after
- * ERR_CONFLICT.
+ * ERR_CONFLICT and ERR_UNREADY.
  * Errors: ERR_BAD_PARAMETER  invalid ids or directory
  *         ERR_CONFLICT       deletes are missing and would be undone; see accept_resurrection
  *         ERR_CORRUPT        rows of a source, or the journal, are damaged

@@ -377,14 +377,43 @@ int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t nu
     return best;
 }
 
-bool rescue_may_have_moved(const struct rescue_source *sources, uint32_t count, uint32_t slot)
+/* Whether the slot moves to the node, and had other voters when the node last heard of it. */
+static bool is_arriving(const struct members *table, uint32_t slot, node_id id, const struct raft_config *config)
+{
+    const struct members_place *place = &table->places[slot];
+    bool is_placed = config->voters_count == place->count;
+    for (uint8_t i = 0; i < config->voters_count; i++)
+        is_placed &= members_has(place, config->voters[i]);
+    for (uint32_t i = 0; i < table->operation.moves_count && !is_placed && members_has(place, id); i++)
+        if (table->operation.moves[i].slot == slot && !members_has(&table->operation.moves[i].from, id))
+            return true;
+    return false;
+}
+
+/* A new replica that catches up by the log has the entry that adds it only after all earlier ones. */
+static bool is_replica(const struct members *table, const struct rescue_source *source, uint32_t slot)
+{
+    const struct raft_config *config = &source->slots[slot].config;
+    node_id id = source->identity.node_id;
+    bool is_learner = wire_ids_have(config->learners, config->learners_count, id);
+    bool is_voter = wire_ids_have(config->voters, config->voters_count, id) ||
+                    wire_ids_have(config->voters_old, config->voters_old_count, id);
+    return members_should_hold(table, slot, id) && (is_learner || (is_voter && !is_arriving(table, slot, id, config)));
+}
+
+bool rescue_may_be_stale(const struct rescue_source *sources, uint32_t count, uint32_t slot)
 {
     const struct rescue_source *newest = rescue_newest_table(sources, count);
     if (newest == NULL || slot >= newest->table.places_count || newest->table.places[slot].count == 0 ||
         MUTANT(restore_left_rows))
         return false;
-    for (uint32_t i = 0; i < count; i++)
-        if (is_whole(&sources[i].slots[slot]) && members_should_hold(&newest->table, slot, sources[i].identity.node_id))
+    bool has_rows = false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!is_whole(&sources[i].slots[slot]))
+            continue;
+        if (is_replica(&newest->table, &sources[i], slot))
             return false;
-    return true;
+        has_rows = true;
+    }
+    return has_rows;
 }

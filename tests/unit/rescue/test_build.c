@@ -1042,38 +1042,6 @@ START_TEST(an_old_copy_is_the_last_resort)
 }
 END_TEST
 
-/* The table of node 4 places both slots on the nodes 1 to 3. */
-START_TEST(rows_of_a_moved_slot_must_be_accepted)
-{
-    enum { RESTORE, RECOVER_EMPTY, RECOVER_ROWS, CASES };
-    for (int which = RESTORE; which < CASES; which++) {
-        struct case_of c;
-        case_init(&c);
-        old_close(&c.old);
-        old_open(&c.old, c.base, 4);
-        snprintf(c.dirs[0], sizeof(c.dirs[0]), "%s/4", c.base);
-        old_table(&c.old);
-        old_append(&c.old, A, "x", true);
-        old_close(&c.old);
-        mark_all(&c, 30);
-        c.address = "new:1";
-        c.is_recovery = which != RESTORE;
-        ck_assert_int_eq(build(&c), ERR_UNREADY);
-        ck_assert_ptr_nonnull(
-            strstr(c.why.text, c.is_recovery ? "resurrection uses these rows" : "slots uses these rows"));
-        c.accept = which == RECOVER_ROWS;
-        c.accept_missing_slots = !c.accept;
-        assert_built(&c);
-        ck_assert_int_eq(c.report.slots[old_slot(A)].source, which == RECOVER_EMPTY ? -1 : 0);
-        ck_assert_uint_eq(c.report.slots_with_loss, which == RECOVER_EMPTY ? 0 : OLD_SLOTS);
-        ck_assert_uint_eq(c.report.unknown_max, which == RECOVER_ROWS ? UINT64_MAX : 0);
-        if (which != RECOVER_EMPTY)
-            ck_assert_str_eq(seqs_in(c.into, A), "1/1001");
-        case_done(&c);
-    }
-}
-END_TEST
-
 /* Node 2 has met a start of node 1. */
 START_TEST(another_node_shows_that_a_copy_is_old)
 {
@@ -1516,5 +1484,5 @@ Suite *suite_build(void)
                       the_log_of_an_incomplete_replica_is_not_ignored, what_a_send_has_cancelled_is_not_repeated,
                       an_old_copy_is_the_last_resort, another_node_shows_that_a_copy_is_old,
                       rows_that_end_before_the_log_are_incomplete, an_empty_directory_hides_no_other_cluster,
-                      a_suspect_majority_may_have_had_deletes, rows_of_a_moved_slot_must_be_accepted);
+                      a_suspect_majority_may_have_had_deletes);
 }

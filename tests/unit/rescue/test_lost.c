@@ -72,32 +72,103 @@ START_TEST(survey_tells_who_knows_most)
 }
 END_TEST
 
+/* Gives the first source a table. */
+static struct members *place_on(struct group *g, uint32_t slot, struct members_place place)
+{
+    struct members *table = &g->sources[0].table;
+    members_done(table);
+    *table = (struct members){.revision = 5, .replica_count = 3, .places_count = OLD_SLOTS};
+    table->places = alloc_array(OLD_SLOTS, sizeof(*table->places));
+    table->places[slot] = place;
+    return table;
+}
+
 /* Node 3 knows most, but the table places the slot on node 4. */
-START_TEST(the_table_tells_whether_a_slot_may_have_moved)
+START_TEST(the_table_tells_whether_rows_may_be_stale)
 {
     struct group g;
     group_open(&g, 3);
     uint32_t slot = old_slot("a");
-    ck_assert(!rescue_may_have_moved(g.sources, 3, slot));
-    struct members *table = &g.sources[1].table;
-    members_done(table);
-    *table = (struct members){.revision = 5, .places_count = OLD_SLOTS};
-    table->places = alloc_array(OLD_SLOTS, sizeof(*table->places));
-    table->places[slot] = (struct members_place){.count = 1, .ids = {4}};
+    ck_assert(!rescue_may_be_stale(g.sources, 3, slot));
+    struct members *table = place_on(&g, slot, (struct members_place){.count = 1, .ids = {4}});
     for (int state = MEMBERS_OPERATION_NONE; state <= MEMBERS_OPERATION_CANCELLED; state++) {
         table->operation.state = (uint8_t)state;
-        ck_assert(rescue_may_have_moved(g.sources, 3, slot));
+        ck_assert(rescue_may_be_stale(g.sources, 3, slot));
         ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
     }
     struct members_row *row = members_insert(table, 2);
     row->learner = true;
     row->state = MEMBERS_ACTIVE;
-    ck_assert(!rescue_may_have_moved(g.sources, 3, slot));
+    ck_assert(!rescue_may_be_stale(g.sources, 3, slot));
     row->state = MEMBERS_DRAINING;
-    ck_assert(rescue_may_have_moved(g.sources, 3, slot));
+    ck_assert(rescue_may_be_stale(g.sources, 3, slot));
     table->places[slot].ids[0] = 1; /* it may not have moved back yet: node 1 is a source, but knows less */
-    ck_assert(!rescue_may_have_moved(g.sources, 3, slot));
+    ck_assert(!rescue_may_be_stale(g.sources, 3, slot));
     ck_assert_int_eq(rescue_best(g.sources, 3, slot), 2);
+    group_done(&g);
+}
+END_TEST
+
+START_TEST(rows_of_a_new_replica_may_be_stale)
+{
+    struct group g;
+    group_open(&g, 1);
+    uint32_t slot = old_slot("a");
+    struct raft_config *config = &g.sources[0].slots[slot].config;
+    struct members *table = place_on(&g, slot, (struct members_place){.count = 3, .ids = {1, 3, 5}});
+    ck_assert(!rescue_may_be_stale(g.sources, 1, slot)); /* node 5 replaces node 2 */
+    table->operation.moves = alloc_zero(sizeof(*table->operation.moves));
+    table->operation.moves[table->operation.moves_count++] = (struct members_moved){slot, {3, {2, 3, 5}}};
+    ck_assert(rescue_may_be_stale(g.sources, 1, slot)); /* node 1 has missed that the slot had left it */
+    *config = (struct raft_config){0};
+    ck_assert(rescue_may_be_stale(g.sources, 1, slot)); /* it has only the beginning of the log */
+    *config = (struct raft_config){.voters_count = 3, .voters = {2, 3, 5}, .learners_count = 1, .learners = {1}};
+    ck_assert(!rescue_may_be_stale(g.sources, 1, slot));
+    *config = (struct raft_config){.voters_count = 3, .voters = {1, 3, 5}};
+    ck_assert(!rescue_may_be_stale(g.sources, 1, slot));
+    group_done(&g);
+}
+END_TEST
+
+START_TEST(stale_rows_must_be_accepted)
+{
+    struct group g;
+    group_open(&g, 2);
+    uint32_t slot = old_slot("a"); /* the other slot is missing */
+    place_on(&g, slot, (struct members_place){.count = 1, .ids = {4}});
+    for (int i = 0; i < 8; i++) {
+        char into[600];
+        snprintf(into, sizeof(into), "%s/new%d", g.base, i);
+        const struct rescue_options options = {.sources = g.sources,
+                                               .sources_count = 2,
+                                               .data_dir = into,
+                                               .node_id = 1,
+                                               .address = "new:1",
+                                               .http_address = "",
+                                               .needs_journal = i & 1,
+                                               .accept_resurrection = i & 2,
+                                               .accept_missing_slots = i & 4,
+                                               .seq_margin = 1000,
+                                               .now_ms = 99000,
+                                               .incarnation = 5,
+                                               .cluster.id = {5},
+                                               .cause = "recovery",
+                                               .reason = ""};
+        struct rescue_report report = {0};
+        enum err err = rescue_build(&options, &report, &(struct why){0});
+        bool uses_rows = options.needs_journal ? options.accept_missing_slots : options.accept_resurrection;
+        bool lacks_journal = options.needs_journal && !options.accept_resurrection;
+        ck_assert_int_eq(err, !options.accept_missing_slots ? ERR_UNREADY : lacks_journal ? ERR_CONFLICT : OK);
+        ck_assert_uint_eq(report.slots_missing, uses_rows ? 1 : 2);
+        ck_assert_uint_eq(report.slots_stale, !uses_rows);
+        if (err == OK) {
+            ck_assert_uint_eq(report.slots_with_loss, uses_rows);
+            ck_assert_uint_eq(report.unknown_max, uses_rows ? UINT64_MAX : 0);
+        }
+        if (err == OK && uses_rows)
+            ck_assert_str_eq(seqs_in(into, "a"), "1,2/1002");
+        rescue_report_done(&report);
+    }
     group_done(&g);
 }
 END_TEST
@@ -358,9 +429,9 @@ END_TEST
 
 Suite *suite_lost(void)
 {
-    return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, the_table_tells_whether_a_slot_may_have_moved,
-                      all_lost_nodes_are_named, a_joint_configuration_needs_both_majorities,
-                      a_slot_that_moved_away_names_no_members, sources_fit_together, a_removed_node_is_no_source,
-                      a_majority_needs_a_replica_that_can_lead, a_backup_without_its_log_may_lack_deletes,
-                      the_time_is_that_of_the_node_with_the_most_steps);
+    return UNIT_SUITE("lost", 30, survey_tells_who_knows_most, the_table_tells_whether_rows_may_be_stale,
+                      rows_of_a_new_replica_may_be_stale, stale_rows_must_be_accepted, all_lost_nodes_are_named,
+                      a_joint_configuration_needs_both_majorities, a_slot_that_moved_away_names_no_members,
+                      sources_fit_together, a_removed_node_is_no_source, a_majority_needs_a_replica_that_can_lead,
+                      a_backup_without_its_log_may_lack_deletes, the_time_is_that_of_the_node_with_the_most_steps);
 }
