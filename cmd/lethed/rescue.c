@@ -167,7 +167,8 @@ static void print_report(const struct rescue_options *options, const struct resc
     else if (report->unknown_max > 0)
         printf("  at least %" PRIu64 " deletes are missing: their messages can be read again\n", report->unknown_min);
     if (report->slots_missing > 0)
-        printf("  %u slots are empty: all their messages are missing\n", report->slots_missing);
+        printf("  %u slots are empty: they lack all messages, and the jobs and blocks that no journal has\n",
+               report->slots_missing);
     print_stale(stdout, options, report);
     if (report->slots_with_loss > 0)
         printf("  %u slots lack log entries that the old nodes may have acknowledged: messages may be missing\n",

@@ -126,6 +126,10 @@ START_TEST(rows_of_a_new_replica_may_be_stale)
     ck_assert(!rescue_may_be_stale(g.sources, 1, slot));
     *config = (struct raft_config){.voters_count = 3, .voters = {1, 3, 5}};
     ck_assert(!rescue_may_be_stale(g.sources, 1, slot));
+    table->operation.moves_count = 0; /* the slot has left node 1, and that move is cancelled */
+    *config =
+        (struct raft_config){.voters_count = 3, .voters = {2, 3, 5}, .voters_old_count = 3, .voters_old = {1, 3, 5}};
+    ck_assert(rescue_may_be_stale(g.sources, 1, slot));
     group_done(&g);
 }
 END_TEST
