@@ -83,7 +83,8 @@ void rescue_close(struct rescue_source *sources, uint32_t count);
  * complete copy, or -1. */
 int rescue_best(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* Whether sources have rows of the slot, but by the newest member table it is moving to them or has moved away. The rows
- * may then lack any writes and deletes. They can also be up to date, and no source can tell. */
+ * may then lack any writes and deletes. They can also be up to date. False proves nothing: a replica can lag, and the
+ * table does not show all earlier moves. */
 bool rescue_may_be_stale(const struct rescue_source *sources, uint32_t count, uint32_t slot);
 /* The first source that has the identity of a cluster, which an empty data directory has not; else the first one. */
 const struct rescue_source *rescue_first_member(const struct rescue_source *sources, uint32_t count);

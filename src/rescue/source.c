@@ -391,14 +391,14 @@ static bool is_arriving(const struct members *table, uint32_t slot, node_id id, 
 }
 
 /* A new replica that catches up by the log has the entry that adds it only after all earlier ones. One that the
- * slot has left can still be an old voter in its own configuration. */
+ * slot has left can still be an old voter or a learner in its own configuration. */
 static bool is_replica(const struct members *table, const struct rescue_source *source, uint32_t slot)
 {
     const struct raft_config *config = &source->slots[slot].config;
     node_id id = source->identity.node_id;
     bool is_learner = wire_ids_have(config->learners, config->learners_count, id);
     bool is_voter = wire_ids_have(config->voters, config->voters_count, id);
-    return members_should_hold(table, slot, id) && (is_learner || (is_voter && !is_arriving(table, slot, id, config)));
+    return members_should_hold(table, slot, id) && (is_learner || is_voter) && !is_arriving(table, slot, id, config);
 }
 
 bool rescue_may_be_stale(const struct rescue_source *sources, uint32_t count, uint32_t slot)

@@ -123,7 +123,7 @@ START_TEST(rows_of_a_new_replica_may_be_stale)
     *config = (struct raft_config){0};
     ck_assert(rescue_may_be_stale(g.sources, 1, slot)); /* it has only the beginning of the log */
     *config = (struct raft_config){.voters_count = 3, .voters = {2, 3, 5}, .learners_count = 1, .learners = {1}};
-    ck_assert(!rescue_may_be_stale(g.sources, 1, slot));
+    ck_assert(rescue_may_be_stale(g.sources, 1, slot)); /* it may be a learner from before the slot left it */
     *config = (struct raft_config){.voters_count = 3, .voters = {1, 3, 5}};
     ck_assert(!rescue_may_be_stale(g.sources, 1, slot));
     table->operation.moves_count = 0; /* the slot has left node 1, and that move is cancelled */
