@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/hash.h"
 #include "store/catalog_record.h"
 #include "store/rows.h"
 #include "sys/file.h"
@@ -425,6 +426,19 @@ static enum err read_record(struct journal *journal, const struct jvalue *object
     return OK;
 }
 
+/* `lethectl journal` ends each line with the XXH3 of all bytes before this member. Lines of the API have none. */
+static bool check_line(struct bytes line, const struct jvalue *object)
+{
+    char end[sizeof(",\"checksum\":\"0123456789abcdef\"}")];
+    size_t len = sizeof(end) - 1;
+    if (jvalue_find(object, "checksum") == NULL || MUTANT(restore_ignores_checksum))
+        return true;
+    if (line.len < len)
+        return false;
+    snprintf(end, sizeof(end), ",\"checksum\":\"%016" PRIx64 "\"}", hash64_of(bytes_of(line.data, line.len - len), 0));
+    return memcmp(line.data + line.len - len, end, len) == 0;
+}
+
 enum err journal_add_line(struct journal *journal, struct bytes line, uint32_t slot_count, struct why *why)
 {
     struct journal_record record = {0};
@@ -440,6 +454,8 @@ enum err journal_add_line(struct journal *journal, struct bytes line, uint32_t s
         err = why_set(why, ERR_CORRUPT, "not a JSON object: %s", own.text);
     else if (!read_optional(object, "format", JOURNAL_FORMAT, &format))
         err = bad(why, "it has a format that this version does not know: use the version that wrote it");
+    else if (!check_line(line, object))
+        err = bad(why, "the line does not match its checksum: it is damaged. Name another copy of the journal");
     else if (jvalue_find(object, "job_id") != NULL)
         err = read_job(journal, object, slot_count, why);
     else if (jvalue_find(object, "backups") != NULL)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* backup download and journal: what a restore needs, for another machine. Both write to standard output, or to a file
  * that gets its name only when it is complete. */
+#include "base/hash.h"
 #include "client/url.h"
 #include "ctl/common/survey.h"
 #include "sys/file.h"
@@ -128,7 +129,7 @@ int ctl_run_backup_download(struct ctl *ctl)
 
 /* ---- journal -------------------------------------------------------------------------------------- */
 
-/* Only marks are read. All lines are written as the server has sent them. */
+/* Only marks are read. All lines are written as the server has sent them, with a checksum. */
 struct journal {
     char cluster[64]; /* that the first mark names; "": no mark yet */
     uint64_t lines, marks;
@@ -147,14 +148,30 @@ static void read_line(struct journal *journal, struct bytes line)
     json_decref(mark);
 }
 
-static void read_page(struct journal *journal, struct bytes page)
+/* Adds the last member that check_line in src/rescue/journal.c expects. */
+static void append_line(struct buf *out, struct bytes line)
 {
+    bool is_object = line.len > 2 && line.data[line.len - 1] == '}';
+    struct bytes start = bytes_of(line.data, line.len - is_object);
+    buf_append(out, start.data, start.len);
+    if (is_object)
+        buf_printf(out, ",\"checksum\":\"%016llx\"}", (unsigned long long)hash64_of(start, 0));
+    buf_append_string(out, "\n");
+}
+
+static int write_page(struct output *output, struct journal *journal, struct bytes page)
+{
+    struct buf lines = BUF_INIT;
     for (size_t at = 0; at < page.len;) {
         const uint8_t *end = memchr(page.data + at, '\n', page.len - at);
         size_t len = end != NULL ? (size_t)(end - page.data) - at : page.len - at;
         read_line(journal, bytes_of(page.data + at, len));
+        append_line(&lines, bytes_of(page.data + at, len));
         at += len + 1;
     }
+    int code = lines.len == 0 || output_write(buf_bytes(&lines), output) ? CTL_OK : output->code;
+    buf_done(&lines);
+    return code;
 }
 
 static int write_journal(struct ctl *ctl, struct output *output, struct journal *journal)
@@ -171,10 +188,8 @@ static int write_journal(struct ctl *ctl, struct output *output, struct journal 
         const struct client_request request = {
             .method = CLIENT_GET, .path = buf_string(&path), .accept = "application/x-ndjson", .may_repeat = true};
         code = ctl_call(ctl, &request, &reply);
-        if (code == CTL_OK && reply.body.len > 0 && !output_write(buf_bytes(&reply.body), output))
-            code = output->code;
         if (code == CTL_OK)
-            read_page(journal, buf_bytes(&reply.body));
+            code = write_page(output, journal, buf_bytes(&reply.body));
     } while (code == CTL_OK && reply.next.len > 0);
     if (code == CTL_OK && journal->cluster[0] == '\0')
         code = ctl_fail(CTL_REFUSED, "%s: the reply is not a journal", reply.server);

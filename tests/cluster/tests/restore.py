@@ -3,7 +3,6 @@
 journal of deletes is applied before the first read: deleted messages cannot be read, seqs and message ids
 are not used again, and all other messages of the backup are there. A journal with a gap is refused. Two
 restores of one backup are two clusters, whose nodes refuse each other."""
-import json
 import os
 import time
 
@@ -19,16 +18,20 @@ SECONDS = 40
 
 
 def refuse(context, words, journal, lines):
-    """Incomplete journals are refused, and nothing is created."""
+    """Incomplete and damaged journals are refused, and nothing is created."""
     into = words[words.index("--data-dir") + 1]
     lethed("restore", *words, code=1, text="no journal")
     later = [number for number, line in enumerate(lines) if line.get("reason") in ("late", "gdpr-9")]  # than the backup
+    path = journal + ".bad"
+    with open(journal, "rb") as file:
+        texts = file.readlines()
     for cut in ([context.random.choice(later)], list(range(len(lines) // 2, len(lines)))):
-        path = journal + ".cut"
-        with open(path, "w", encoding="utf-8") as file:
-            file.writelines(json.dumps(line) + "\n" for number, line in enumerate(lines)
-                            if number not in cut)
+        with open(path, "wb") as file:
+            file.writelines(text for number, text in enumerate(texts) if number not in cut)
         lethed("restore", *words, "--journal", path, code=1, text="would return")
+    with open(path, "wb") as file:
+        file.write(b"".join(texts).replace(b'"deleted_at":1', b'"deleted_at":3', 1))
+    lethed("restore", *words, "--journal", path, code=1, text="does not match its checksum")
     expect(not os.path.exists(into), "a refused restore created a directory")
 
 

@@ -181,6 +181,11 @@ END_TEST
 #define JOURNAL "GET /v1/deletes?marks=1&limit=10000"
 #define RECORDS "{\"slot\":0,\"reason\":\"\\\"through_index\\\":\"}\n{\"of\": \"another kind\"}\n"
 #define MARK(cluster) "{\"cluster\":\"" cluster "\",\"slot\":0,\"after_index\":0,\"through_index\":9}\n"
+#define SAVED_RECORDS                                                                                                  \
+    "{\"slot\":0,\"reason\":\"\\\"through_index\\\":\",\"checksum\":\"dd81f996dba7ba60\"}\n"                           \
+    "{\"of\": \"another kind\",\"checksum\":\"45b1dd71851c9722\"}\n"
+#define SAVED_MARK                                                                                                     \
+    "{\"cluster\":\"aa\",\"slot\":0,\"after_index\":0,\"through_index\":9,\"checksum\":\"2502925cf9d6a0f9\"}\n"
 
 /* The directory has only this file, with this content. */
 static void expect_only_file(const char *dir, const char *path, const char *content)
@@ -202,10 +207,10 @@ START_TEST(test_journal)
     struct probe probe = {
         .rows = {{JOURNAL " ", RECORDS, 200, 0, "Lethe-Next-Cursor: c1\r\n"}, {JOURNAL "&cursor=c1 ", MARK("aa")}}};
     ck_assert_int_eq(PROBE(&probe, "journal"), CTL_OK);
-    ck_assert_str_eq(probe.out, RECORDS MARK("aa"));
+    ck_assert_str_eq(probe.out, SAVED_RECORDS SAVED_MARK);
     ck_assert_int_eq(PROBE(&probe, "journal", "-f", path), CTL_OK);
     ck_assert_str_eq(probe.out, "2 records of 1 slots\n");
-    expect_only_file(dir, path, RECORDS MARK("aa"));
+    expect_only_file(dir, path, SAVED_RECORDS SAVED_MARK);
 
     struct probe newer = {.rows = {{JOURNAL, MARK("aa")}}}, restored = {.rows = {{JOURNAL, MARK("bb")}}};
     ck_assert_int_eq(PROBE(&newer, "journal", "-f", path), CTL_OK);
@@ -216,7 +221,7 @@ START_TEST(test_journal)
     ck_assert_int_eq(PROBE(&cut, "journal", "-f", path), CTL_UNREACHABLE);
     struct probe other = {.rows = {{JOURNAL, "<html>"}}};
     ck_assert_int_eq(PROBE(&other, "journal"), CTL_REFUSED);
-    expect_only_file(dir, path, MARK("aa"));
+    expect_only_file(dir, path, SAVED_MARK);
     ck_assert_int_eq(PROBE(&newer, "journal", "-f", "/nonexistent/journal"), CTL_LOCAL);
     free(dir);
 }

@@ -142,6 +142,25 @@ START_TEST(bad_lines_are_refused)
 }
 END_TEST
 
+/* A flipped bit changes nothing if it hits the name of the checksum. Any other is found. */
+START_TEST(a_flipped_bit_is_found)
+{
+    char line[] = "{\"slot\":1,\"after_index\":3,\"through_index\":12,\"checksum\":\"bd8feeff8456c9d7\"}";
+    size_t name = (size_t)(strstr(line, "checksum") - line);
+    struct journal journal;
+    journal_init(&journal);
+    ck_assert_int_eq(add(&journal, line), OK);
+    for (size_t at = 0; at < sizeof(line) - 1; at++) {
+        for (int bit = 0; bit < 8 && (at < name || at >= name + strlen("checksum")); bit++) {
+            ((uint8_t *)line)[at] ^= (uint8_t)(1 << bit);
+            ck_assert_msg(add_bytes(&journal, bytes_of(line, sizeof(line) - 1)) == ERR_CORRUPT, "%s", line);
+            ((uint8_t *)line)[at] ^= (uint8_t)(1 << bit);
+        }
+    }
+    journal_done(&journal);
+}
+END_TEST
+
 START_TEST(order_and_overlaps_do_not_matter)
 {
     struct journal journal;
@@ -201,5 +220,5 @@ END_TEST
 Suite *suite_journal(void)
 {
     return UNIT_SUITE("journal", 30, lines_are_read, the_largest_delete_of_a_client_is_read, bad_lines_are_refused,
-                      order_and_overlaps_do_not_matter, cut_files_are_refused);
+                      order_and_overlaps_do_not_matter, cut_files_are_refused, a_flipped_bit_is_found);
 }
