@@ -6402,91 +6402,6 @@ components:
       items:
         type: integer
         format: int64
-    CertificateBackups:
-      type: array
-      description: backups of all members that can still contain the messages, also downloaded ones and those on a volume
-        that is not mounted
-      items:
-        type: object
-        properties:
-          node:
-            type: integer
-            format: int64
-          id:
-            type: string
-          old_node:
-            type: integer
-            format: int64
-            description: only for a backup from before a restore or a recovery; the node that made it. `node` lists it
-            example: 2
-          expires_at:
-            type:
-            - string
-            - 'null'
-            format: date-time
-        required:
-        - node
-        - id
-        - expires_at
-    CertificateBackupLists:
-      type: array
-      description: what each node of the cluster states about its own backups
-      items:
-        type: object
-        properties:
-          list:
-            type: object
-            properties:
-              node:
-                type: integer
-                format: int64
-              nodes:
-                type: array
-                description: all nodes of the cluster
-                items:
-                  type: integer
-                  format: int64
-              question_hash:
-                type: string
-                description: ties the list to the statements in `members`
-              listed_at:
-                type: string
-                format: date-time
-              backups:
-                type: array
-                items:
-                  type: object
-                  properties:
-                    id:
-                      type: string
-                    old_node:
-                      type: integer
-                      format: int64
-                      description: only for a backup from before a restore or a recovery; the node that made it
-                      example: 2
-                    expires_at:
-                      type:
-                      - string
-                      - 'null'
-                      format: date-time
-                  required:
-                  - id
-                  - expires_at
-            required:
-            - node
-            - nodes
-            - question_hash
-            - listed_at
-            - backups
-          public_key:
-            type: string
-          signature:
-            type: string
-            description: of `list`, by this node
-        required:
-        - list
-        - public_key
-        - signature
     Certificate:
       type: object
       description: Times are in RFC 3339.
@@ -6528,10 +6443,6 @@ components:
             already_deleted:
               type: integer
               format: int64
-            first_index:
-              type: integer
-              format: int64
-              description: none of the messages was stored before this log index; 0 if that is not known
             deleted_at:
               type: string
               format: date-time
@@ -6549,7 +6460,6 @@ components:
           - seqs
           - deleted_count
           - already_deleted
-          - first_index
           - deleted_at
           - operator
           - reason
@@ -6605,22 +6515,13 @@ components:
             - member
             - public_key
             - signature
-        backup_lists:
-          $ref: '#/components/schemas/CertificateBackupLists'
         removed_nodes:
           $ref: '#/components/schemas/CertificateRemovedNodes'
-        backups:
-          $ref: '#/components/schemas/CertificateBackups'
         consumers_claim:
           type: string
           description: says that a confirmation is the consumer's own statement; only with `consumers`
         consumers:
           $ref: '#/components/schemas/Confirmations'
-        backups_expire_at:
-          type: string
-          format: date-time
-          description: when the last of these backups expires; absent if there is none, or one never expires
-          example: '2027-01-25T05:18:21.865Z'
         issued_by:
           type: integer
           format: int64
@@ -6636,9 +6537,7 @@ components:
       - not_claimed
       - delete
       - members
-      - backup_lists
       - removed_nodes
-      - backups
       - issued_by
       - public_key
       - signature
@@ -6763,8 +6662,8 @@ components:
                     type: string
                     description: >-
                       one item per slot of which the member has a replica. It has, with colons between them: slot, nodes
-                      with a replica, deletes, deleted messages, log index of the last delete, log indexes before which no
-                      message was stored and at which the job ended, when it began and ended, in milliseconds since 1970, and
+                      with a replica, deletes, deleted messages, log index of the last delete, log index
+                      at which the job ended, when it began and ended, in milliseconds since 1970, and
                       the channels in doubt
                   removed_nodes:
                     $ref: '#/components/schemas/CertificateRemovedNodes'
@@ -6798,22 +6697,13 @@ components:
             - member
             - public_key
             - signature
-        backup_lists:
-          $ref: '#/components/schemas/CertificateBackupLists'
         removed_nodes:
           $ref: '#/components/schemas/CertificateRemovedNodes'
-        backups:
-          $ref: '#/components/schemas/CertificateBackups'
         consumers_claim:
           type: string
           description: says that a confirmation is the consumer's own statement; only with `consumers`
         consumers:
           $ref: '#/components/schemas/Confirmations'
-        backups_expire_at:
-          type: string
-          format: date-time
-          description: when the last of these backups expires; absent if there is none, or one never expires
-          example: '2027-01-25T05:18:21.865Z'
         issued_by:
           type: integer
           format: int64
@@ -6830,9 +6720,7 @@ components:
       - job
       - total
       - members
-      - backup_lists
       - removed_nodes
-      - backups
       - issued_by
       - public_key
       - signature

@@ -11,11 +11,9 @@
 enum {
     CERTIFICATE_KEY_BYTES = 32,
     CERTIFICATE_SIGNATURE_BYTES = 64,
-    CERTIFICATE_HASH_DIGITS = 64,
     CERTIFICATE_KEY_TEXT_SIZE = 61,          /* with the NUL */
     CERTIFICATE_MAX_BYTES = 8 * 1024 * 1024, /* of a document */
     CERTIFICATE_REPLICAS_MAX = 14,           /* of a slot, with those that do not vote */
-    CERTIFICATE_BACKUPS_MAX = 4096,          /* in one list: a restored node has those of all old nodes */
     CERTIFICATE_MEMBERS_MAX = 64             /* that sign one document */
 };
 
@@ -69,8 +67,7 @@ struct certificate_slot {
     struct certificate_replicas replicas;
     uint64_t deletes, messages;
     uint64_t last_index; /* no delete of selected messages has a later log index; 0: there was none */
-    /* The messages were stored at first_index or later, and deleted at end_index or earlier */
-    uint64_t first_index, end_index;
+    uint64_t end_index;  /* the log index at which the job ended */
     uint64_t began_ms, ended_ms;
     uint64_t channels_in_doubt; /* as in struct row_user_deletion */
 };
@@ -126,36 +123,11 @@ struct certificate_part {
     uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
 };
 
-struct certificate_backup {
-    const char *id;
-    uint64_t expires_ms; /* 0: never */
-    uint64_t old_node;   /* who made it before a restore; 0: the node that lists it */
-};
-
-/* What a node states about its own backups. All nodes do so, because one without a replica may have had one. */
-struct certificate_list {
-    uint64_t node, listed_ms;
-    struct bytes question_hash; /* from certificate_hash_question */
-    const uint64_t *nodes;      /* all nodes of the cluster, ascending */
-    uint32_t nodes_count;
-    const struct certificate_backup *backups; /* that can have the messages */
-    uint32_t backups_count;
-    uint8_t public_key[CERTIFICATE_KEY_BYTES];
-    uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
-};
-
-/* As first_index and end_index of a slot. end_index 0: the certificate is not about the slot. */
-struct certificate_span {
-    uint64_t first_index, end_index;
-};
-
 struct certificate {
     /* 1 to CERTIFICATE_MEMBERS_MAX, in ascending order of their nodes. All have the cluster, the removed nodes, and the
      * record or job of the first. */
     const struct certificate_part *parts;
     uint32_t parts_count;
-    const struct certificate_list *lists; /* in ascending order of their nodes */
-    uint32_t lists_count;
     uint64_t issuer; /* the node that signs the document; it states nothing else */
     uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
 };
@@ -163,14 +135,6 @@ struct certificate {
 /* Signs the statement. */
 void certificate_sign(const struct certificate_key *key, const struct certificate_statement *statement,
                       uint8_t ret_signature[CERTIFICATE_SIGNATURE_BYTES]);
-/* Appends the question that the nodes answer with their lists. It follows from the parts alone. */
-void certificate_append_question(const struct certificate *certificate, struct buf *out);
-/* Fills the span of each slot. False: the question is malformed. */
-bool certificate_read_question(struct bytes question, uint32_t slots_count, struct certificate_span *ret_spans);
-/* Returns SHA-256 of the question, as hex digits in arena. */
-struct bytes certificate_hash_question(struct bytes question, struct arena *arena);
-/* Sets the public key and the signature of the list. */
-void certificate_sign_list(const struct certificate_key *key, struct certificate_list *list);
 /* Appends the document, signed with key. Does not use issuer_key, and does not check the signatures of the parts. */
 void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
 /* What a job did in all slots. certificate_verify has checked that none is missing. */
@@ -184,7 +148,7 @@ struct certificate_total certificate_sum(const struct certificate *certificate);
 struct certificate_consumers certificate_sum_consumers(const struct certificate *certificate, struct arena *arena);
 /* Reads a document, and checks it: it must be exactly as certificate_write wrote it, and all signatures must be valid.
  * The slot of a delete, and every slot of a job, must have the statements of exactly the nodes that these name as its
- * replicas. Every node must have a list that answers the question. The content of *ret is in arena.
+ * replicas. The content of *ret is in arena.
  * Anyone can make such a document. So compare the keys with those of the cluster, and certificate_count_signers with
  * its number of replicas.
  * Errors: ERR_BAD_FORMAT  it is not a certificate, or was changed

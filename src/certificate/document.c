@@ -21,12 +21,8 @@ static const char edit_claim[] =
     "the files of its store, and that none of them has the versions up to 'replaced_version' any more. A signature "
     "proves who stated this. It does not prove that the bytes are gone.";
 static const char *const delete_not_claimed[] = {
-    "Backups: a delete does not change them. Each node lists below those of its own that can have the messages.",
-    "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
-    "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",
-    "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
-    "Backups of removed nodes, except those that a member with the same name has found in its backup directory.",
-    "Nodes that had the channel before it moved to the members below, except for their backups.",
+    "Backups that began before the delete can have the messages.",
+    "Nodes that had the channel before it moved to the members below.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
     ("Refused requests that are not recognized as retries, if they came after a member had been asked for any "
@@ -51,11 +47,7 @@ static const char *const job_not_claimed[] = {
     ("Names of the 'channels_in_doubt': these empty channels are older than a restore or a recovery, which may have "
      "lost messages of the selected users in them. The job has kept them."),
     "Names of channels in which the selected users wrote only before an earlier job for them.",
-    "Backups: a delete does not change them. Each node lists below those of its own that can have the messages.",
-    "Backups from before the messages were stored: they are not listed, even if they have an attempt to send one.",
-    "Backups from before a restore or a recovery that neither its journal nor its sources knew: they are not listed.",
-    "Backups from before a restore or a recovery, once the restored node is removed or replaced: only it lists them.",
-    "Backups of removed nodes, except those that a member with the same name has found in its backup directory.",
+    "Backups that began before the delete can have the messages.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
      "recognizes a repeated request."),
     ("Refused requests that are not recognized as retries, if they came after a member had been asked for any "
@@ -124,7 +116,6 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
         jwrite_member_u64(out, "replaced_version", record->origin.replaced_version);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "already_deleted", record->already_deleted);
-    jwrite_member_u64(out, "first_index", record->origin.first_index);
     put_time(out, "deleted_at", record->deleted_at_ms);
     jwrite_texts(out, delete_origin_given(&record->origin));
     jwrite_member_string(out, "request_id", record->origin.request_id);
@@ -197,8 +188,8 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
         const struct certificate_slot *slot = &statement->slots[i];
         buf_printf(out, "%s%u:", i == 0 ? "" : " ", slot->slot);
         put_replicas(out, &slot->replicas);
-        const uint64_t numbers[] = {slot->deletes,   slot->messages, slot->last_index, slot->first_index,
-                                    slot->end_index, slot->began_ms, slot->ended_ms,   slot->channels_in_doubt};
+        const uint64_t numbers[] = {slot->deletes,  slot->messages, slot->last_index,       slot->end_index,
+                                    slot->began_ms, slot->ended_ms, slot->channels_in_doubt};
         for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
             buf_put_u8(out, ':');
             jwrite_u64(out, numbers[k]);
@@ -302,85 +293,6 @@ static void put_parts(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, ']');
 }
 
-static void put_backups(struct buf *out, const struct certificate_list *list, bool names_node)
-{
-    for (uint32_t i = 0; i < list->backups_count; i++) {
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        if (names_node)
-            jwrite_member_u64(out, "node", list->node);
-        jwrite_member_text(out, "id", list->backups[i].id);
-        if (list->backups[i].old_node != 0)
-            jwrite_member_u64(out, "old_node", list->backups[i].old_node);
-        put_time_or_null(out, "expires_at", list->backups[i].expires_ms);
-        buf_put_u8(out, '}');
-    }
-}
-
-static void put_list(struct buf *out, const struct certificate_list *list)
-{
-    jwrite_key(out, "list");
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "node", list->node);
-    put_nodes(out, "nodes", list->nodes, list->nodes_count);
-    jwrite_member_string(out, "question_hash", list->question_hash);
-    put_time(out, "listed_at", list->listed_ms);
-    jwrite_key(out, "backups");
-    buf_put_u8(out, '[');
-    put_backups(out, list, false);
-    buf_append_string(out, "]}");
-}
-
-void document_append_list(const struct certificate_list *list, struct buf *out)
-{
-    buf_put_u8(out, '{');
-    put_list(out, list);
-    buf_put_u8(out, '}');
-}
-
-static void put_lists(struct buf *out, const struct certificate *certificate)
-{
-    jwrite_key(out, "backup_lists");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < certificate->lists_count; i++) {
-        jwrite_comma(out);
-        buf_put_u8(out, '{');
-        put_list(out, &certificate->lists[i]);
-        put_key(out, certificate->lists[i].public_key);
-        put_signature(out, certificate->lists[i].signature);
-        buf_put_u8(out, '}');
-    }
-    buf_put_u8(out, ']');
-}
-
-/* 0: there is no backup, or one never expires. */
-static uint64_t last_expiry_ms(const struct certificate *certificate)
-{
-    uint64_t last_ms = 0;
-    for (uint32_t i = 0; i < certificate->lists_count; i++) {
-        const struct certificate_list *list = &certificate->lists[i];
-        for (uint32_t k = 0; k < list->backups_count; k++) {
-            if (list->backups[k].expires_ms == 0)
-                return 0;
-            last_ms = MAX(last_ms, list->backups[k].expires_ms);
-        }
-    }
-    return last_ms;
-}
-
-/* A summary for readers. It must have nothing but what the nodes have signed. */
-static void put_rest(struct buf *out, const struct certificate *certificate)
-{
-    put_removed(out, &certificate->parts[0].statement);
-    jwrite_key(out, "backups");
-    buf_put_u8(out, '[');
-    for (uint32_t i = 0; i < certificate->lists_count; i++)
-        put_backups(out, &certificate->lists[i], true);
-    buf_put_u8(out, ']');
-    if (last_expiry_ms(certificate) != 0)
-        put_time(out, "backups_expire_at", last_expiry_ms(certificate));
-}
-
 void certificate_add_replica(struct certificate_replicas *replicas, uint64_t node)
 {
     if (replicas->count == CERTIFICATE_REPLICAS_MAX)
@@ -459,8 +371,7 @@ void document_append_body(const struct certificate *certificate, struct buf *out
     if (first->job != NULL)
         put_total(out, certificate);
     put_parts(out, certificate);
-    put_lists(out, certificate);
-    put_rest(out, certificate);
+    put_removed(out, first);
     put_consumers(out, certificate);
     jwrite_member_u64(out, "issued_by", certificate->issuer);
     put_key(out, certificate->issuer_key);
@@ -483,15 +394,6 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
     struct buf text = BUF_INIT;
     document_append_statement(statement, &text);
     key_sign(key, buf_bytes(&text), ret_signature);
-    buf_done(&text);
-}
-
-void certificate_sign_list(const struct certificate_key *key, struct certificate_list *list)
-{
-    struct buf text = BUF_INIT;
-    document_append_list(list, &text);
-    certificate_key_public(key, list->public_key);
-    key_sign(key, buf_bytes(&text), list->signature);
     buf_done(&text);
 }
 

@@ -9,8 +9,6 @@
 bool document_knows_format(struct bytes format);
 /* Appends the text that a member signs: {"delete":{...},"member":{...}}, or "job" instead of "delete" */
 void document_append_statement(const struct certificate_statement *statement, struct buf *out);
-/* Appends the text of a list of backups that its node signs: {"list":{...}} */
-void document_append_list(const struct certificate_list *list, struct buf *out);
 /* Appends the text that the issuing node signs: the document without its last member, "signature". */
 void document_append_body(const struct certificate *certificate, struct buf *out);
 /* Appends the document: body with the signature, indented. */

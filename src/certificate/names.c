@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hashes that tie a certificate to texts that it does not have: the names of a job, and the question about backups. */
+/* The salted hash that ties the certificate of a job to the names that it does not contain. */
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -21,10 +21,9 @@ static struct bytes hash_of(struct bytes text, struct arena *arena)
     int status = EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL);
     assert(status == 1 && "out of memory");
     static_assert(2 * sizeof(hash) == SELECTION_HASH_DIGITS, "the hash must fit into a selection");
-    static_assert(2 * sizeof(hash) == CERTIFICATE_HASH_DIGITS, "and into a list");
-    char *digits = arena_alloc(arena, CERTIFICATE_HASH_DIGITS + 1);
+    char *digits = arena_alloc(arena, SELECTION_HASH_DIGITS + 1);
     format_hex(hash, sizeof(hash), digits);
-    return bytes_of(digits, CERTIFICATE_HASH_DIGITS);
+    return bytes_of(digits, SELECTION_HASH_DIGITS);
 }
 
 void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1])
@@ -55,9 +54,4 @@ struct bytes certificate_hash_names(const char *salt, const struct selection *se
     struct bytes digits = hash_of(buf_bytes(&text), arena);
     buf_done(&text);
     return digits;
-}
-
-struct bytes certificate_hash_question(struct bytes question, struct arena *arena)
-{
-    return hash_of(question, arena);
 }

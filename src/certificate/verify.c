@@ -12,7 +12,7 @@
 #include "text/number.h"
 #include "text/times.h"
 
-enum { NODES_DEPTH = 7 }; /* of the members of a backup in "list" */
+enum { NODES_DEPTH = 6 }; /* of the items of "removed_nodes" in a member */
 
 static const struct jvalue *find(const struct jvalue *object, const char *name)
 {
@@ -118,7 +118,6 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     read_seqs(get_text(object, "seqs"), arena, record);
     record->deleted_count = get_number(object, "deleted_count");
     record->already_deleted = get_number(object, "already_deleted");
-    record->origin.first_index = get_number(object, "first_index");
     record->origin.replaced_version = get_number(object, "replaced_version");
     record->deleted_at_ms = get_time(object, "deleted_at");
     get_texts(object, delete_origin_texts(&record->origin));
@@ -166,7 +165,6 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
         slots[i].deletes = take_number(&text, ':');
         slots[i].messages = take_number(&text, ':');
         slots[i].last_index = take_number(&text, ':');
-        slots[i].first_index = take_number(&text, ':');
         slots[i].end_index = take_number(&text, ':');
         slots[i].began_ms = take_number(&text, ':');
         slots[i].ended_ms = take_number(&text, ':');
@@ -229,9 +227,7 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
         } else {
             struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
             *slot = (struct certificate_slot){.slot = record->slot,
-                                              .replicas = read_replicas(get_text(member, "replicas")),
-                                              .first_index = record->origin.first_index,
-                                              .end_index = record->log_index};
+                                              .replicas = read_replicas(get_text(member, "replicas"))};
             part->statement.slots = slot;
             part->statement.slots_count = 1;
         }
@@ -240,36 +236,6 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     }
     ret->parts = parts;
     ret->parts_count = i;
-}
-
-static void read_list(const struct jvalue *object, struct arena *arena, struct certificate_list *ret)
-{
-    const struct jvalue *list = find(object, "backups");
-    struct certificate_backup *backups = arena_alloc(arena, (list == NULL ? 0 : list->count) * sizeof(*backups));
-    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next)
-        backups[ret->backups_count++] = (struct certificate_backup){.id = arena_string(arena, get_text(item, "id")),
-                                                                    .expires_ms = get_time(item, "expires_at"),
-                                                                    .old_node = get_number(item, "old_node")};
-    ret->backups = backups;
-    ret->node = get_number(object, "node");
-    ret->nodes = read_nodes(find(object, "nodes"), arena, &ret->nodes_count);
-    ret->question_hash = get_text(object, "question_hash");
-    ret->listed_ms = get_time(object, "listed_at");
-}
-
-static void read_lists(const struct jvalue *root, struct arena *arena, struct certificate *ret)
-{
-    const struct jvalue *items = find(root, "backup_lists");
-    uint32_t count = items == NULL ? 0 : MIN(items->count, CERTIFICATE_MEMBERS_MAX);
-    struct certificate_list *lists = arena_zero(arena, count * sizeof(*lists));
-    for (const struct jvalue *item = count == 0 ? NULL : items->first; item != NULL && ret->lists_count < count;
-         item = item->next) {
-        struct certificate_list *list = &lists[ret->lists_count++];
-        read_list(find(item, "list"), arena, list);
-        (void)certificate_key_parse(get_text(item, "public_key"), list->public_key);
-        get_signature(item, arena, list->signature);
-    }
-    ret->lists = lists;
 }
 
 /* Both texts are different. Says where. */
@@ -321,8 +287,8 @@ static bool is_same(const struct certificate_slot *a, const struct certificate_s
     return a->replicas.count == b->replicas.count &&
            memcmp(a->replicas.nodes, b->replicas.nodes, a->replicas.count * sizeof(a->replicas.nodes[0])) == 0 &&
            a->deletes == b->deletes && a->messages == b->messages && a->last_index == b->last_index &&
-           a->first_index == b->first_index && a->end_index == b->end_index && a->began_ms == b->began_ms &&
-           a->ended_ms == b->ended_ms && a->channels_in_doubt == b->channels_in_doubt;
+           a->end_index == b->end_index && a->began_ms == b->began_ms && a->ended_ms == b->ended_ms &&
+           a->channels_in_doubt == b->channels_in_doubt;
 }
 
 static enum err add_slots(const struct certificate_statement *statement, uint32_t end, struct cover *covers,
@@ -367,49 +333,6 @@ static enum err check_slots(const struct certificate *certificate, struct why *w
     return err;
 }
 
-static bool names_all_lists(const struct certificate_list *list, const struct certificate *certificate)
-{
-    bool ret = list->nodes_count == certificate->lists_count;
-    for (uint32_t i = 0; ret && i < list->nodes_count; i++)
-        ret = list->nodes[i] == certificate->lists[i].node && (i == 0 || list->nodes[i] > list->nodes[i - 1]);
-    return ret;
-}
-
-static bool has_list(const struct certificate *certificate, const struct certificate_part *part)
-{
-    for (uint32_t i = 0; i < certificate->lists_count; i++)
-        if (certificate->lists[i].node == part->statement.node)
-            return memcmp(certificate->lists[i].public_key, part->public_key, CERTIFICATE_KEY_BYTES) == 0;
-    return false;
-}
-
-/* Each member must have a list, and each list names all nodes. So if one member is honest, no list can be left out. */
-static enum err check_lists(const struct certificate *certificate, struct arena *arena, struct why *why)
-{
-    struct buf text = BUF_INIT;
-    certificate_append_question(certificate, &text);
-    struct bytes question_hash = certificate_hash_question(buf_bytes(&text), arena);
-    enum err err = OK;
-    for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)
-        if (!has_list(certificate, &certificate->parts[i]) && !MUTANT(list_left_out))
-            err = why_set(why, ERR_BAD_FORMAT, "the list of the backups of node %llu is missing",
-                          (unsigned long long)certificate->parts[i].statement.node);
-    for (uint32_t i = 0; i < certificate->lists_count && err == OK; i++) {
-        const struct certificate_list *list = &certificate->lists[i];
-        unsigned long long node = list->node;
-        buf_clear(&text);
-        document_append_list(list, &text);
-        if (!key_verify(list->public_key, buf_bytes(&text), list->signature))
-            err = why_set(why, ERR_BAD_FORMAT, "node %llu has not signed this list of its backups", node);
-        else if (!bytes_is_equal(list->question_hash, question_hash))
-            err = why_set(why, ERR_BAD_FORMAT, "node %llu has listed its backups for another certificate", node);
-        else if (!names_all_lists(list, certificate))
-            err = why_set(why, ERR_BAD_FORMAT, "the lists of backups are not of the nodes that node %llu names", node);
-    }
-    buf_done(&text);
-    return err;
-}
-
 static enum err check(struct bytes document, const struct certificate *certificate,
                       const uint8_t signature[CERTIFICATE_SIGNATURE_BYTES], struct why *why)
 {
@@ -445,14 +368,11 @@ enum err certificate_verify(struct bytes document, struct arena *arena, struct c
                        "this version does not know its 'format': it was changed, or it needs a newer version");
     struct certificate found = {.issuer = get_number(root, "issued_by")};
     read_parts(root, arena, &found);
-    read_lists(root, arena, &found);
     (void)certificate_key_parse(get_text(root, "public_key"), found.issuer_key);
     get_signature(root, arena, signature);
     if (found.parts_count == 0 || found.parts_count > CERTIFICATE_MEMBERS_MAX)
         return why_set(why, ERR_BAD_FORMAT, "not a certificate: it has %u members", found.parts_count);
     enum err err = check(document, &found, signature, why);
-    if (err == OK)
-        err = check_lists(&found, arena, why);
     if (err == OK)
         *ret = found;
     return err;

@@ -55,14 +55,11 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
             buf_append_string(out, id);
         return err;
     }
-    if (kind == NODE_JOB_ASK_BACKUPS || kind == NODE_JOB_ASK_BACKUPS_WITH) {
+    if (kind == NODE_JOB_ASK_BACKUPS) {
         struct node_backups backups;
-        enum err err = kind == NODE_JOB_ASK_BACKUPS ? node_list_backups(node, &node->scratch, &backups, why)
-                                                    : backups_with_deletes(node, text, &node->scratch, &backups, why);
-        if (err == OK && kind == NODE_JOB_ASK_BACKUPS)
+        enum err err = node_list_backups(node, &node->scratch, &backups, why);
+        if (err == OK)
             backups_encode(out, &backups);
-        else if (err == OK)
-            err = purge_attest_backups(node, text, &backups, out, why);
         return err;
     }
     if (kind == NODE_JOB_ASK_CATALOG) {
@@ -95,7 +92,7 @@ static void answer(struct group *group, struct node_call *call)
     struct buf out = BUF_INIT;
     struct why why = {.err = OK};
     enum err err = ERR_NOT_SUPPORTED;
-    if (!reader_is_done(&reader) || (text.len > REQUEST_TEXT_MAX && kind != NODE_JOB_ASK_BACKUPS_WITH))
+    if (!reader_is_done(&reader) || text.len > REQUEST_TEXT_MAX)
         err = ERR_BAD_FORMAT;
     else if (kind == NODE_JOB_ASK_ATTEST && !can_attest(group, call, text))
         return;

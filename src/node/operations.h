@@ -98,10 +98,7 @@ enum node_job_ask {
      * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
     NODE_JOB_ASK_ATTEST,
     NODE_JOB_ASK_REPLACE_BACKUPS, /* as NODE_JOB_ASK_BACKUP; the new backup replaces all others */
-    /* text: from certificate_append_question. Decode the answer with node_listed_decode: the backups that can have the
-     * messages, also unfinished, removed and downloaded ones. Also ERR_CONFLICT: there are too many */
-    NODE_JOB_ASK_BACKUPS_WITH,
-    NODE_JOB_ASK_CATALOG, /* text: "". Answer: what the node knows about backups, for catalog_records_decode */
+    NODE_JOB_ASK_CATALOG,         /* text: "". Answer: what the node knows about backups, for catalog_records_decode */
     NODE_JOB_ASKS
 };
 struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text); /* one reference */
@@ -111,8 +108,6 @@ bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct nod
  * malformed, or from a newer build. All is in arena. */
 struct certificate_part;
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
-struct certificate_list;
-bool node_listed_decode(struct bytes answer, struct arena *arena, struct certificate_list *ret); /* likewise */
 /* The node that has the job with this id; 0: not an id of a job */
 node_id node_job_owner(struct bytes id);
 

@@ -56,7 +56,7 @@ static bool take_catalog(struct heir *heir, node_id node, struct bytes encoded, 
             const struct rescue_slot_report *slot = &heir->slots[i];
             if (record->lacks_from[i] > slot->applied + 1 && !MUTANT(restore_trusts_later_backups))
                 record->lacks_from[i] = 0;
-            if (slot->first_edit != 0 && record->purged[i] != UINT64_MAX && !MUTANT(restored_edit_hides_backups))
+            if (slot->first_edit != 0 && record->purged[i] != UINT64_MAX)
                 record->purged[i] = MIN(record->purged[i], slot->first_edit - 1);
         }
         take(heir, record);
@@ -122,7 +122,7 @@ enum err inherit_backups(const struct rescue_options *options, const struct jour
     struct heir heir = {.slots = report->slots, .slot_count = report->slots_count};
     bool is_read[RESCUE_SOURCES_MAX];
     assert(options->sources_count <= RESCUE_SOURCES_MAX);
-    for (uint32_t i = 0; i < journal->catalogs_count && !MUTANT(restore_forgets_backups); i++) {
+    for (uint32_t i = 0; i < journal->catalogs_count; i++) {
         const struct journal_catalog *one = &journal->catalogs[i];
         if (!has_later(journal, one->node, one->listed_ms, options->now_ms))
             (void)take_catalog(&heir, one->node, one->encoded, 0); /* it was checked */

@@ -2,7 +2,7 @@
 """The certificate of a delete whose messages are purged."""
 import hashlib
 
-from ..cluster.lib import Daemon, check, equal, wait_until
+from ..cluster.lib import check, equal, wait_until
 from .lib import Client, path_of
 
 
@@ -82,83 +82,3 @@ def test_certificate_of_a_job(daemon):
     equal(found["job"]["names_hash"], hashlib.sha256(f"{salt}\nfrom_uid=certified\n".encode()).hexdigest())
     client.get("/v1/jobs/user-0123456789abcdef/certificate", expect=404)
     client.get("/v1/jobs/1-2-3/certificate", expect=404)
-
-
-def back_up(client, name):
-    job = client.post("/v1/admin/backups", {"name": name}, expect=202).headers["location"]
-    wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "a verified backup", pause=0.1)
-
-
-def test_certificate_lists_backups(_daemon):
-    """The certificate of a purge by the deadline lists the backups that can have the messages."""
-    with Daemon("--erasure-deadline", "6s") as daemon:
-        client = Client(daemon)
-        client.fill((2, "certificate-backup"), 3)
-        back_up(client, "before")
-        gone = client.delete(f"{path_of((2, 'certificate-backup'))}?reason=x", expect=200).json["delete_id"]
-        state = client.get(f"/v1/deletes/{gone}?wait=purged&timeout=45s", expect=200).json
-        equal(state["purged_everywhere"], True)
-        back_up(client, "after")
-        found = client.get(f"/v1/deletes/{gone}/certificate", expect=200).json["backups"]
-        equal([(one["node"], one["id"]) for one in found], [(1, "before")])
-
-
-def test_certificate_lists_no_earlier_backups(_daemon):
-    """Each backup is made after one more person has written. A job also counts what the person had deleted before.
-    After the first job, it is not known when a person began to write."""
-    with Daemon() as daemon:
-        client = Client(daemon)
-        path = path_of((2, "room"))
-        for name in ("ann", "bob", "eve", "joe"):
-            client.post(f"{path}/messages", {"payload": "x", "from_uid": name}, expect=201)
-            back_up(client, name)
-
-        def listed(subject):
-            reply = wait_until(lambda: (it := client.get(f"{subject}/certificate")).status == 200 and it, 60, subject, pause=0.1)
-            return sorted(one["id"] for one in reply.json["backups"])
-        delete = client.delete(f"{path}/messages?start_seq=4&end_seq=4&erase=1", expect=200).json["delete_id"]
-        client.delete(f"{path}/messages?start_seq=2&end_seq=2", expect=200)
-
-        def job(name, **more):
-            return client.post("/v1/messages:delete", {"from_uid": name, "erase": True, **more},
-                               expect=202).headers["location"]
-        equal(listed(f"/v1/deletes/{delete}"), ["joe"])
-        equal(listed(job("bob")), ["bob", "eve", "joe"])
-        equal(listed(job("bob")), ["ann", "bob", "eve", "joe"])
-        eve = job("eve", forget_channels=True)
-        equal(listed(eve), ["ann", "bob", "eve", "joe"])
-        equal(client.get(f"{eve}/certificate", expect=200).json["job"]["forget_channels"], True)
-
-
-def test_certificate_lists_a_backup_with_a_retry(_daemon):
-    with Daemon() as daemon:
-        client = Client(daemon)
-        path, message = path_of((2, "room")), {"payload": "x", "client_msg_no": "n"}
-        client.post(f"{path}/messages", message, expect=201)
-        delete = client.delete(f"{path}?erase=1", expect=200).json["delete_id"]
-        certified(client, delete)
-        client.post(f"{path}/messages", message, expect=200)
-        back_up(client, "retried")
-        certified(client, delete)
-        equal(client.post(f"{path}/messages", message, expect=200).json["deleted"], True)
-        found = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
-        equal([one["id"] for one in found["backups"]], ["retried"])
-
-
-def test_certificate_waits_for_refused_payloads(_daemon):
-    """No node can tell that they have the deleted text."""
-    with Daemon() as daemon:
-        client = Client(daemon)
-        path, text = path_of((2, "room")), "erased"
-        client.post(f"{path}/messages", {"payload": "other", "client_msg_no": "taken"}, expect=201)
-        client.post(f"{path}/messages", {"payload": text}, expect=201)
-        delete = client.delete(f"{path}/messages/2?erase=1", expect=200).json["delete_id"]
-        certified(client, delete)
-        for name, more in (("condition", {"expected_last_seq": 1}), ("reused", {"client_msg_no": "taken"})):
-            check(client.post(f"{path}/messages", {"payload": text, **more}).status >= 400, name)
-            back_up(client, name)
-            client.get(f"/v1/deletes/{delete}/certificate", expect=409)
-            certified(client, delete)
-        back_up(client, "after")
-        found = client.get(f"/v1/deletes/{delete}/certificate", expect=200).json
-        equal(sorted(one["id"] for one in found["backups"]), ["condition", "reused"])

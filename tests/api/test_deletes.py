@@ -225,17 +225,15 @@ def erase_secret(client, secret):
 
 
 def test_erase_leaves_backups(_daemon):
-    """A backup keeps an erased message, and the certificate says so, until an administrator replaces the backups."""
+    """A backup keeps an erased message until an administrator replaces the backups."""
     with Daemon("--storage-ballast-bytes", "0") as daemon:
         client, secret = Client(daemon), os.urandom(12).hex()
-        certificate = f"/v1/deletes/{erase_secret(client, secret)}/certificate"
+        erase_secret(client, secret)
         equal(list(backups(client)), ["before"])
         equal(found_in_files(backups(client)["before"], [secret]), {secret})
-        equal([it["id"] for it in client.get(certificate, expect=200).json["backups"]], ["before"])
         equal(back_up(client, name="after", replace=True), "done")
         equal(list(backups(client)), ["after"])
         equal(found_in_files(daemon.data_dir, [secret]), set())
-        equal(client.get(certificate, expect=200).json["backups"], [])
         with open(os.path.join(backups(client)["after"], "manifest"), "w", encoding="utf-8") as file:
             file.write("damaged")
         equal(back_up(client, name="last", replace=True), "failed")  # one remains

@@ -77,11 +77,6 @@ def test_cut_download():
         check(client.returncode == 3 and "the download is incomplete" in err, f"{client.returncode} {err}")
         wait_logged(2)
 
-        delete = node.ask("DELETE", "/v1/channels/2/large/messages?start_seq=1&end_seq=1&erase=1", expect=200).json
-        path = f"/v1/deletes/{delete['delete_id']}/certificate"
-        wait_until(lambda: node.ask("GET", path).status == 200, 60, "a certificate")
-        equal([one["id"] for one in node.ask("GET", path, expect=200).json["backups"]], ["large"])
-
 
 # ---- scripts/ops/offsite ---------------------------------------------------------------------------
 

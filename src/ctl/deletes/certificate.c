@@ -169,8 +169,6 @@ static enum err check_keys(const struct certificate *certificate, const struct s
     bool are_saved = has_key(keys, certificate->issuer, certificate->issuer_key);
     for (uint32_t i = 0; i < certificate->parts_count; i++)
         are_saved &= has_key(keys, certificate->parts[i].statement.node, certificate->parts[i].public_key);
-    for (uint32_t i = 0; i < certificate->lists_count; i++)
-        are_saved &= has_key(keys, certificate->lists[i].node, certificate->lists[i].public_key);
     if (!are_saved)
         return why_set(why, ERR_BAD_FORMAT, "it does not have all keys");
     uint32_t signers = certificate_count_signers(certificate);
@@ -296,20 +294,6 @@ static void print_job(const struct certificate *certificate, struct buf *out)
     print_origin(&job->origin, out);
 }
 
-static void print_backups(const struct certificate_list *list, struct buf *out)
-{
-    for (uint32_t i = 0; i < list->backups_count; i++) {
-        buf_append_string(out, "backup ");
-        client_append_plain(bytes_of_string(list->backups[i].id), out);
-        uint64_t old_node = list->backups[i].old_node;
-        buf_printf(out, " of node %llu%s can still have the messages; it expires: ",
-                   (unsigned long long)(old_node == 0 ? list->node : old_node),
-                   old_node == 0 ? "" : " before a restore");
-        ctl_print_time(list->backups[i].expires_ms, out);
-        buf_append_string(out, "\n");
-    }
-}
-
 static void print_consumers(const struct certificate *certificate, struct buf *out)
 {
     struct arena arena;
@@ -328,8 +312,7 @@ static void print_exceptions(const struct certificate *certificate, struct buf *
     for (uint32_t i = 0; i < first->removed_count; i++)
         buf_printf(out, "node %llu was removed from the cluster and attests nothing\n",
                    (unsigned long long)first->removed[i]);
-    for (uint32_t i = 0; i < certificate->lists_count; i++)
-        print_backups(&certificate->lists[i], out);
+    buf_append_string(out, "backups that began before the delete can have the messages\n");
     print_consumers(certificate, out);
 }
 
@@ -368,8 +351,7 @@ static void print_verdict(const struct ctl *ctl, const struct certificate *certi
 {
     buf_printf(out,
                "\nThe signatures are valid. At least %u of the nodes above state what was deleted in each slot, which\n"
-               "nodes have the slot, and which were removed. Each node alone states when it had purged its files,\n"
-               "and which of its backups remain.\n",
+               "nodes have the slot, and which were removed. Each node alone states when it had purged its files.\n",
                certificate_count_signers(certificate));
     if (ctl->flags.salt != NULL)
         buf_append_string(out, "The job was for the names that you gave.\n");

@@ -36,8 +36,6 @@ static struct certificate_part *parts_of(struct request *req, const struct msg_d
     struct certificate_part *parts = arena_zero(&req->arena, members->items_count * sizeof(*parts));
     struct certificate_slot *slot = arena_zero(&req->arena, sizeof(*slot));
     slot->slot = record->slot;
-    slot->first_index = record->origin.first_index;
-    slot->end_index = record->log_index;
     for (uint32_t i = 0; i < members->items_count; i++) {
         const struct node_admin_item *item = &members->items[i];
         const struct node_attested *attested = &item->attested;
@@ -58,12 +56,6 @@ static struct certificate_part *parts_of(struct request *req, const struct msg_d
     return parts;
 }
 
-static int compare_lists(const void *a, const void *b)
-{
-    const struct certificate_list *one = a, *two = b;
-    return one->node < two->node ? -1 : 1;
-}
-
 static bool is_down(struct request *req, node_id id)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
@@ -81,39 +73,6 @@ static const char *why_unsigned(struct request *req, const struct node_call *cal
            : call->err == ERR_BUSY || call->err == ERR_CONFLICT  ? call->why.text
            : call->err == ERR_OUTCOME_UNKNOWN                    ? "no_answer"
                                                                  : err_slug(call->err);
-}
-
-/* Each node has answered which of its backups can have the messages. */
-static enum err set_lists(struct request *req, struct certificate *certificate, struct why *why)
-{
-    struct certificate_list *lists = arena_zero(&req->arena, req->calls_count * sizeof(*lists));
-    enum err err = OK;
-    for (uint32_t i = 0; i < req->calls_count; i++) {
-        struct node_call *call = &req->calls[i];
-        if (call->err == OK && !node_listed_decode(blob_bytes(call->answer), &req->arena, &lists[i]))
-            call->err = ERR_NOT_SUPPORTED;
-        node_call_free_result(call);
-        if (call->err != OK)
-            err = why_set(why, ERR_CONFLICT, "the backups of node %u are not known: %s", (unsigned)call->job.node,
-                          why_unsigned(req, call));
-    }
-    qsort(lists, req->calls_count, sizeof(*lists), compare_lists);
-    certificate->lists = lists;
-    certificate->lists_count = req->calls_count;
-    return err;
-}
-
-/* Asks all nodes, because one that has no replica now may have had one when it made a backup. */
-static void ask_for_backups(struct request *req, const struct certificate *certificate,
-                            const struct node_cluster *cluster, request_handler *next)
-{
-    struct buf question = BUF_INIT;
-    certificate_append_question(certificate, &question);
-    struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
-    for (uint32_t i = 0; i < cluster->peers_count; i++)
-        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_BACKUPS_WITH, buf_bytes(&question));
-    buf_done(&question);
-    request_wait_calls(req, calls, cluster->peers_count, next);
 }
 
 /* Whether some members have a confirmation that others have not applied yet. */
@@ -138,19 +97,16 @@ static bool asks_again(struct request *req, const struct certificate *certificat
     return true;
 }
 
-static void issue(struct request *req)
+static void issue(struct request *req, const struct certificate *certificate)
 {
-    struct certificate *certificate = req->state, checked;
-    struct why why = {.err = OK};
-    enum err err = set_lists(req, certificate, &why);
-    if (err == OK) {
-        certificate_write(certificate, node_key(http_node(req->http)), &req->out);
-        struct why fault = {.err = OK};
-        if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &fault) != OK)
-            err = why_set(&why, ERR_CONFLICT, "the nodes disagree, as they do while replicas move: %s", fault.text);
-        if ((err != OK || differs_in_consumers(req, certificate)) && asks_again(req, certificate))
-            return;
-    }
+    struct certificate checked;
+    struct why why = {.err = OK}, fault = {.err = OK};
+    enum err err = OK;
+    certificate_write(certificate, node_key(http_node(req->http)), &req->out);
+    if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &fault) != OK)
+        err = why_set(&why, ERR_CONFLICT, "the nodes disagree, as they do while replicas move: %s", fault.text);
+    if ((err != OK || differs_in_consumers(req, certificate)) && asks_again(req, certificate))
+        return;
     if (err == OK)
         reply_send(req, 200, MEDIA_JSON);
     else
@@ -171,8 +127,7 @@ static void reply_parts(struct request *req, struct certificate_part *parts, uin
         parts[i].statement.removed_count = cluster->removed_count;
     }
     certificate->issuer = node_self(node);
-    req->state = certificate;
-    ask_for_backups(req, certificate, cluster, issue);
+    issue(req, certificate);
 }
 
 void certificate_reply(struct request *req, const struct msg_delete_record *record,

@@ -318,7 +318,7 @@ static enum err widen_span(struct msg *msg, const struct store_snapshot *snapsho
         err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
     if (err != OK)
         return err;
-    if (!is_alone || state.floor > 0 || has_earlier_counts || (state.forgotten != 0 && !MUTANT(idle_hides_backups)))
+    if (!is_alone || state.floor > 0 || has_earlier_counts || state.forgotten != 0)
         item->origin.first_index = 0;
     if (state.floor > item->log_index)
         item->last_index = MAX(item->last_index, state.floor); /* consumers must confirm all deletes of the job */

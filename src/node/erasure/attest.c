@@ -109,7 +109,6 @@ static void add_slot(struct job_view *view, const struct group *group, const str
                                                                       .deletes = row->deletes,
                                                                       .messages = row->messages,
                                                                       .last_index = row->last_index,
-                                                                      .first_index = row->origin.first_index,
                                                                       .end_index = row->changed_index,
                                                                       .began_ms = row->began_ms,
                                                                       .ended_ms = row->ended_ms,
@@ -264,39 +263,4 @@ enum err purge_attest_job(struct node *node, struct bytes job, const struct purg
         sign(&view, out);
     arena_done(&arena);
     return err;
-}
-
-/* ---- backups ---------------------------------------------------------------------------------- */
-
-static int compare_nodes(const void *a, const void *b)
-{
-    const uint64_t *one = a, *two = b;
-    return *one < *two ? -1 : *one > *two;
-}
-
-enum err purge_attest_backups(struct node *node, struct bytes question, const struct node_backups *backups,
-                              struct buf *out, struct why *why)
-{
-    if (node->world.key == NULL)
-        return why_set(why, ERR_NOT_SUPPORTED, "this node has no key");
-    if (backups->has_more)
-        return why_set(why, ERR_CONFLICT, "it has too many to list: remove some, or wait until they expire");
-    uint64_t nodes[NODE_MEMBERS_MAX];
-    for (uint32_t i = 0; i < node->peers_count; i++)
-        nodes[i] = node->peers[i].member.id;
-    qsort(nodes, node->peers_count, sizeof(*nodes), compare_nodes);
-    struct certificate_backup *items = arena_alloc(&node->scratch, backups->count * sizeof(*items));
-    for (uint32_t i = 0; i < backups->count; i++)
-        items[i] =
-            (struct certificate_backup){backups->items[i].id, backups->items[i].expires_ms, backups->items[i].old_node};
-    struct certificate_list list = {.node = node->options.id,
-                                    .listed_ms = node_time_ms(node),
-                                    .question_hash = certificate_hash_question(question, &node->scratch),
-                                    .nodes = nodes,
-                                    .nodes_count = node->peers_count,
-                                    .backups = items,
-                                    .backups_count = backups->count};
-    certificate_sign_list(node->world.key, &list);
-    listed_encode(out, &list);
-    return OK;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes a node's part of the certificate of a job, and its list of backups. Pure. */
+/* Encodes and decodes a node's part of the certificate of a job. Pure. */
 #include "base/codec.h"
 #include "certificate/certificate.h"
 #include "node/erasure/erasure.h"
@@ -19,8 +19,8 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
     codec_count(codec, &slot->replicas.count, CERTIFICATE_REPLICAS_MAX);
     for (uint32_t i = 0; i < slot->replicas.count; i++)
         codec_u32(codec, &slot->replicas.nodes[i], UINT32_MAX);
-    CODEC_NUMBERS(codec, &slot->deletes, &slot->messages, &slot->last_index, &slot->first_index, &slot->end_index,
-                  &slot->began_ms, &slot->ended_ms, &slot->channels_in_doubt);
+    CODEC_NUMBERS(codec, &slot->deletes, &slot->messages, &slot->last_index, &slot->end_index, &slot->began_ms,
+                  &slot->ended_ms, &slot->channels_in_doubt);
 }
 
 static void named_consumer_fields(struct codec *codec, struct certificate_consumer *consumer)
@@ -76,47 +76,4 @@ bool node_attested_decode(struct bytes answer, struct arena *arena, struct certi
     ret->statement.slots = attested->slots;
     ret->statement.slots_count = attested->slots_count;
     return true;
-}
-
-static void node_fields(struct codec *codec, uint64_t *node)
-{
-    codec_u64(codec, node, UINT32_MAX);
-}
-
-static void backup_fields(struct codec *codec, struct certificate_backup *backup)
-{
-    struct bytes id = codec_is_reading(codec) ? BYTES_NONE : bytes_of_string(backup->id);
-    codec_block(codec, &id, NODE_BACKUP_ID_BYTES - 1);
-    if (codec_is_reading(codec))
-        backup->id = arena_string(codec->arena, id);
-    CODEC_NUMBERS(codec, &backup->expires_ms, &backup->old_node);
-}
-
-static void list_fields(struct codec *codec, struct certificate_list *list)
-{
-    uint64_t *nodes = (uint64_t *)list->nodes;
-    struct certificate_backup *backups = (struct certificate_backup *)list->backups;
-    CODEC_NUMBERS(codec, &list->node, &list->listed_ms);
-    codec_block(codec, &list->question_hash, CERTIFICATE_HASH_DIGITS);
-    codec_fixed(codec, list->public_key, sizeof(list->public_key));
-    codec_fixed(codec, list->signature, sizeof(list->signature));
-    CODEC_ARRAY(codec, nodes, list->nodes_count, NODE_MEMBERS_MAX, node_fields);
-    CODEC_ARRAY(codec, backups, list->backups_count, CERTIFICATE_BACKUPS_MAX, backup_fields);
-    list->nodes = nodes;
-    list->backups = backups;
-}
-
-void listed_encode(struct buf *buf, const struct certificate_list *list)
-{
-    struct certificate_list copy = *list;
-    struct codec codec = codec_writer(buf);
-    list_fields(&codec, &copy);
-}
-
-bool node_listed_decode(struct bytes answer, struct arena *arena, struct certificate_list *ret)
-{
-    struct codec codec = codec_reader(arena_copy(arena, answer), arena);
-    *ret = (struct certificate_list){.node = 0};
-    list_fields(&codec, ret);
-    return codec_is_done(&codec);
 }

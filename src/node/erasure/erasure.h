@@ -80,11 +80,6 @@ MUST_USE enum err purge_attest_job(struct node *node, struct bytes job, const st
                                    struct buf *out, struct why *why);
 /* Appends what node_attested_decode reads: the node's statement about a job, and its signature. */
 void attested_encode(struct buf *buf, const struct certificate_part *part);
-/* Signs the backups that answer the question of NODE_JOB_ASK_BACKUPS_WITH, and appends what node_listed_decode reads.
- * Errors: ERR_CONFLICT  there are too many */
-MUST_USE enum err purge_attest_backups(struct node *node, struct bytes question, const struct node_backups *backups,
-                                       struct buf *out, struct why *why);
-void listed_encode(struct buf *buf, const struct certificate_list *list);
 void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 
 /* A slot in a pass: the deletes in (purged, target]. */

@@ -14,7 +14,7 @@
  * when the disk is nearly full. It is postponed if the new tables do not fit on the disk.
  * This node makes the statement only about its own files, after it has looked at them.
  * When a replica is removed from this node, its rows are still in the files, and later deletes are not known here. So
- * a removed replica is purged like a delete. A purge never changes a backup.
+ * a removed replica is purged like a delete.
  *
  * Some bytes belong to no delete: payloads that were logged and never stored, expired records of retries, and rows that
  * an install has replaced. Whoever leaves them writes a mark (store_put_mark), which is purged like a delete.
@@ -103,7 +103,7 @@ struct purge {
     uint64_t resume_ms;       /* no pass begins earlier */
     uint32_t next;            /* slot that is read next without an event */
     uint64_t looked_ms, began_ms, step_ms, retry_ms;
-    uint64_t clean_ms;   /* when the files were clean; older backups can have deleted messages */
+    uint64_t clean_ms;   /* when the files were clean */
     uint32_t newest_log; /* the files up to this one are to be deleted */
     struct disk_task task;
     bool is_saving;

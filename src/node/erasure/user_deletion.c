@@ -317,8 +317,6 @@ static void take_plan(struct group *group, struct led_slot *slot, struct deletio
             .kind = COMMAND_FORGET, .flags = erases ? COMMAND_ERASE : 0, .forget = plan->commands[i]};
         command.forget.origin = job->origin;
         command.forget.origin.first_index = plan->commands[i].origin.first_index;
-        if (!MUTANT(forget_hides_old_backups)) /* a channel is older than the messages of its users */
-            item->first_index = MIN(item->first_index, command.forget.origin.first_index);
         if (route_propose_own(group, &command, &pos) != OK) { /* the next pass finds the others */
             slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
             break;

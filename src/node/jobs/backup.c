@@ -19,7 +19,6 @@
 #include "node/jobs/jobs.h"
 
 #include "base/alloc.h"
-#include "certificate/certificate.h"
 #include "node/engine/background.h"
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
@@ -672,7 +671,7 @@ enum err node_note_download(struct node *node, struct bytes id, struct why *why)
     uint64_t expire_ms = TUNED(node, backup_expire_ms);
     mutex_lock(&catalog->lock);
     struct catalog_record *record = catalog_find(catalog, id);
-    if (record != NULL && !MUTANT(catalog_forgets_downloads))
+    if (record != NULL)
         catalog_record_add_download(record, expire_ms);
     mutex_unlock(&catalog->lock);
     return record == NULL ? not_found(node, id, why) : catalog_save(catalog, why);
@@ -718,27 +717,15 @@ static void show(const struct node *node, const struct catalog_record *from, str
     buf_done(&path);
 }
 
-static bool can_have(const struct node *node, const struct catalog_record *record, const struct certificate_span *spans)
-{
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        bool is_earlier = record->lacks_from[i] != 0 && record->lacks_from[i] <= spans[i].first_index;
-        if (record->purged[i] < spans[i].end_index && !is_earlier)
-            return may_exist(node, record);
-    }
-    return false;
-}
-
-/* deletes: a span for each slot. NULL: the list for administrators. */
-static void collect(struct node *node, const struct certificate_span *deletes, struct arena *arena,
-                    struct node_backups *ret)
+static void collect(struct node *node, struct arena *arena, struct node_backups *ret)
 {
     struct catalog *catalog = &node->backups->catalog;
-    uint32_t max = deletes == NULL ? NODE_BACKUPS_MAX : CERTIFICATE_BACKUPS_MAX;
+    uint32_t max = NODE_BACKUPS_MAX;
     mutex_lock(&catalog->lock);
     *ret = (struct node_backups){.items = arena_alloc(arena, MIN(catalog->count, max) * sizeof(*ret->items))};
     for (uint32_t i = catalog->count; i-- > 0;) {
         const struct catalog_record *record = &catalog->records[i];
-        if (deletes == NULL ? !catalog_is_listed(record) : !can_have(node, record, deletes))
+        if (!catalog_is_listed(record))
             continue;
         if (ret->count < max)
             show(node, record, arena, &ret->items[ret->count++]);
@@ -746,22 +733,6 @@ static void collect(struct node *node, const struct certificate_span *deletes, s
             ret->has_more = true;
     }
     mutex_unlock(&catalog->lock);
-}
-
-enum err backups_with_deletes(struct node *node, struct bytes question, struct arena *arena, struct node_backups *ret,
-                              struct why *why)
-{
-    struct certificate_span *deletes = arena_alloc(arena, node->groups_count * sizeof(*deletes));
-    if (!certificate_read_question(question, node->groups_count, deletes))
-        return why_set(why, ERR_BAD_FORMAT, "the question about backups is malformed");
-    struct catalog *catalog = &node->backups->catalog;
-    mutex_lock(&catalog->lock);
-    bool is_complete = catalog->forerunners_searched == catalog->forerunners_count;
-    mutex_unlock(&catalog->lock);
-    if (!is_complete)
-        return why_set(why, ERR_CONFLICT, "it is looking for backups of the node that it has replaced");
-    collect(node, deletes, arena, ret);
-    return OK;
 }
 
 void backups_append_catalog(struct node *node, struct buf *out)
@@ -776,7 +747,7 @@ enum err node_list_backups(struct node *node, struct arena *arena, struct node_b
 {
     enum err err = check_has_files(node, why);
     if (err == OK) {
-        collect(node, NULL, arena, ret);
+        collect(node, arena, ret);
         atomic_store(&node->backups->wants_sweep, true); /* the next list shows what has changed on the volume */
     }
     return err;

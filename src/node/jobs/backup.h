@@ -33,9 +33,6 @@ bool backups_copy_has_unstored(struct node *node, uint32_t slot, const struct ba
  * purge_count_resets at that time. Thread: any */
 bool backups_copy_went_back(const struct group *group, const struct backup_slot *copy, uint64_t purged,
                             unsigned resets);
-/* Answers NODE_JOB_ASK_BACKUPS_WITH; newest first, in arena. Errors: ERR_BAD_FORMAT */
-MUST_USE enum err backups_with_deletes(struct node *node, struct bytes question, struct arena *arena,
-                                       struct node_backups *ret, struct why *why);
 void backups_append_catalog(struct node *node, struct buf *out);       /* answers NODE_JOB_ASK_CATALOG */
 void backups_get_metrics(struct node *node, struct node_metrics *ret); /* Thread: any */
 

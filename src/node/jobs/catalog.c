@@ -163,7 +163,7 @@ enum err catalog_save(struct catalog *catalog, struct why *why)
         store_put_slot_value(batch, 0, STORE_SLOT_BACKUPS, buf_bytes(&buf));
         err = store_write_rows(catalog->store, batch, why);
         store_batch_free(batch);
-        if (err == OK && !MUTANT(catalog_in_log_only))
+        if (err == OK)
             err = store_secure(catalog->store, why);
     }
     if (err == OK) {

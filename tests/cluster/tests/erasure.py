@@ -95,8 +95,7 @@ def lethectl(behind, *words):
 
 
 def check_certificates(context, behind, deletes):
-    """Gets the certificate of each delete, and checks it with the keys that the nodes report. It lists the last backup of
-    each node, and none from before the messages."""
+    """Gets the certificate of each delete, and checks it with the keys that the nodes report."""
     keys, file_name = (os.path.join(context.directory, name) for name in ("keys", "certificate"))
     with open(keys, "wb") as file:
         file.write(lethectl(behind, "certificate", "keys"))
@@ -105,7 +104,6 @@ def check_certificates(context, behind, deletes):
             file.write(lethectl(behind, "certificate", "get", gone))
         said = lethectl(behind, "certificate", "verify", file_name, "--keys", keys).decode()
         expect(f"{gone}, {PER_CHANNEL} messages" in said and said.count("  yes\n") == 3, said)
-        expect(said.count("can still have the messages") == 3, said)
 
 
 def run(context):

@@ -2,10 +2,9 @@
 """Five nodes, one of them drained and one down. Backups are made and downloaded before Ann writes, after that, and after
 her erasure. She retries her messages, also when she is blocked. One request erases her and forgets her direct channel.
 
-The certificate verifies, and lists exactly the backups in which a search finds her messages. No other file has a
+The certificate verifies. No file of a node has a
 payload, a hash of one, or the name of the channel. Her name goes with the block. The same holds after a restore
 from the oldest backups, and from those that have her messages."""
-import json
 import os
 import tarfile
 
@@ -86,20 +85,18 @@ def try_again(node):
 
 
 def certify(context, nodes, job, *more):
-    """Waits for the certificate, and verifies it. Returns the backups that it lists."""
+    """Waits for the certificate, and verifies it."""
     text = retry(lambda: lethectl(nodes, "certificate", "get", job["id"]), 180, "the certificate")
     keys = save(context, "keys", retry(lambda: lethectl(nodes, "certificate", "keys"), 60, "the keys"))
     lethectl(nodes, "certificate", "verify", save(context, "certificate", text), "--keys", keys, *more)
     expect(ANN not in text and FRIEND not in text, f"the certificate has a name: {text}")
-    return {(one.get("old_node", one["node"]), one["id"]) for one in json.loads(text)["backups"]}
 
 
-def check_erased(context, nodes, job, with_messages):
-    listed = certify(context, nodes, job, "--from-uid", ANN, "--salt", job["salt"])
+def check_erased(context, nodes, job):
+    certify(context, nodes, job, "--from-uid", ANN, "--salt", job["salt"])
     for node in nodes:
         found = search(node, WANTED)
         expect(not found, f"node {node.id} has {found}")
-    expect(listed == with_messages, f"the certificate lists {sorted(listed)}, not {sorted(with_messages)}")
     senders = [one["from_uid"] for one in ask(nodes[0], "GET", ROOM + "/messages").json["messages"]]
     expect(senders == ["bob"], f"the room has messages of {senders}")
 
@@ -166,10 +163,10 @@ def run(context):
     down.start().wait_ready(90)
     with_messages = {key for key, folder in copies.items() if find(read_files(folder), WANTED)}
     expect(len(with_messages) >= 3, f"the search finds her messages only in {with_messages}")
-    check_erased(context, nodes, job, with_messages)
+    check_erased(context, nodes, job)
     for key, folder in send_backups_away(context, nodes, "newest").items():
         expect(not find(read_files(folder), WANTED), f"backup {key} has her messages")
-    check_erased(context, nodes, job, with_messages)
+    check_erased(context, nodes, job)
     journal = journal_of(context, nodes)
     check_name_goes_with_block(context, nodes)
     for node in nodes:
@@ -178,7 +175,7 @@ def run(context):
     for name in ("oldest", "later"):
         node = restore(context, copies, name, journal)
         try_again(node)
-        check_erased(context, [node], job, with_messages)
+        check_erased(context, [node], job)
         check_name_goes_with_block(context, [node])
         for path in (DIRECT, ROOM):
             expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("deleted"), f"a retry is stored in {path}")

@@ -30,20 +30,12 @@ def lose_store(node):
 
 def inherit(cluster, node, other, new_id):
     name = f"before-{new_id}"
-    seq = served(other, "POST", ROOM, {"payload": name, "client_msg_no": name, "from_uid": "u"})["message_seq"]
+    served(other, "POST", ROOM, {"payload": name, "client_msg_no": name, "from_uid": "u"})
     cluster.settle()
     path = back_up(node, name)
     wait_id(lose_store(node), new_id)
     wait_done(cluster.nodes)
     node.wait_ready()
-    erased = served(other, "DELETE", f"{ROOM}?start_seq={seq}&end_seq={seq}&erase=1")["delete_id"]
-
-    def certificate():
-        status, document = ask(other, "GET", f"/v1/deletes/{erased}/certificate")
-        return document if status == 200 else None
-    lists = wait_until(certificate, PATIENCE, "the delete has a certificate")["backup_lists"]
-    listed = [(one["list"]["node"], backup["id"]) for one in lists for backup in one["list"]["backups"]]
-    expect(listed == [(new_id, name)], f"the certificate lists the backups {listed}")
     ask(node, "DELETE", f"/v1/admin/backups/{name}")
     wait_until(lambda: not os.listdir(os.path.dirname(path)), PATIENCE, "the old backup is removed")
 

@@ -126,8 +126,6 @@ def run(context):
     expect(ask(node, "GET", "/v1/jobs/" + job, None, 200)[1]["state"] == "done", "the job is not done")
     for path in (f"/v1/jobs/{one}/certificate" for one in (job, erase(node, "lost"))):
         wait_until(lambda: node.get(path)[0] == 200, 60, "the certificate", pause=0.1)
-        listed = sorted((one["old_node"], one["id"]) for one in ask(node, "GET", path)[1]["backups"])
-        expect(listed == [(1, "later"), (1, "night")], f"the certificate lists {listed}")
     for channel, count in (("z-changed", 7), ("added", 9), ("lifted", None)):
         _, limits = ask(node, "GET", f"/v1/channels/2/{channel}/retention")
         expect(limits.get("max_messages") == count, f"{channel}: {limits}")

@@ -11,13 +11,10 @@
 
 void sample_init(struct sample *sample)
 {
-    static const uint64_t nodes[SAMPLE_MEMBERS] = {1, 2, 3};
-    *sample =
-        (struct sample){.folder = unit_temp_dir(),
-                        .ranges = {{1, 100}, {205, 205}},
-                        .slots = {{{.slot = 12, .replicas = {3, {1, 2, 3}}, .first_index = 17, .end_index = 345}}},
-                        .removed = {9},
-                        .backups = {{"b-1", 1760000000000}, {"b-2", 0}}};
+    *sample = (struct sample){.folder = unit_temp_dir(),
+                              .ranges = {{1, 100}, {205, 205}},
+                              .slots = {{{.slot = 12, .replicas = {3, {1, 2, 3}}}}},
+                              .removed = {9}};
     sample->record = (struct msg_delete_record){.slot = 12,
                                                 .log_index = 345,
                                                 .deleted_at_ms = 1750000000123,
@@ -26,7 +23,6 @@ void sample_init(struct sample *sample)
                                                 .ranges_count = 2,
                                                 .deleted_count = 100,
                                                 .already_deleted = 1,
-                                                .origin.first_index = 17,
                                                 .origin.operator_name = bytes_of_string("anna"),
                                                 .origin.reason = bytes_of_string("GDPR request 17"),
                                                 .origin.request_id = bytes_of_string("r-1")};
@@ -44,28 +40,16 @@ void sample_init(struct sample *sample)
                                                                     .slots_count = 1,
                                                                     .removed = sample->removed,
                                                                     .removed_count = 1};
-        sample->lists[i] =
-            (struct certificate_list){.node = i + 1,
-                                      .listed_ms = 1750000099999,
-                                      .question_hash = bytes_of(sample->question_hash, sizeof(sample->question_hash)),
-                                      .nodes = nodes,
-                                      .nodes_count = SAMPLE_MEMBERS,
-                                      .backups = &sample->backups[i % 2],
-                                      .backups_count = i < 2};
     }
-    sample->certificate = (struct certificate){.parts = sample->parts,
-                                               .parts_count = SAMPLE_MEMBERS,
-                                               .lists = sample->lists,
-                                               .lists_count = SAMPLE_MEMBERS,
-                                               .issuer = 1};
+    sample->certificate = (struct certificate){.parts = sample->parts, .parts_count = SAMPLE_MEMBERS, .issuer = 1};
 }
 
 void sample_be_job(struct sample *sample)
 {
     static const struct certificate_slot slots[] = {
-        {0, {2, {1, 2}}, 3, 2500, 345, 17, 346, 1750000000100, 1750000003000, 0},
-        {1, {2, {1, 3}}, 0, 0, 0, 5, 6, 1750000000098, 1750000003001, 2},
-        {2, {2, {2, 3}}, 1, 14, 889, 700, 890, 1750000000099, 1750000003002, 0}};
+        {0, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000, 0},
+        {1, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001, 2},
+        {2, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002, 0}};
     static const int held[SAMPLE_MEMBERS][SAMPLE_SLOTS] = {{0, 1}, {0, 2}, {1, 2}};
     sample->job = (struct certificate_job){.id = bytes_of_string("user-0123456789abcdef"),
                                            .origin.operator_name = sample->record.origin.operator_name,
@@ -94,18 +78,6 @@ void sample_done(struct sample *sample)
     free(sample->folder);
 }
 
-void sample_hash_question(struct sample *sample)
-{
-    struct buf question = BUF_INIT;
-    struct arena arena;
-    arena_init(&arena);
-    certificate_append_question(&sample->certificate, &question);
-    memcpy(sample->question_hash, certificate_hash_question(buf_bytes(&question), &arena).data,
-           CERTIFICATE_HASH_DIGITS);
-    arena_done(&arena);
-    buf_done(&question);
-}
-
 void sample_sign(struct sample *sample)
 {
     for (int i = 0; i < SAMPLE_MEMBERS; i++) {
@@ -113,9 +85,6 @@ void sample_sign(struct sample *sample)
         certificate_key_public(sample->keys[i], part->public_key);
         certificate_sign(sample->keys[i], &part->statement, part->signature);
     }
-    sample_hash_question(sample);
-    for (int i = 0; i < SAMPLE_MEMBERS; i++)
-        certificate_sign_list(sample->keys[i], &sample->lists[i]);
 }
 
 void sample_write(struct sample *sample, struct buf *out)

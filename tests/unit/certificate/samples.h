@@ -17,9 +17,6 @@ struct sample {
     struct certificate_slot slots[SAMPLE_MEMBERS][SAMPLE_SLOTS];
     struct certificate_part parts[SAMPLE_MEMBERS];
     uint64_t removed[1];
-    struct certificate_backup backups[2];
-    struct certificate_list lists[SAMPLE_MEMBERS];
-    char question_hash[CERTIFICATE_HASH_DIGITS];
     struct certificate certificate;
 };
 
@@ -27,9 +24,7 @@ void sample_init(struct sample *sample);
 /* Makes it the certificate of a job that deleted a user's messages. Each slot has two replicas. */
 void sample_be_job(struct sample *sample);
 void sample_done(struct sample *sample);
-/* Sets question_hash from the parts of the certificate. */
-void sample_hash_question(struct sample *sample);
-/* Signs the statements and the lists of all members. */
+/* Signs the statements of all members. */
 void sample_sign(struct sample *sample);
 /* Signs all, and replaces the content of out with the document. */
 void sample_write(struct sample *sample, struct buf *out);

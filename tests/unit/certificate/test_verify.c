@@ -41,8 +41,6 @@ START_TEST(a_written_certificate_can_be_read)
     ck_assert(bytes_is_equal(statement->record->origin.reason, sample.record.origin.reason));
     ck_assert_uint_eq(statement->removed[0], 9);
     ck_assert_uint_eq(certificate_count_signers(&found), 3);
-    ck_assert_str_eq(found.lists[1].backups[0].id, "b-2");
-    ck_assert_uint_eq(found.lists[1].backups[0].expires_ms, 0);
     arena_done(&arena);
     buf_done(&document);
     sample_done(&sample);
@@ -182,7 +180,7 @@ START_TEST(no_changed_certificate_is_accepted)
     struct buf first = BUF_INIT, second = BUF_INIT;
     sample_init(&sample);
     sample_write(&sample, &first);
-    sample.slots[0][0].end_index = ++sample.record.log_index;
+    sample.record.log_index++;
     sample.record.origin.reason = bytes_of_string("another reason");
     sample.parts[1].statement.purged_ms++;
     sample_write(&sample, &second);
@@ -283,74 +281,19 @@ START_TEST(an_insider_cannot_hide_a_node)
 }
 END_TEST
 
-/* The insider has the last key, and a true certificate. */
-START_TEST(an_insider_cannot_hide_a_backup)
-{
-    struct sample sample;
-    sample_init(&sample);
-    sample_sign(&sample);
-    struct certificate_list true_list = sample.lists[0], *own = &sample.lists[2];
-    sample.lists[0].backups_count = 0;
-    expect_refusal(&sample, "node 1 has not signed this list of its backups");
-    certificate_sign_list(sample.keys[2], &sample.lists[0]);
-    expect_refusal(&sample, "the list of the backups of node 1 is missing");
-
-    /* Node 1 has truly answered another question. */
-    sample.lists[0].question_hash = bytes_of_string("00");
-    certificate_sign_list(sample.keys[0], &sample.lists[0]);
-    expect_refusal(&sample, "node 1 has listed its backups for another certificate");
-    sample.lists[0] = true_list;
-
-    own->nodes = &own->node;
-    own->nodes_count = sample.certificate.lists_count = 1;
-    certificate_sign_list(sample.keys[2], own);
-    sample.certificate.lists = own;
-    expect_refusal(&sample, "the list of the backups of node 1 is missing");
-
-    /* Node 4 has backups, but no replica. */
-    static const uint64_t nodes[] = {1, 2, 3, 4};
-    for (uint32_t i = 0; i < SAMPLE_MEMBERS; i++) {
-        sample.lists[i].nodes = nodes;
-        sample.lists[i].nodes_count = &sample.lists[i] == own ? 3 : 4;
-    }
-    sample.certificate.lists = sample.lists;
-    sample.certificate.lists_count = SAMPLE_MEMBERS;
-    sample_sign(&sample);
-    expect_refusal(&sample, "the lists of backups are not of the nodes that node 1 names");
-    sample_done(&sample);
-}
-END_TEST
-
-/* They decide which backups are listed, and the times in `total`. */
+/* They decide the times in `total`. */
 START_TEST(an_insider_cannot_change_when_a_job_ran)
 {
     struct sample sample;
     sample_init(&sample);
     struct certificate_slot *own = &sample.slots[2][1];
-    uint64_t *numbers[] = {&own->first_index, &own->end_index, &own->began_ms, &own->ended_ms};
+    uint64_t *numbers[] = {&own->end_index, &own->began_ms, &own->ended_ms};
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
         sample_be_job(&sample);
         ++*numbers[i];
         sample_sign(&sample);
         expect_refusal(&sample, "node 3 and another one state different things about slot 2");
     }
-    sample_done(&sample);
-}
-END_TEST
-
-START_TEST(a_question_has_the_span_of_each_slot)
-{
-    struct sample sample;
-    struct buf question = BUF_INIT;
-    struct certificate_span spans[4];
-    sample_init(&sample);
-    sample_be_job(&sample);
-    certificate_append_question(&sample.certificate, &question);
-    ck_assert(certificate_read_question(buf_bytes(&question), 4, spans));
-    ck_assert(spans[2].first_index == 700 && spans[2].end_index == 890 && spans[3].end_index == 0);
-    ck_assert(!certificate_read_question(buf_bytes(&question), 2, spans));
-    ck_assert(!certificate_read_question(bytes_of(question.data, question.len - 1), 4, spans));
-    buf_done(&question);
     sample_done(&sample);
 }
 END_TEST
@@ -461,8 +404,6 @@ START_TEST(the_largest_job_fits)
     struct why why = {.text = ""};
     struct certificate_slot *slots = calloc(SLOTS_MAX, sizeof(*slots));
     struct certificate_part parts[7];
-    struct certificate_list lists[7];
-    uint64_t nodes[7];
     sample_init(&sample);
     sample_be_job(&sample);
     sample.job.slots_count = SLOTS_MAX;
@@ -476,29 +417,19 @@ START_TEST(the_largest_job_fits)
                                              9007199254740991 / SLOTS_MAX,
                                              9007199254740991,
                                              9007199254740991,
-                                             9007199254740991,
                                              1750000000100,
                                              1750000003000,
                                              0};
     for (uint32_t i = 0; i < ARRAY_LEN(parts); i++) {
         parts[i] = sample.parts[0];
-        parts[i].statement.node = nodes[i] = 65000 + i;
+        parts[i].statement.node = 65000 + i;
         parts[i].statement.slots = slots;
         parts[i].statement.slots_count = SLOTS_MAX;
         certificate_key_public(sample.keys[0], parts[i].public_key);
         certificate_sign(sample.keys[0], &parts[i].statement, parts[i].signature);
     }
     sample.certificate.parts = parts;
-    sample.certificate.parts_count = sample.certificate.lists_count = ARRAY_LEN(parts);
-    sample.certificate.lists = lists;
-    sample_hash_question(&sample);
-    for (uint32_t i = 0; i < ARRAY_LEN(lists); i++) {
-        lists[i] = sample.lists[0];
-        lists[i].node = nodes[i];
-        lists[i].nodes = nodes;
-        lists[i].nodes_count = ARRAY_LEN(nodes);
-        certificate_sign_list(sample.keys[0], &lists[i]);
-    }
+    sample.certificate.parts_count = ARRAY_LEN(parts);
     certificate_write(&sample.certificate, sample.keys[0], &document);
     ck_assert_msg(verify(&document, &why) == OK, "%s", why.text);
     free(slots);
@@ -561,8 +492,7 @@ Suite *suite_verify(void)
     return UNIT_SUITE("verify", 60, a_written_certificate_can_be_read, a_written_certificate_of_a_job_can_be_read,
                       no_changed_certificate_is_accepted, no_changed_certificate_of_a_job_is_accepted,
                       an_issuer_cannot_change_what_members_signed, an_insider_cannot_hide_a_node,
-                      an_insider_cannot_hide_a_backup, an_insider_cannot_confirm_for_a_consumer,
-                      an_insider_cannot_change_when_a_job_ran, a_question_has_the_span_of_each_slot,
+                      an_insider_cannot_confirm_for_a_consumer, an_insider_cannot_change_when_a_job_ran,
                       a_key_that_nodes_share_counts_once, the_certificate_of_a_job_has_every_replica_of_every_slot,
                       errors_say_what_is_wrong, the_largest_delete_fits, the_largest_job_fits);
 }

@@ -107,27 +107,10 @@ static void expect_refusal(struct rig *rig, node_id node, enum err err, const ch
     arena_done(&arena);
 }
 
-static void ask_for_list(struct rig *rig, node_id node, const struct certificate *certificate, struct arena *arena,
-                         struct certificate_list *ret)
-{
-    struct test_call call;
-    struct buf question = BUF_INIT;
-    certificate_append_question(certificate, &question);
-    struct blob *command = node_job_ask_encode(NODE_JOB_ASK_BACKUPS_WITH, buf_bytes(&question));
-    call = (struct test_call){.call = {.kind = NODE_CALL_JOB, .job.node = node, .command = command}};
-    ck_assert_int_eq(test_call_start(rig->world, rig->leader, &call, 5000), OK);
-    test_wait(rig->world, &call, 5000);
-    ck_assert_int_eq(call.call.err, OK);
-    ck_assert(node_listed_decode(blob_bytes(call.call.answer), arena, ret));
-    test_call_done(&call);
-    buf_done(&question);
-}
-
 /* Makes the certificate of all nodes, and verifies it. */
 static enum err certify(struct rig *rig, struct arena *arena, struct certificate *ret)
 {
     struct certificate_part parts[NODES];
-    struct certificate_list lists[NODES];
     struct why why = {.text = ""};
     struct buf document = BUF_INIT;
     for (node_id node = 1; node <= NODES; node++) {
@@ -135,10 +118,7 @@ static enum err certify(struct rig *rig, struct arena *arena, struct certificate
         if (err != OK)
             return err;
     }
-    struct certificate certificate = {
-        .parts = parts, .parts_count = NODES, .lists = lists, .lists_count = NODES, .issuer = 1};
-    for (node_id node = 1; node <= NODES; node++)
-        ask_for_list(rig, node, &certificate, arena, &lists[node - 1]);
+    struct certificate certificate = {.parts = parts, .parts_count = NODES, .issuer = 1};
     certificate_write(&certificate, rig->key, &document);
     struct bytes copy = arena_copy(arena, buf_bytes(&document));
     buf_done(&document);
