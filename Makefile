@@ -59,7 +59,7 @@ say = @printf '%-6s %s\n'
 endif
 
 # ---- modules: each links only the modules in its NEED_ line --------------------------------------
-MODULES := base text sys raft wire raftlog store msg certificate net node http client ctl bench config rescue
+MODULES := base text sys raft wire raftlog store msg certificate net node http client ctl bench config
 NEED_base :=
 NEED_text := base
 NEED_sys := base
@@ -76,7 +76,6 @@ NEED_client := text sys base
 NEED_ctl := certificate client text sys base
 NEED_bench := client text sys base
 NEED_config := text sys base
-NEED_rescue := text msg store raftlog wire raft sys base
 
 # Libraries, by their names for pkg-config.
 PACKAGES_base := zlib libxxhash
@@ -92,7 +91,7 @@ PACKAGES_config := yaml-0.1
 PACKAGES_tests := check jansson
 
 PROGRAMS := lethed lethectl lethe-bench
-NEED_lethed := config rescue http $(NEED_http)
+NEED_lethed := config http $(NEED_http)
 NEED_lethectl := ctl $(NEED_ctl)
 NEED_lethe-bench := bench $(NEED_bench)
 # Sanitizers have allocators of their own.
@@ -190,7 +189,7 @@ endef
 $(foreach program,$(PROGRAMS),$(eval $(call program_rules,$(program))))
 
 # ---- unit tests: one Check program per module ---------------------------------------------------
-SLOWEST_FIRST := node http store msg net rescue
+SLOWEST_FIRST := node http store msg net
 UNIT_MODULES := $(SLOWEST_FIRST) $(filter-out $(SLOWEST_FIRST),$(notdir $(patsubst %/,%,$(wildcard tests/unit/*/))))
 # Shared by all tests. The linker takes from it what a program uses.
 TEST_LIB := $(BUILD)/lib/tests.a

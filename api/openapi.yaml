@@ -923,17 +923,6 @@ paths:
       - $ref: '#/components/parameters/until'
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/cursor'
-      - name: marks
-        in: query
-        description: >-
-          Returns the journal. Without `slot`, it begins with the backups of each node.
-          The records of each slot are followed by the retention limits of its channels, by
-          the records of retries of its deleted messages, by its jobs, and by a mark, which shows whether a stored copy is
-          complete. `limit` counts only the records of deletes.
-          `lethed restore` needs such a copy, with all pages in one file. Only allowed with
-          `Accept: application/x-ndjson` and without filters.
-        schema:
-          type: boolean
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -954,13 +943,7 @@ paths:
                 $ref: '#/components/schemas/Deletes'
             application/x-ndjson:
               schema:
-                oneOf:
-                - $ref: '#/components/schemas/DeleteRecord'
-                - $ref: '#/components/schemas/JournalLimits'
-                - $ref: '#/components/schemas/JournalBackups'
-                - $ref: '#/components/schemas/JournalRetry'
-                - $ref: '#/components/schemas/JournalJob'
-                - $ref: '#/components/schemas/DeleteMark'
+                $ref: '#/components/schemas/DeleteRecord'
             text/csv: {}
         default:
           $ref: '#/components/responses/Error'
@@ -2315,179 +2298,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/JobAccepted'
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/admin/backups:
-    post:
-      operationId: startBackup
-      tags:
-      - admin
-      summary: >-
-        Starts a backup of a node's store, by default of the node that receives the request. The node keeps
-        serving. Afterwards the backup is read completely, and the digest of each slot is recomputed. The job
-        has one result per slot.
-      description: >-
-        A backup still contains messages that are deleted after its creation, until it is removed or expires
-        (`storage.backup_expire_days`). After a successful backup, older ones above `storage.backup_keep` are
-        removed. If the disk is nearly full, the reply is 507.
-      parameters:
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: false
-        content:
-          application/json:
-            schema:
-              $ref: '#/components/schemas/BackupRequest'
-            example:
-              name: before-upgrade
-      responses:
-        '202':
-          description: The job was started. `Location` has its path, which works on any node.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            Location:
-              $ref: '#/components/headers/Location'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/JobAccepted'
-        default:
-          $ref: '#/components/responses/Error'
-    get:
-      operationId: listBackups
-      tags:
-      - admin
-      summary: Lists the backups of all nodes. Those of each node are ordered, newest first.
-      parameters:
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The backups.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/Backups'
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/admin/backups/{backup_id}:verify:
-    post:
-      operationId: verifyBackup
-      tags:
-      - admin
-      summary: Starts to read a backup of this node completely and to recompute the digest of each slot.
-      parameters:
-      - name: backup_id
-        in: path
-        required: true
-        description: id of the backup, as in the list
-        schema:
-          type: string
-          minLength: 1
-          maxLength: 64
-        example: before-upgrade
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: false
-        content:
-          application/json:
-            schema:
-              type: object
-      responses:
-        '202':
-          description: The job was started. `Location` has its path, which works on any node.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            Location:
-              $ref: '#/components/headers/Location'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/JobAccepted'
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/admin/backups/{backup_id}:download:
-    post:
-      operationId: downloadBackup
-      tags:
-      - admin
-      summary: Returns a backup of this node as a tar archive.
-      description: >-
-        The token needs the role `admin`, and `read` for all channels.
-        The node first records that a copy exists, so that certificates list the backup also after the node has removed it.
-        The archive has one directory, named after the backup, for `lethed restore --from`. If the backup is removed or
-        verified again meanwhile, or the node stops, the connection is closed before `Content-Length` bytes were sent.
-      parameters:
-      - name: backup_id
-        in: path
-        required: true
-        description: id of the backup, as in the list
-        schema:
-          type: string
-          minLength: 1
-          maxLength: 64
-        example: before-upgrade
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: false
-        content:
-          application/json:
-            schema:
-              type: object
-      responses:
-        '200':
-          description: The archive. It is not encrypted, and has all messages of the node.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/x-tar:
-              schema:
-                type: string
-                format: binary
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/admin/backups/{backup_id}:
-    delete:
-      operationId: removeBackup
-      tags:
-      - admin
-      summary: Removes a backup that this node made. The reply is 409 while a job is using it, or if its manifest is damaged.
-      parameters:
-      - name: backup_id
-        in: path
-        required: true
-        description: id of the backup, as in the list
-        schema:
-          type: string
-          minLength: 1
-          maxLength: 64
-        example: before-upgrade
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The backup was removed. Its disk space is freed within seconds.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/BackupRemoved'
         default:
           $ref: '#/components/responses/Error'
   /v1/jobs/{job_id}:cancel:
@@ -4885,12 +4695,6 @@ components:
         log_index:
           type: integer
           format: int64
-        after_index:
-          type: integer
-          format: int64
-          description: >-
-            The slot has no other delete between this log index and `log_index`, so gaps in stored copies
-            of the log can be detected. 0 is the beginning of the log.
         first_index:
           type: integer
           format: int64
@@ -4905,14 +4709,8 @@ components:
           type: integer
           format: int64
           description: >-
-            Only if the channel was forgotten; `channel_id` is then empty. A restore finds the channel by this number,
-            which is not derived from its name.
+            Only if the channel was forgotten; `channel_id` is then empty. The number is not derived from its name.
           example: 24576
-        channel_hash:
-          type: integer
-          format: int64
-          description: 'with `channel_number`: 16 bits of a hash of the name'
-          example: 40711
         forgets:
           type: boolean
           description: 'with `channel_number`: this record removed the channel, and deleted no message'
@@ -4935,224 +4733,6 @@ components:
       - log_index
       - operator
       - reason
-    JournalLimits:
-      type: object
-      description: The retention limits of a channel, if `marks=1`. 0 means no limit. A channel without such a line has none.
-      properties:
-        slot:
-          type: integer
-          format: int64
-        channel_type:
-          type: integer
-          format: int64
-        channel_id:
-          type: string
-        channel_number:
-          type: integer
-          format: int64
-          description: A delete with this `channel_number` and `forgets` ends the limits.
-        max_age_ms:
-          type: integer
-          format: int64
-        max_messages:
-          type: integer
-          format: int64
-        max_bytes:
-          type: integer
-          format: int64
-      required:
-      - slot
-      - channel_type
-      - channel_id
-      - max_age_ms
-      - max_messages
-      - max_bytes
-      example: {slot: 3, channel_type: 2, channel_id: room-1, max_age_ms: 0, max_messages: 1000, max_bytes: 0}
-    JournalBackups:
-      type: object
-      description: What a node knows about its backups, if `marks=1`. Certificates of a restored cluster list them.
-      properties:
-        node:
-          type: integer
-          format: int64
-        listed_at:
-          type: integer
-          format: int64
-        backups:
-          type:
-          - string
-          - 'null'
-          description: in base64, for `lethed restore`. null if the node has not answered
-      required:
-      - node
-      - listed_at
-      - backups
-      example: {node: 2, listed_at: 1767225600000, backups: ''}
-    JournalRetry:
-      type: object
-      description: >-
-        The record by which a retry of a deleted message is recognized, if `marks=1`. Messages that only retention has
-        deleted have no such line.
-      properties:
-        retry:
-          type: string
-          description: a hash of the channel, the sender and the `client_msg_no`
-        slot:
-          type: integer
-          format: int64
-        message_seq:
-          type: integer
-          format: int64
-        log_index:
-          type: integer
-          format: int64
-        position:
-          type: integer
-          format: int64
-          description: of the message in its log entry
-        timestamp:
-          type: integer
-          format: int64
-      required:
-      - retry
-      - slot
-      - message_seq
-      - log_index
-      - position
-      - timestamp
-      example: {retry: 9f86d081884c7d659a2feaa0c55ad015, slot: 3, message_seq: 7, log_index: 40, position: 0,
-        timestamp: 1767225600000}
-    JournalJob:
-      type: object
-      description: A job that deletes messages, as one slot has it, if `marks=1`.
-      properties:
-        job_id:
-          type: string
-        slot:
-          type: integer
-          format: int64
-        log_index:
-          type: integer
-          format: int64
-          description: The job covers the messages of earlier log entries.
-        state:
-          type: string
-          enum: [running, done, cancelled]
-        block:
-          type: boolean
-        erase:
-          type: boolean
-        selection:
-          type: object
-          additionalProperties: {}
-          description: >-
-            The conditions as they are stored, for `lethed restore`. An ended job names no user, unless it blocks one.
-        operator:
-          type: string
-        reason:
-          type: string
-        request_id:
-          type: string
-        began_at:
-          type: integer
-          format: int64
-        ended_at:
-          type: integer
-          format: int64
-          description: 0 while it runs
-        deletes:
-          type: integer
-          format: int64
-        messages:
-          type: integer
-          format: int64
-        last_index:
-          type: integer
-          format: int64
-        first_index:
-          type: integer
-          format: int64
-          description: no selected message was stored before this log index. 0 if it is not known
-        changed_index:
-          type: integer
-          format: int64
-          description: log index of its last change
-        channels_in_doubt:
-          type: integer
-          format: int64
-          description: as in the certificate of the job
-        removed_rows:
-          type: string
-          description: >-
-            Which entries the job has removed from the lists of the channels in which users have written. In base64,
-            without names.
-      required:
-      - job_id
-      - slot
-      - log_index
-      - state
-      - block
-      - erase
-      - selection
-      - operator
-      - reason
-      - request_id
-      - began_at
-      - ended_at
-      - deletes
-      - messages
-      - last_index
-      - changed_index
-      - removed_rows
-      example: {job_id: user-0123456789abcdef, slot: 3, log_index: 41, state: done, block: true, erase: true,
-        selection: {from_uid: ann}, operator: dpo, reason: TICKET, request_id: '', began_at: 1767225600000,
-        ended_at: 1767225601000, deletes: 1, messages: 7, last_index: 42, first_index: 17,
-        changed_index: 43, removed_rows: B58BAAAAAAA=}
-    DeleteMark:
-      type: object
-      description: Follows the records of a slot if `marks=1`.
-      properties:
-        cluster:
-          type: string
-          description: >-
-            identity of the cluster. A restore gives the cluster a new one, and accepts no journal of another cluster.
-        slot:
-          type: integer
-          format: int64
-        after_index:
-          type: integer
-          format: int64
-          description: log index of the slot's newest record, or the floor
-        through_index:
-          type: integer
-          format: int64
-          description: The slot has no deletes after `after_index` up to this log index.
-        through_term:
-          type: integer
-          format: int64
-          description: Raft term of the entry at `through_index`
-        erase_index:
-          type: integer
-          format: int64
-          description: log index of the last delete with `erase`, which also purges all earlier ones; 0 if there is none
-        clock_jumps_ms:
-          type: integer
-          format: int64
-          description: by how much jumps of the clocks have moved the time ahead in total, if they have; a restore does not count this towards ages
-        rules:
-          type: string
-          description: the retention rules, in a form for `lethed restore`; only for slot 0, and only if there ever was one
-        limits_index:
-          type: integer
-          format: int64
-          description: The limits before this mark have all changes up to this log index.
-      required:
-      - cluster
-      - slot
-      - after_index
-      - through_index
-      - erase_index
-      - limits_index
     Deletes:
       type: object
       properties:
@@ -5745,136 +5325,6 @@ components:
           type: integer
           minimum: 0
           description: absent means all slots
-    BackupRequest:
-      type: object
-      properties:
-        name:
-          type: string
-          minLength: 1
-          maxLength: 64
-          pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*$
-          description: id of the backup; by default the id of the job
-        node:
-          type: integer
-          minimum: 1
-          maximum: 65535
-          description: node whose store to back up; absent means this node
-        replace:
-          type: boolean
-          description: >-
-            When the new backup is verified, remove all other backups of the node. The job fails if one remains. To remove
-            deleted messages from backups, wait until the delete is purged, and then do this for each node.
-    BackupRemoved:
-      type: object
-      properties:
-        id:
-          type: string
-        removed:
-          type: boolean
-      required:
-      - id
-      - removed
-    Backups:
-      type: object
-      properties:
-        backups:
-          type: array
-          items:
-            $ref: '#/components/schemas/Backup'
-        more:
-          type: boolean
-          description: a node has more than 256 backups
-        failed:
-          type: array
-          description: nodes that did not answer, with the members of an error (RFC 9457)
-          items:
-            type: object
-            properties:
-              node:
-                type: integer
-              code:
-                $ref: '#/components/schemas/Code'
-              detail:
-                type: string
-            required:
-            - node
-            - code
-            - detail
-      required:
-      - backups
-      - more
-      - failed
-    Backup:
-      type: object
-      properties:
-        id:
-          type: string
-        state:
-          type: string
-          enum:
-          - unverified
-          - verified
-          - damaged
-        verified:
-          type: boolean
-        node:
-          type: integer
-          description: node that has the backup
-        cluster_id:
-          type: string
-        incarnation:
-          type: string
-          description: incarnation of the data directory, 16 hex digits
-        created_at:
-          type:
-          - integer
-          - 'null'
-          format: int64
-        verified_at:
-          type:
-          - integer
-          - 'null'
-          format: int64
-          description: when the backup was last read completely
-        expires_at:
-          type:
-          - integer
-          - 'null'
-          format: int64
-          description: when the backup will be removed; null means never
-        age_ms:
-          type: integer
-          format: int64
-        bytes:
-          type: integer
-          format: int64
-          description: size of all files, which may be shared with the store
-        holds_deleted:
-          type: boolean
-          description: 'always true: the backup contains messages that were deleted after its creation'
-        path:
-          type: string
-          description: directory on that node
-        detail:
-          type:
-          - string
-          - 'null'
-          description: what is wrong with the backup
-      required:
-      - id
-      - state
-      - verified
-      - node
-      - cluster_id
-      - incarnation
-      - created_at
-      - verified_at
-      - expires_at
-      - age_ms
-      - bytes
-      - holds_deleted
-      - path
-      - detail
     CompactionRequest:
       type: object
       properties:
@@ -5912,8 +5362,6 @@ components:
           type: string
           enum:
           - check
-          - backup
-          - verify_backup
           - compaction
           - add_node
           - replace_node
@@ -5998,11 +5446,6 @@ components:
           - integer
           - 'null'
           description: the job concerns only this slot; null means all
-        backup:
-          type:
-          - string
-          - 'null'
-          description: id of the backup; null until the job starts
         progress:
           type: number
           minimum: 0
@@ -6097,8 +5540,8 @@ components:
                 result:
                   type: string
                   description: >-
-                    for a check: ok, diverged, or unchecked with the reason; for a backup: ok, damaged
-                    or incomplete; for the delete of a user's messages: running (the slots that have ended are
+                    for a check: ok, diverged, or unchecked with the reason;
+                    for the delete of a user's messages: running (the slots that have ended are
                     not listed)
                 reason:
                   type:
@@ -6205,7 +5648,6 @@ components:
           - expiry
           - repair
           - job
-          - backup
           - raft_log
           - delete_log
           - consumer
@@ -6624,12 +6066,6 @@ components:
             deletes:
               type: integer
               format: int64
-            channels_in_doubt:
-              type: integer
-              format: int64
-              description: >-
-                with `from_uid` and `forget_channels`: empty channels that the job has kept, although a restore may have lost
-                messages of the users in them
             began_at:
               type: string
               format: date-time
@@ -6639,7 +6075,6 @@ components:
           required:
           - messages
           - deletes
-          - channels_in_doubt
           - began_at
           - ended_at
         members:
@@ -7968,7 +7403,7 @@ components:
         Every node removes the messages from its data files now, and not only within `erasure.deadline`. To wait for it,
         use `wait=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
         until you get it. It also works for messages that were deleted before: `keep` and `before` then begin at seq 1.
-        Backups keep the messages until they expire or are replaced.
+        Backups that began before the delete can have the messages.
       schema:
         type: boolean
     atomic:

@@ -152,7 +152,7 @@ delete_log:
 
 # Deleted messages in files.
 erasure:
-  # Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time. Backups keep them until they expire.
+  # Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 1s to 3650d. Applied by a reload (SIGHUP).
   #deadline: 1d
 
@@ -176,15 +176,6 @@ storage:
   # Size of the ballast file, which reserves disk space. The node deletes it when the disk is full. 0: none.
   # Must be a size like 8MiB or a number of bytes, from 0 to 64GiB. Applied by a restart.
   #ballast_bytes: 64MiB
-  # Directory for backups, which nodes can share: each has a folder of its own in it. Empty: a folder in node.data_dir. On the same file system, backups need little space, because they share files with the store.
-  # Must be a string. Applied by a restart.
-  #backup_dir: ""
-  # Number of valid backups to keep. The oldest is deleted when a new one is complete. 0: keep all.
-  # Must be a whole number, from 0 to 200 backups. Applied by a reload (SIGHUP).
-  #backup_keep: 7
-  # Age at which a backup is deleted, because it still contains messages that were deleted later. 0: never.
-  # Must be a whole number, from 0 to 36500 days. Applied by a reload (SIGHUP).
-  #backup_expire_days: 30
 
 # Access control.
 auth:

@@ -33,9 +33,4 @@ int lethed_dump(int argc, char **argv);
 /* lethed token: creates a token and its line for auth.tokens_file. */
 int lethed_token(int argc, char **argv);
 
-/* lethed restore: creates the data directory of a new cluster from backups. */
-int lethed_restore(int argc, char **argv);
-/* lethed recover: the same from the remaining nodes, after the loss of a majority. */
-int lethed_recover(int argc, char **argv);
-
 #endif

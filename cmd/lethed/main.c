@@ -113,7 +113,7 @@ static void stop_limit_run(void *arg)
         cond_wait_for(&limit->stopped, &limit->lock, 1000);
     if (!limit->has_stopped) {
         log_error("lethed", "the stop takes too long, exiting", "detail=%s",
-                  LOG_QUOTED("a thread has not ended: the data disk or the backup volume may hang, or be slow"));
+                  LOG_QUOTED("a thread has not ended: the data disk may hang, or be slow"));
         _exit(LETHED_FATAL);
     }
     mutex_unlock(&limit->lock);
@@ -193,14 +193,10 @@ int main(int argc, char **argv)
     enum config_action action = CONFIG_RUN;
     struct why why = {0};
     int code = LETHED_BAD_CONFIG;
-    (void)umask(077); /* tables, logs and backups hold payloads */
+    (void)umask(077); /* tables and logs hold payloads */
     failpoint_start();
     if (argc > 1 && strcmp(argv[1], "dump") == 0)
         return lethed_dump(argc - 1, argv + 1);
-    if (argc > 1 && strcmp(argv[1], "restore") == 0)
-        return lethed_restore(argc - 1, argv + 1);
-    if (argc > 1 && strcmp(argv[1], "recover") == 0)
-        return lethed_recover(argc - 1, argv + 1);
     if (argc > 1 && strcmp(argv[1], "token") == 0)
         return lethed_token(argc - 1, argv + 1);
     if (config_load(argc, argv, environ, &config, &action, &why) != OK)

@@ -236,16 +236,6 @@ groups:
           summary: "Background work ({{ $labels.work }}) on {{ $labels.instance }} is {{ $value | humanizeDuration }} late"
           description: "lethectl status shows the slot, and what blocks the work."
           runbook_url: file:///usr/share/doc/lethe/operations.md#background-work-is-overdue
-      - alert: LetheBackupOld
-        expr: >
-          up{job="lethe"}
-          unless on (job, instance) time() - last_over_time(lethe_backup_last_success_timestamp_seconds[1d]) < 86400
-        for: 1d
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has made no good backup for two days"
-          description: "If you back up less often, change this rule."
-          runbook_url: file:///usr/share/doc/lethe/operations.md#a-backup-is-missing
 
   - name: lethe_machine
     rules:

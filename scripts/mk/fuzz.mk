@@ -21,7 +21,7 @@ FUZZ_SOURCES := $(FUZZ_HELPERS) $(wildcard $(patsubst %,src/%/*.c,base text wire
                 $(addprefix src/http/,messages/batch.c messages/message_input.c messages/payload.c \
                                       request/cursor.c request/json_fields.c request/path.c request/position.c request/query.c request/reply.c request/tokens.c) \
                 $(filter-out src/node/real/%,$(wildcard src/msg/*.c src/msg/*/*.c src/raft/*.c src/node/*.c src/node/*/*.c)) \
-                src/rescue/journal.c $(wildcard tests/lib/mem*.c tests/lib/world*.c)
+                $(wildcard tests/lib/mem*.c tests/lib/world*.c)
 FUZZ_CFLAGS = -std=gnu11 -g -O1 -fno-omit-frame-pointer $(WARN) -D_GNU_SOURCE -DLETHE_VERSION='"$(VERSION)"' $(TEST_FLAGS) \
               -Isrc -I. -iquote tests/lib $(PACKAGE_FLAGS) -MMD -MP -fno-sanitize-recover=all
 FUZZ_LIBS = -Wl,--as-needed $(call libs,base sys store config certificate http tests)
@@ -40,7 +40,7 @@ $(BUILD)/fuzz/fuzz-%: $(BUILD)/fuzz/clang/tests/fuzz/fuzz_%.o $(BUILD)/fuzz/clan
 	$(say) LINK $@
 	$(Q)$(CLANG) -fsanitize=fuzzer,$(FUZZ_SANITIZE) -o $@ $^ $(FUZZ_LIBS)
 
-FUZZ_NEEDS := $(BUILD)/fuzz/cc.a $(TEST_LIB) $(call archives,http $(NEED_http) config rescue certificate)
+FUZZ_NEEDS := $(BUILD)/fuzz/cc.a $(TEST_LIB) $(call archives,http $(NEED_http) config certificate)
 $(BUILD)/fuzz/cc.a: $(FUZZ_HELPERS:%.c=$(BUILD)/%.o) scripts/mk/fuzz.mk
 	$(archive)
 

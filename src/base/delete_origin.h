@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The origin of a delete: who asked for it, and why. It passes unchanged from the request to the delete record, and
- * from there to replies, journals and certificates. A job passes it on to its deletes. Thread: any. */
+ * from there to replies and certificates. A job passes it on to its deletes. Thread: any. */
 #ifndef BASE_DELETE_ORIGIN_H
 #define BASE_DELETE_ORIGIN_H
 

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 
-/* Ranges of one delete. The same limit holds wherever a delete is carried: HTTP, log, record, journal. */
+/* Ranges of one delete. The same limit holds wherever a delete is carried: HTTP, log, record. */
 enum { DELETE_RANGES_MAX = 10000 };
 
 struct range {

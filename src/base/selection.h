@@ -14,10 +14,6 @@ enum {
     SELECTION_SEPARATOR = '\n' /* no name of a user has a control character */
 };
 
-/* An ended job lists the rows of users that it has removed, without names, so that a restore can remove the same ones.
- * A list of the greatest length may be incomplete. */
-enum { REMOVED_ROW_BYTES = 8, REMOVED_ROWS_MAX_BYTES = 8192 * REMOVED_ROW_BYTES };
-
 /* Conditions that are names. */
 enum { SELECTION_FROM_UID = 1, SELECTION_CHANNEL_ID = 2, SELECTION_CHANNEL_PREFIX = 4, SELECTION_NAMES = 7 };
 

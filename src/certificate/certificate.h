@@ -69,7 +69,6 @@ struct certificate_slot {
     uint64_t last_index; /* no delete of selected messages has a later log index; 0: there was none */
     uint64_t end_index;  /* the log index at which the job ended */
     uint64_t began_ms, ended_ms;
-    uint64_t channels_in_doubt; /* as in struct row_user_deletion */
 };
 
 struct certificate_consumer {
@@ -106,7 +105,7 @@ struct certificate_statement {
     const char *build;  /* version of the program that looked */
     uint64_t purged_ms; /* since 1970: when it had first looked, and found nothing left */
     bool is_bound;      /* it was then or earlier: the member no longer knows the exact time */
-    /* From the member's own store: what was deleted, when, by whom and why. after_index does not count. NULL: a job */
+    /* From the member's own store: what was deleted, when, by whom and why. NULL: a job */
     const struct msg_delete_record *record;
     const struct certificate_job *job;
     /* A job: the slots of which the member has a replica, ascending. A delete: its slot, without counts and times */
@@ -139,7 +138,7 @@ void certificate_sign(const struct certificate_key *key, const struct certificat
 void certificate_write(const struct certificate *certificate, const struct certificate_key *key, struct buf *out);
 /* What a job did in all slots. certificate_verify has checked that none is missing. */
 struct certificate_total {
-    uint64_t deletes, messages, channels_in_doubt;
+    uint64_t deletes, messages;
     uint64_t began_ms, ended_ms; /* in the first slot, and in the last one */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);

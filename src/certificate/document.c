@@ -44,8 +44,6 @@ static const char job_claim[] =
     "signature proves who stated this. It does not prove that the bytes are gone.";
 static const char *const job_not_claimed[] = {
     "Messages that were sent after the job had begun.",
-    ("Names of the 'channels_in_doubt': these empty channels are older than a restore or a recovery, which may have "
-     "lost messages of the selected users in them. The job has kept them."),
     "Names of channels in which the selected users wrote only before an earlier job for them.",
     "Backups that began before the delete can have the messages.",
     ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
@@ -188,8 +186,8 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
         const struct certificate_slot *slot = &statement->slots[i];
         buf_printf(out, "%s%u:", i == 0 ? "" : " ", slot->slot);
         put_replicas(out, &slot->replicas);
-        const uint64_t numbers[] = {slot->deletes,  slot->messages, slot->last_index,       slot->end_index,
-                                    slot->began_ms, slot->ended_ms, slot->channels_in_doubt};
+        const uint64_t numbers[] = {slot->deletes,   slot->messages, slot->last_index,
+                                    slot->end_index, slot->began_ms, slot->ended_ms};
         for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
             buf_put_u8(out, ':');
             jwrite_u64(out, numbers[k]);
@@ -315,7 +313,6 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
                 is_counted[slot->slot] = true;
                 total.deletes += slot->deletes;
                 total.messages += slot->messages;
-                total.channels_in_doubt += slot->channels_in_doubt;
                 total.began_ms = total.began_ms == 0 ? slot->began_ms : MIN(total.began_ms, slot->began_ms);
                 total.ended_ms = MAX(total.ended_ms, slot->ended_ms);
             }
@@ -331,7 +328,6 @@ static void put_total(struct buf *out, const struct certificate *certificate)
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "messages", total.messages);
     jwrite_member_u64(out, "deletes", total.deletes);
-    jwrite_member_u64(out, "channels_in_doubt", total.channels_in_doubt);
     put_time(out, "began_at", total.began_ms);
     put_time(out, "ended_at", total.ended_ms);
     buf_put_u8(out, '}');

@@ -167,8 +167,7 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
         slots[i].last_index = take_number(&text, ':');
         slots[i].end_index = take_number(&text, ':');
         slots[i].began_ms = take_number(&text, ':');
-        slots[i].ended_ms = take_number(&text, ':');
-        slots[i].channels_in_doubt = take_number(&text, ' ');
+        slots[i].ended_ms = take_number(&text, ' ');
     }
     statement->slots = slots;
     statement->slots_count = count;
@@ -287,8 +286,7 @@ static bool is_same(const struct certificate_slot *a, const struct certificate_s
     return a->replicas.count == b->replicas.count &&
            memcmp(a->replicas.nodes, b->replicas.nodes, a->replicas.count * sizeof(a->replicas.nodes[0])) == 0 &&
            a->deletes == b->deletes && a->messages == b->messages && a->last_index == b->last_index &&
-           a->end_index == b->end_index && a->began_ms == b->began_ms && a->ended_ms == b->ended_ms &&
-           a->channels_in_doubt == b->channels_in_doubt;
+           a->end_index == b->end_index && a->began_ms == b->began_ms && a->ended_ms == b->ended_ms;
 }
 
 static enum err add_slots(const struct certificate_statement *statement, uint32_t end, struct cover *covers,

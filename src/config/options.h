@@ -128,7 +128,7 @@ struct config_list {
     NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \
       "Maximum number of records per slot. The oldest are removed first; replicas that missed them need a full copy.") \
     NODE(erase_deadline_ms, "erasure.deadline", TIME, 24 * CONFIG_HOUR_MS, 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
-      "Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time. Backups keep them until they expire.") \
+      "Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time.") \
     NODE(dedup_window_ms, "dedup.window_hours", HOURS, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 8760 * CONFIG_HOUR_MS, "hours", RELOAD, \
       "How long a repeated client_msg_no returns the first result instead of storing the message again.") \
     NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \
@@ -139,12 +139,6 @@ struct config_list {
       "With less free disk space, the node deletes its ballast file, so that deletes still work. It then also refuses new messages from other nodes. At most half of soft_free_bytes.") \
     NODE(disk_ballast_bytes, "storage.ballast_bytes", SIZE, 64 * CONFIG_MIB, 0, 64 * CONFIG_GIB, "", RESTART, \
       "Size of the ballast file, which reserves disk space. The node deletes it when the disk is full. 0: none.") \
-    NODE(backup_dir, "storage.backup_dir", TEXT, "", 0, 4096, "", RESTART, \
-      "Directory for backups, which nodes can share: each has a folder of its own in it. Empty: a folder in node.data_dir. On the same file system, backups need little space, because they share files with the store.") \
-    NODE(backup_keep, "storage.backup_keep", NUMBER, 7, 0, 200, "backups", RELOAD, \
-      "Number of valid backups to keep. The oldest is deleted when a new one is complete. 0: keep all.") \
-    NODE(backup_expire_ms, "storage.backup_expire_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
-      "Age at which a backup is deleted, because it still contains messages that were deleted later. 0: never.") \
     HTTP(tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
       "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.") \
     MAIN(auth_allow_insecure, "auth.allow_insecure", BOOL, false, 0, 1, "", RESTART, \

@@ -30,7 +30,6 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("prefix", 0, TEXT, &flags->prefix, "TEXT", "only channels whose id starts with TEXT"),
         FLAG("type", 0, NUMBER, &flags->type, "N", "only channels of this type", .max = 255, .is_given = &flags->has_type),
         FLAG("slot", 0, NUMBER, &flags->slot, "N", "only this slot", .max = 4095, .is_given = &flags->has_slot),
-        FLAG("node", 0, TEXT, &flags->node, "NODE", "run it on the node with this id or name (default: the one that answers; backup replace: all)"),
         FLAG("since", 0, TEXT, &flags->since, "TIME", "start at this time: RFC 3339, milliseconds since 1970, or -1h"),
         FLAG("until", 0, TEXT, &flags->until, "TIME", "end at this time, in the same forms"),
         FLAG("all", 0, SWITCH, &flags->is_all, NULL, "all slots, channels or messages"),

@@ -96,7 +96,7 @@ const struct route routes[] = {
      .offers = JSON, .parameters = "wait timeout redirect"},
     {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
      .parameters = "slot since_index channel_type channel_id channel_prefix operator reason since until limit cursor "
-                   "marks consistency"},
+                   "consistency"},
 
     {"POST", "/v1/messages:count", "count_selected", selector_count_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .takes = TAKES_JSON, .members = SELECTOR},
@@ -175,14 +175,6 @@ const struct route routes[] = {
     {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait timeout"},
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
-    {"POST", "/v1/admin/backups/{backup_id}:verify", "verify_backup", backup_verify_run, ROLE_ADMIN, .offers = JSON,
-     .takes = MAYBE_JSON},
-    {"POST", "/v1/admin/backups/{backup_id}:download", "download_backup", backup_download_run, ROLE_ADMIN,
-     .offers = {MEDIA_TAR}, .takes = MAYBE_JSON},
-    {"DELETE", "/v1/admin/backups/{backup_id}", "remove_backup", backup_remove_run, ROLE_ADMIN, .offers = JSON},
-    {"POST", "/v1/admin/backups", "backup", backup_create_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
-     .members = "name node replace"},
-    {"GET", "/v1/admin/backups", "backups", backups_list_run, ROLE_ADMIN, .offers = JSON},
 
     {"POST", "/message/send", "wukong_send", wukong_send_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, WUKONG},

@@ -88,7 +88,7 @@ struct msg_change {
     uint64_t edited_index;       /* of the last of these edits */
     const struct range *deleted; /* ascending, with gaps between them; without the ranges of `records` */
     uint32_t deleted_count;
-    const struct msg_delete_record *records; /* with wants_records; by log index, without edits. No after_index */
+    const struct msg_delete_record *records; /* with wants_records; by log index, without edits */
     uint32_t records_count;
     const struct msg_message *messages; /* ascending */
     uint32_t messages_count;

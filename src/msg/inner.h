@@ -18,9 +18,6 @@ struct range skipped_at(struct bytes skipped, uint32_t i);
 uint64_t skipped_in(struct bytes skipped, struct range range);
 /* Returns a copy with one more range at the end. The caller frees ret.data. */
 struct bytes skipped_add(struct bytes skipped, struct range range);
-/* Returns a copy without the seqs of range. The caller frees ret.data. If the list is long, it may lose seqs before
- * range, too. */
-struct bytes skipped_remove(struct bytes skipped, struct range range);
 
 /* ---- intervals.c ------------------------------------------------------------------------------- */
 struct intervals {

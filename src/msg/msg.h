@@ -66,65 +66,9 @@ MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes en
 MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes encoded,
                                    const struct msg_missing *missing, uint32_t share, uint32_t shares, struct why *why);
 
-/* Raises the last seq of a channel to through_seq. The seqs in between are never used, and do not count as deleted.
- * Creates the channel at time_ms if necessary. Does nothing if the last seq is through_seq or higher.
- * This is not a command, so it is only for a store without other replicas (src/rescue). */
-MUST_USE enum err msg_skip_seqs(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct channel channel,
-                                uint64_t through_seq, uint64_t time_ms, struct why *why);
-/* The first message of a channel will get the seq after seq_base, which must be above the slot's present one. Like
- * msg_skip_seqs, only for a store without other replicas. Errors: ERR_BAD_PARAMETER  2^62 or more */
-MUST_USE enum err msg_raise_seq_base(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, uint64_t seq_base,
-                                     struct why *why);
-/* Withdraws what the consumers have confirmed: an index of the old cluster may mean another entry here. They keep their
- * cursors. Only for a store without other replicas. */
-MUST_USE enum err msg_restore_consumers(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct why *why);
-
 /* Replaces the histories that the slot descends from. Only for a store without other replicas. */
 MUST_USE enum err msg_set_ancestors(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
                                     const struct msg_ancestors *ancestors, struct why *why);
-
-struct msg_replayed_delete {
-    uint64_t known_seq;
-    bool has_counts; /* for its record: only the other store knew which seqs had messages */
-    uint64_t deleted_count, already_deleted;
-};
-struct command;
-/* Applies a DELETE that another store has applied. Its seqs were used there, even if this store lacks them: they are
- * deleted here, and the last seq becomes at least their end. Seqs above known_seq that are in no delete are skipped, as
- * by msg_skip_seqs. Like it, only for a store without other replicas. */
-MUST_USE enum err msg_replay_delete(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                    const struct command *command, const struct msg_replayed_delete *replayed,
-                                    struct why *why);
-
-/* The jobs of a slot as another store had them. */
-struct msg_replayed_jobs {
-    const struct msg_user_deletion *items;
-    uint32_t count;
-    uint64_t through_index; /* they are the state at this log index: a job that changed later stays as it is */
-    uint64_t applied,
-        log_end;        /* this store has applied the entries (applied, log_end], which may not have been committed */
-    bool lacks_deletes; /* then no job becomes done, because its certificate could be false */
-};
-/* Stores the jobs with their blocks, after their deletes were replayed. If a job becomes done, this
- * reads all messages of the slot, and removes the rows of users that the job has removed in the other store.
- * Uses the log indexes after *index, and sets it to the last one. Only for a store without other replicas. */
-MUST_USE enum err msg_replay_jobs(struct msg *msg, uint32_t slot, uint64_t *index, uint64_t term,
-                                  const struct msg_replayed_jobs *jobs, struct why *why);
-
-/* Adds the dedup rows that this store lacks, as the entry `index`. Their messages count as deleted. Reads all dedup rows
- * of the slot. Only for a store without other replicas. */
-MUST_USE enum err msg_replay_retries(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                     const struct msg_retry *retries, uint32_t count, struct why *why);
-
-struct command_forget;
-/* Applies a FORGET as a part of the last entry, without a limit of rows and without a delete record of its own. Only
- * for a store without other replicas. */
-MUST_USE enum err msg_replay_forget(struct msg *msg, uint32_t slot, uint64_t term, const struct command_forget *forget,
-                                    struct why *why);
-/* Adds a delete record of a forgotten channel that this store does not have, as the entry record->log_index. Its seqs
- * are not used again. Only for a store without other replicas. */
-MUST_USE enum err msg_replay_trace(struct msg *msg, uint32_t slot, uint64_t term,
-                                   const struct row_delete_record *record, struct why *why);
 
 /* ---- queries: any thread. Slices and arrays of answers are in arena ------------------------------ */
 MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena,
@@ -216,16 +160,14 @@ MUST_USE enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg
 struct msg_forgets_query {
     uint32_t slot;
     struct selection selection; /* with users: only channels in which one of them has written */
-    uint64_t below_index;       /* only channels that earlier entries created, or that a restore has kept */
-    struct bytes job;           /* with users: its id */
+    uint64_t below_index;       /* only channels that earlier entries created */
     struct channel after;       /* `last` of the previous answer; no id: from the beginning */
 };
 struct msg_forgets {
     /* Their origins have only first_index. A channel can need several commands: ask until none is left */
     const struct command_forget *commands;
     uint32_t count;
-    uint64_t channels_in_doubt; /* as in struct row_user_deletion */
-    bool more;                  /* there may be channels after `last` */
+    bool more; /* there may be channels after `last` */
     struct channel last;
     uint64_t applied_index;
 };

@@ -34,12 +34,6 @@ static void channels_query_fields(struct codec *codec, struct msg_channels_query
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
-static void retries_at_fields(struct codec *codec, struct msg_retries_at *at)
-{
-    codec_u8(codec, &at->of, MSG_RETRIES_FORGOTTEN);
-    CODEC_NUMBERS(codec, &at->generation, &at->id_high);
-}
-
 static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *query)
 {
     struct channel channel = query->channel == NULL ? (struct channel){0} : *query->channel;
@@ -54,10 +48,6 @@ static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *
     codec_block(codec, &query->operator_name, DELETE_TEXT_MAX_BYTES);
     codec_block(codec, &query->reason, DELETE_TEXT_MAX_BYTES);
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
-    codec_bool(codec, &query->is_journal);
-    codec_channel(codec, &query->next, true);
-    if (query->is_journal)
-        retries_at_fields(codec, &query->retries_at);
 }
 
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
@@ -279,8 +269,7 @@ static void record_fields(struct codec *codec, struct msg_delete_record *record)
     if (record->channel.id.len == 0)
         codec_trace(codec, &record->trace);
     codec_ranges(codec, &record->ranges, &record->ranges_count, DELETE_RANGES_MAX);
-    CODEC_NUMBERS(codec, &record->log_index, &record->after_index, &record->deleted_at_ms, &record->deleted_count,
-                  &record->already_deleted);
+    CODEC_NUMBERS(codec, &record->log_index, &record->deleted_at_ms, &record->deleted_count, &record->already_deleted);
     fields_codec(codec, delete_origin_fields(&record->origin));
 }
 
@@ -331,8 +320,7 @@ static void user_deletion_fields(struct codec *codec, struct msg_user_deletion *
     fields_codec(codec, selection_fields(&deletion->selection));
     fields_codec(codec, delete_origin_fields(&deletion->origin));
     CODEC_NUMBERS(codec, &deletion->log_index, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes,
-                  &deletion->messages, &deletion->last_index, &deletion->changed_index, &deletion->channels_in_doubt);
-    codec_block(codec, &deletion->removed_rows, REMOVED_ROWS_MAX_BYTES);
+                  &deletion->messages, &deletion->last_index, &deletion->changed_index);
 }
 
 static void listed_consumer_fields(struct codec *codec, struct msg_consumer *consumer)
@@ -347,31 +335,11 @@ static void consumers_fields(struct codec *codec, struct msg_consumers *consumer
     CODEC_NUMBERS(codec, &consumers->applied_index);
 }
 
-static void limits_fields(struct codec *codec, struct msg_limits *limits)
-{
-    codec_channel(codec, &limits->channel, false);
-    CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->number);
-}
-
-static void retry_fields(struct codec *codec, struct msg_retry *retry)
-{
-    codec_hash(codec, &retry->id);
-    CODEC_NUMBERS(codec, &retry->seq, &retry->log_index, &retry->timestamp_ms);
-    codec_u32(codec, &retry->position, ENTRY_MESSAGES_MAX - 1);
-}
-
 static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
 {
     CODEC_ARRAY(codec, deletes->records, deletes->count, MSG_LIST_MAX, listed_record_fields);
     codec_bool(codec, &deletes->more);
-    CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->last_index, &deletes->applied_index,
-                  &deletes->erase, &deletes->applied_term);
-    CODEC_ARRAY(codec, deletes->limits, deletes->limits_count, MSG_LIST_MAX, limits_fields);
-    codec_channel(codec, &deletes->next, true);
-    CODEC_ARRAY(codec, deletes->retries, deletes->retries_count, MSG_LIST_MAX, retry_fields);
-    retries_at_fields(codec, &deletes->retries_at);
-    CODEC_ARRAY(codec, deletes->jobs, deletes->jobs_count, UINT32_MAX, user_deletion_fields);
-    retention_rules_fields(codec, &deletes->rules);
+    CODEC_NUMBERS(codec, &deletes->next_index, &deletes->floor, &deletes->applied_index);
 }
 
 static void change_fields(struct codec *codec, struct msg_change *change)

@@ -51,22 +51,3 @@ struct bytes skipped_add(struct bytes skipped, struct range range)
     put_range(&buf, range.start, range.end);
     return take(&buf);
 }
-
-struct bytes skipped_remove(struct bytes skipped, struct range range)
-{
-    struct buf buf = BUF_INIT;
-    bool is_long = skipped_count(skipped) >= SKIPPED_RANGES_MAX;
-    for (uint32_t i = 0; i < skipped_count(skipped); i++) {
-        struct range one = skipped_at(skipped, i);
-        bool is_apart = one.end < range.start || one.start > range.end;
-        if (is_apart) {
-            put_range(&buf, one.start, one.end);
-            continue;
-        }
-        if (one.start < range.start && !is_long)
-            put_range(&buf, one.start, range.start - 1);
-        if (one.end > range.end)
-            put_range(&buf, range.end + 1, one.end);
-    }
-    return take(&buf);
-}

@@ -146,7 +146,6 @@ struct msg_channels {
 struct msg_delete_record {
     uint32_t slot;
     uint64_t log_index, deleted_at_ms;
-    uint64_t after_index; /* the slot has no other delete between after_index and log_index */
     struct channel channel;
     const struct range *ranges;
     uint32_t ranges_count;
@@ -162,20 +161,6 @@ struct msg_deletes_sum {
     uint64_t last_index; /* log index of the last one; 0: none */
 };
 
-/* The dedup row of a deleted message (struct row_dedup). */
-struct msg_retry {
-    struct hash128 id;
-    uint64_t seq, log_index, timestamp_ms;
-    uint32_t position;
-};
-
-/* Where a journal continues, if an answer has ended within the dedup rows of a channel. */
-enum msg_retries_of { MSG_RETRIES_NONE, MSG_RETRIES_OF_NEXT, MSG_RETRIES_FORGOTTEN };
-struct msg_retries_at {
-    uint8_t of; /* enum msg_retries_of */
-    uint64_t generation, id_high;
-};
-
 struct msg_deletes_query {
     uint32_t slot;
     const struct channel *channel; /* NULL: all of the slot */
@@ -183,16 +168,6 @@ struct msg_deletes_query {
     uint64_t since_ms, until_ms;
     struct bytes operator_name, reason; /* empty: any */
     uint32_t limit;
-    bool is_journal;     /* after the last record, also return the limits and retries of channels, and then the jobs */
-    struct channel next; /* is_journal: `next` of the previous answer */
-    struct msg_retries_at retries_at; /* likewise */
-};
-
-/* The retention limits of a channel. 0: no limit. */
-struct msg_limits {
-    struct channel channel;
-    uint64_t max_age_ms, max_messages, max_bytes;
-    uint64_t number; /* of the channel, as in struct channel_trace */
 };
 
 struct msg_deletes {
@@ -201,19 +176,6 @@ struct msg_deletes {
     bool more;           /* also if the query has looked at many records that it does not select */
     uint64_t next_index; /* with more: since_index of the next query */
     uint64_t floor, applied_index;
-    uint64_t last_index; /* of the slot's newest record, or the floor */
-    /* With is_journal: */
-    uint64_t applied_term;
-    uint64_t erase;                  /* as in struct msg_slot_state */
-    const struct msg_limits *limits; /* of channels that have some */
-    uint32_t limits_count;
-    const struct msg_retry *retries; /* of messages that a request or a job has deleted */
-    uint32_t retries_count;
-    struct msg_retries_at retries_at;     /* with more */
-    struct channel next;                  /* with more: the last channel that was looked at; no id: none yet */
-    const struct msg_user_deletion *jobs; /* without more: all jobs of the slot */
-    uint32_t jobs_count;
-    struct retention_rules rules; /* likewise */
 };
 
 /* The messages that a delete request selects. */

@@ -61,8 +61,7 @@ struct msg_user_deletion {
     uint64_t began_ms, ended_ms; /* ended_ms 0: running */
     /* So far: its deletes, their messages, the last delete. Running jobs have them only if the query names the job */
     uint64_t deletes, messages, last_index;
-    uint64_t changed_index, channels_in_doubt; /* these three as in struct row_user_deletion */
-    struct bytes removed_rows;
+    uint64_t changed_index; /* as in struct row_user_deletion */
 };
 
 struct msg_user_deletions {

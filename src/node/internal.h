@@ -10,7 +10,6 @@
 #include "node/driver.h"
 #include "node/engine/group.h"
 #include "node/erasure/erasure.h"
-#include "node/jobs/backup.h"
 #include "node/jobs/compaction.h"
 #include "node/jobs/jobs.h"
 #include "node/members/members.h"

@@ -3,8 +3,8 @@
  * that node as a CALL_ADMIN request. It is never forwarded a second time, and does not depend on the leader of
  * a slot.
  *
- * Request: u8 kind (enum node_job_ask), block text (a job's id, a family, the name of a backup, or deletes).
- * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's backups, or its part of
+ * Request: u8 kind (enum node_job_ask), block text (a job's id or a family).
+ * Response: the job as jobs_encode writes it, or the id of the job that was started, or the node's part of
  * a certificate of erasure. */
 #include <stdio.h>
 #include <string.h>
@@ -12,7 +12,7 @@
 #include "node/engine/engine.h"
 #include "node/internal.h"
 
-enum { REQUEST_TEXT_MAX = 255, CATALOG_MAX_BYTES = 4 << 20 /* must fit into a line of a journal */ };
+enum { REQUEST_TEXT_MAX = 255 };
 
 /* ---- node.h: any thread ---------------------------------------------------------------------- */
 
@@ -36,35 +36,21 @@ enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
 
 /* ---- requests of other nodes: loop ----------------------------------------------------------- */
 
-/* Starts a compaction or a backup. */
-static enum err start_job(struct node *node, uint8_t kind, struct bytes text, char *ret_id, struct why *why)
+static enum err start_compaction(struct node *node, struct bytes text, char *ret_id, struct why *why)
 {
     char family[REQUEST_TEXT_MAX + 1] = "";
-    if (kind != NODE_JOB_ASK_COMPACT)
-        return node_start_backup(node, text, kind == NODE_JOB_ASK_REPLACE_BACKUPS, ret_id, why);
     memcpy(family, text.len == 0 ? (const uint8_t *)"" : text.data, text.len);
     return node_start_compaction(node, text.len == 0 ? NULL : family, ret_id, why);
 }
 
 static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
 {
-    if (kind == NODE_JOB_ASK_COMPACT || kind == NODE_JOB_ASK_BACKUP || kind == NODE_JOB_ASK_REPLACE_BACKUPS) {
+    if (kind == NODE_JOB_ASK_COMPACT) {
         char id[NODE_JOB_ID_BYTES];
-        enum err err = start_job(node, kind, text, id, why);
+        enum err err = start_compaction(node, text, id, why);
         if (err == OK)
             buf_append_string(out, id);
         return err;
-    }
-    if (kind == NODE_JOB_ASK_BACKUPS) {
-        struct node_backups backups;
-        enum err err = node_list_backups(node, &node->scratch, &backups, why);
-        if (err == OK)
-            backups_encode(out, &backups);
-        return err;
-    }
-    if (kind == NODE_JOB_ASK_CATALOG) {
-        backups_append_catalog(node, out);
-        return out->len <= CATALOG_MAX_BYTES ? OK : why_set(why, ERR_CONFLICT, "the node has too many backups to list");
     }
     struct node_job job;
     enum err err = kind == NODE_JOB_ASK_CANCEL ? node_cancel_job(node, text, why) : OK;

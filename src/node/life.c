@@ -171,7 +171,6 @@ static struct node *make(const struct node_options *options, const struct node_w
     node->purge = purge_new(node->groups_count);
     node->user_deletions = user_deletions_new(node->groups_count);
     node->job_table = jobs_new(node->options.id, store_identity(store)->boot);
-    node->backups = backups_new(options, store);
     node->compaction = compaction_new();
     return node;
 }
@@ -184,8 +183,6 @@ enum err node_new(const struct node_options *options, const struct node_world *w
         return err;
     struct node *node = make(options, world, store, msg, boot);
     err = time_boot(node, why);
-    if (err == OK)
-        err = backups_boot(node, why);
     if (err == OK)
         err = members_boot(node, why);
     if (err == OK)
@@ -214,7 +211,6 @@ void node_free(struct node *node)
     purge_free(node->purge);
     user_deletions_free(node->user_deletions, node->groups_count);
     compaction_free(node->compaction);
-    backups_free(node->backups);
     jobs_free(node->job_table);
     for (uint32_t i = 0; i < node->groups_count; i++)
         group_done(&node->groups[i]);

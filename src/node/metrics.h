@@ -44,8 +44,7 @@
     X(floor_raises_total, "delete_log_floor_raises_total", \
       "Times this node, as leader, collected old entries of a delete log.") \
     X(purges_total, "erasure_purges_total", \
-      "Passes that removed the bytes of deleted messages from the files of this node.") \
-    X(backups_failed_total, "backup_failures_total", "Backups and verifications of backups that failed.")
+      "Passes that removed the bytes of deleted messages from the files of this node.")
 
 /* The same, but /metrics shows them with a label (http/cluster/metrics.c). */
 #define NODE_COUNTER_PARTS(X) \
@@ -90,10 +89,7 @@
       "Size of the deleted messages that may still be in files of this node, before compression. Unknown while some of them were deleted before the start of the process.") \
     X(consumer_lag_s, "consumer_lag_seconds", \
       "Age of the oldest delete that a consumer has not confirmed, in the slots that this node leads.") \
-    X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.") \
-    X(backup_last_s, "backup_last_success_timestamp_seconds", \
-      "Creation time of the newest intact backup of this node, in seconds since 1970.") \
-    X(backup_last_bytes, "backup_last_success_size_bytes", "Size of the newest intact backup of this node.")
+    X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.")
 
 /* The same, copied from the fields of struct store_stats with these names. */
 #define NODE_STORE_GAUGES(X) \

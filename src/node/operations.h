@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs, backups, leaders and alarms of a node, for operators. Part of node.h. Thread: any. */
+/* Jobs, leaders and alarms of a node, for operators. Part of node.h. Thread: any. */
 #ifndef NODE_OPERATIONS_H
 #define NODE_OPERATIONS_H
 
@@ -10,8 +10,6 @@
  * queued or running. */
 #define NODE_JOB_KIND_TABLE(X)  /* symbol, slug */                                                                     \
     X(CHECK, "check")           /* compares the rows of all replicas: node_start_check */                              \
-    X(BACKUP, "backup")         /* copies this node's store: node_start_backup */                                      \
-    X(VERIFY, "verify_backup")  /* reads all rows of a backup: node_start_verify */                                    \
     X(COMPACTION, "compaction") /* rewrites the files of the store: node_start_compaction */
 
 #define NODE_JOB_STATE_TABLE(X) /* symbol, slug */                                                                     \
@@ -55,7 +53,6 @@ struct node_job {
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
     uint64_t eta_ms;                           /* running: estimated time until it ends; 0: unknown */
     char text[192];                            /* FAILED: why */
-    char subject[65];                          /* id of the backup; else "" */
     struct node_job_item *items;
     uint32_t items_count, items_left_out; /* left_out: above NODE_JOB_ITEMS_MAX */
 };
@@ -92,13 +89,9 @@ enum node_job_ask {
     NODE_JOB_ASK_GET,     /* text: id of the job. Decode the answer with node_job_answer_decode */
     NODE_JOB_ASK_CANCEL,  /* likewise */
     NODE_JOB_ASK_COMPACT, /* text: family, "": all. Answer: id of the new job */
-    NODE_JOB_ASK_BACKUP,  /* text: name of the backup, "": the node chooses one. Answer: likewise */
-    NODE_JOB_ASK_BACKUPS, /* text: "". Decode the answer with node_backups_answer_decode */
     /* text: id of a job that deletes a user's messages. Decode the answer with node_attested_decode. Also
      * ERR_CONFLICT: the node cannot sign yet that it has purged them; why.text has the reason */
     NODE_JOB_ASK_ATTEST,
-    NODE_JOB_ASK_REPLACE_BACKUPS, /* as NODE_JOB_ASK_BACKUP; the new backup replaces all others */
-    NODE_JOB_ASK_CATALOG,         /* text: "". Answer: what the node knows about backups, for catalog_records_decode */
     NODE_JOB_ASKS
 };
 struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text); /* one reference */
@@ -110,53 +103,6 @@ struct certificate_part;
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
 /* The node that has the job with this id; 0: not an id of a job */
 node_id node_job_owner(struct bytes id);
-
-/* ---- backups of this node's store (backup.c) ------------------------------------------------- */
-enum { NODE_BACKUP_ID_BYTES = 65, NODE_BACKUPS_MAX = 256 };
-enum node_backup_state { NODE_BACKUP_UNVERIFIED, NODE_BACKUP_VERIFIED, NODE_BACKUP_DAMAGED };
-
-/* A backup contains messages that were deleted after it was made, so it expires. */
-struct node_backup {
-    uint64_t old_node; /* who made it before a restore; 0: it is of this cluster. Not sent to other nodes */
-    char id[NODE_BACKUP_ID_BYTES];
-    uint8_t state; /* enum node_backup_state */
-    char cluster_id[65];
-    node_id node; /* that made it */
-    uint64_t incarnation, bytes;
-    uint64_t created_ms, verified_ms; /* wall clock; 0: unknown, or not yet */
-    uint64_t age_ms, expires_ms;      /* expires 0: never */
-    char detail[192];                 /* DAMAGED: the first fault that was found; else "" */
-    const char *path;
-};
-
-/* Starts a job that copies this node's store while the node serves, and reads all rows of the copy.
- * Then it removes the oldest backups if there are more than options.backup_keep, or with `replaces` all
- * others. name "": the node chooses one.
- * The job's items have, for each slot, "ok", or the reason for "damaged" or "incomplete"
- * (an install was running).
- * Errors: ERR_BAD_PARAMETER  invalid name
- *         ERR_CONFLICT       the name exists, or a backup is queued or running
- *         ERR_BUSY (too many jobs), ERR_DRAINING, ERR_DISK_FULL, ERR_NOT_SUPPORTED (the store is in memory) */
-MUST_USE enum err node_start_backup(struct node *node, struct bytes name, bool replaces, char *ret_job,
-                                    struct why *why);
-/* Starts a job that reads all rows of a backup. Errors: ERR_NOT_FOUND, and as above */
-MUST_USE enum err node_start_verify(struct node *node, struct bytes id, char *ret_job, struct why *why);
-struct node_backups {
-    struct node_backup *items; /* newest first, in arena */
-    uint32_t count;
-    bool has_more; /* there are more than NODE_BACKUPS_MAX */
-};
-/* Lists the backups of this node, without waiting for their volume. For those of another node, use NODE_JOB_ASK_BACKUPS. */
-MUST_USE enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret, struct why *why);
-/* False: malformed, or from a newer build. */
-bool node_backups_answer_decode(struct bytes answer, struct arena *arena, struct node_backups *ret);
-/* Deletes a backup. Its files are removed soon after. Errors: ERR_NOT_FOUND, ERR_CONFLICT (a job uses it,
- * or its manifest cannot be read) */
-MUST_USE enum err node_remove_backup(struct node *node, struct bytes id, struct why *why);
-/* Records durably that a copy of the backup leaves this node. Call it before the first byte is sent. Certificates then
- * list the backup until its date of expiry, even if it is removed here. Thread: not the loop; it waits for a sync.
- * Errors: ERR_NOT_FOUND, ERR_DISK_FAILED */
-MUST_USE enum err node_note_download(struct node *node, struct bytes id, struct why *why);
 
 /* ---- leaders --------------------------------------------------------------------------------- */
 struct node_leader_move {

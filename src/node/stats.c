@@ -627,5 +627,4 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
 #undef X
     metrics_queues(node, ret);
     metrics_store(node, ret);
-    backups_get_metrics(node, ret);
 }

@@ -31,7 +31,6 @@ static void node_second(struct node *node)
     upkeep_second(node);
     user_deletions_second(node);
     checks_second(node);
-    backups_second(node);
     members_second(node);
     outage_second(node);
 }
@@ -81,7 +80,6 @@ void node_turn(struct node *node)
         node->was_drained = true;
         route_drain(node);
         checks_end(node);
-        backups_end(node);
     }
     tune_take(node);
     if (time_turn(node))
@@ -94,7 +92,6 @@ void node_turn(struct node *node)
     calls_take(node);
     compaction_turn(node);
     checks_run(node);
-    backups_run(node);
     read_ask(node);
     uint64_t ticked_ms = node->driver->ticked_ms;
     node_time(node);
@@ -164,6 +161,5 @@ void node_end_calls(struct node *node)
 {
     node->is_ending = true;
     checks_end(node);
-    backups_end(node);
     calls_end(node);
 }

@@ -11,7 +11,6 @@ enum node_work {
     NODE_WORK_EXPIRY,
     NODE_WORK_REPAIR,
     NODE_WORK_JOB,
-    NODE_WORK_BACKUP,
     NODE_WORK_RAFT_LOG,
     NODE_WORK_DELETE_LOG,
     NODE_WORK_CONSUMER, /* not the work of a node: a consumer must confirm a delete */

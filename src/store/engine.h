@@ -72,8 +72,6 @@ struct engine_ops {
      * ERR_DISK_FULL: the table may not fit, and nothing was written. */
     enum err (*flush)(struct engine *engine, bool wait, struct why *why);
     bool (*has_room)(struct engine *engine, uint64_t bytes); /* store_has_room */
-    /* Copies the database to the new directory path. ERR_NOT_SUPPORTED: this engine cannot copy. */
-    enum err (*checkpoint)(struct engine *engine, const char *path, struct why *why);
     /* As store_family_bytes. */
     uint64_t (*family_bytes)(struct engine *engine, enum store_family family);
     /* As store_compact. */

@@ -14,7 +14,7 @@
 /* Advice in the errors of a store that has lost acknowledged data. */
 #define STORE_RESYNC                                                                                                   \
     "empty the data directory and start the node again, so that it is replaced (a cluster of "                         \
-    "one node: use 'lethed recover', or restore a backup)"
+    "one node: use 'lethed restore')"
 
 enum {
     POINT_DELETES_MAX = 100, /* longer ranges are removed with a range tombstone */
@@ -26,7 +26,7 @@ enum { PAGE_SLOTS = 16 }; /* slots of a page of the promise file */
 struct store {
     struct engine *engine;   /* owned */
     struct promise *promise; /* owned */
-    struct raftlog *log;     /* owned; NULL: a backup of an idle store */
+    struct raftlog *log;     /* owned; NULL: a read-only store without one */
     struct store_identity identity;
     bool read_only;
     bool is_suspect; /* as STORE_SLOT_SUSPECT in all slots, found by this open */
@@ -81,8 +81,6 @@ MUST_USE enum err store_log_last(struct store *store, uint32_t slot, uint64_t *r
 
 /* Opens the log, and makes it fit the applied positions (log.c). Errors: as store_open */
 MUST_USE enum err store_open_log(struct store *store, const struct store_options *options, struct why *why);
-/* Copies states and entries that may not be applied yet to a log in dir. */
-MUST_USE enum err store_copy_log(struct store *store, const char *dir, struct why *why);
 
 /* ---- promise.c -------------------------------------------------------------------------------- */
 /* Creates or replaces the promise file, without promises. */

@@ -6,7 +6,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "store/backup.h"
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/file.h"
@@ -38,7 +37,7 @@ static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
     return err;
 }
 
-static enum err remove_all(const char *dir, const char *backup_dir, struct why *why)
+static enum err remove_all(const char *dir, struct why *why)
 {
     struct store_options options;
     struct store *store = NULL;
@@ -48,16 +47,12 @@ static enum err remove_all(const char *dir, const char *backup_dir, struct why *
     enum err err = store_open(&options, &store, why);
     if (err != OK)
         return err;
-    char *backups = backup_dir_of(dir, backup_dir, store_identity(store));
     err = remove_unused_tables(rocks_of(store->engine), why);
-    if (err == OK)
-        err = backup_sweep(backups, why);
-    free(backups);
     store_close(store);
     return err;
 }
 
-enum err store_remove_leftovers(const char *dir, const char *backup_dir, struct why *why)
+enum err store_remove_leftovers(const char *dir, struct why *why)
 {
     /* RocksDB locks this file while the database is open for writing. */
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
@@ -67,7 +62,7 @@ enum err store_remove_leftovers(const char *dir, const char *backup_dir, struct 
     free(path);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
-    err = fcntl(fd, F_SETLK, &lock) == 0 ? remove_all(dir, backup_dir, why)
+    err = fcntl(fd, F_SETLK, &lock) == 0 ? remove_all(dir, why)
                                          : why_set(why, ERR_LOCKED, "another process uses '%s': stop it first", dir);
     (void)close(fd);
     return err;

@@ -399,8 +399,7 @@ static void user_deletion_fields(struct codec *codec, void *row)
     fields_codec(codec, selection_fields(&deletion->selection));
     fields_codec(codec, delete_origin_fields(&deletion->origin));
     CODEC_NUMBERS(codec, &deletion->began_ms, &deletion->ended_ms, &deletion->deletes, &deletion->messages,
-                  &deletion->last_index, &deletion->channels_in_doubt);
-    codec_block(codec, &deletion->removed_rows, REMOVED_ROWS_MAX_BYTES);
+                  &deletion->last_index);
 }
 
 void record_user_deletion_encode(struct buf *value, struct bytes key, const struct row_user_deletion *row)

@@ -503,44 +503,6 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     return error == NULL ? OK : write_error(rocks_of(engine), error, why);
 }
 
-/* Whether a checkpoint at path copies the tables to the disk of the database. Hard links do not cross mounts. */
-static bool copies_to_own_disk(const struct rocks *rocks, const char *path)
-{
-    struct stat own, other;
-    char *current = store_path_in(rocks->path, "CURRENT");
-    bool copies = link(current, path) != 0 || unlink(path) != 0;
-    free(current);
-    char *parent = alloc_string(path), *slash = strrchr(parent, '/');
-    if (slash != NULL)
-        slash[1] = '\0';
-    copies = copies && stat(rocks->path, &own) == 0 && stat(parent, &other) == 0 && own.st_dev == other.st_dev;
-    free(parent);
-    return copies;
-}
-
-/* Flushes memtables first (log_size_for_flush 0), so the log of the copy contains only later
- * writes. */
-static enum err rocks_checkpoint(struct engine *engine, const char *path, struct why *why)
-{
-    struct rocks *rocks = rocks_of(engine);
-    char *error = NULL;
-    uint64_t bytes = rocks_flush_bytes(rocks);
-    if (copies_to_own_disk(rocks, path))
-        bytes = 2 * bytes + rocks_property(rocks, "rocksdb.live-sst-files-size");
-    if (!rocks_has_room(rocks, bytes))
-        return rocks_no_room(why);
-    rocksdb_checkpoint_t *checkpoint = rocksdb_checkpoint_object_create(rocks->db, &error);
-    if (error == NULL) {
-        rocksdb_checkpoint_create(checkpoint, path, 0, &error);
-        rocksdb_checkpoint_object_destroy(checkpoint);
-    }
-    if (error == NULL)
-        return OK;
-    enum err err = why_set(why, ERR_IO, "%s", error);
-    rocksdb_free(error);
-    return err;
-}
-
 uint64_t rocks_property(struct rocks *rocks, const char *name)
 {
     uint64_t value = 0;
@@ -806,8 +768,6 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     rocks->damage.is_read_only = options->read_only;
     if (err == OK)
         err = rocks_damage_load(&rocks->damage, why);
-    if (options->is_backup) /* it shares tables with a store, but not the list of their cut blocks */
-        atomic_store(&rocks->damage.has_cut, true);
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err != OK)
@@ -874,7 +834,6 @@ static const struct engine_ops rocks_ops = {
     .compact = rocks_compact,
     .stop_compacting = rocks_stop_compacting,
     .purge = rocks_purge,
-    .checkpoint = rocks_checkpoint,
     .find_damage = rocks_find_damage,
     .cut_damage = rocks_cut_damage,
     .newest_table = rocks_newest_table,

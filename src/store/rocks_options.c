@@ -20,7 +20,7 @@
  * With bytes_per_sync and wal_bytes_per_sync, files are written to the disk while they grow. Otherwise the sync of a new
  * table writes all of it at once, and syncs of the Raft log wait for that.
  *
- * Without an empty db_host_id, each table, and so each backup, has the name of the machine. */
+ * Without an empty db_host_id, each table has the name of the machine. */
 #include "store/rocks_options.h"
 
 /* clang-format off */

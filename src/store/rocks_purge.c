@@ -138,7 +138,7 @@ static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, s
 }
 
 /* If the last reader of an old table was a lookup and not an iterator, RocksDB removes the file only after its next flush
- * or compaction. An idle node has none. The attempts become rarer, because a backup keeps such files while it is made. */
+ * or compaction. An idle node has none. The attempts become rarer. */
 static enum err remove_unused(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
     if (rocks_property(rocks, "rocksdb.num-live-versions") > 1 || MUTANT(unused_table_stays))

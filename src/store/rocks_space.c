@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps compactions and flushes from filling the disk. RocksDB refuses all writes after one of them has failed.
  *
- * A compaction writes its new tables before it removes the old ones, and a backup can keep the old ones. The size of the
+ * A compaction writes its new tables before it removes the old ones. The size of the
  * new tables is unknown: they are empty if all rows were deleted. So a compaction that Lethe asks for is watched, and
  * stopped when the free space reaches the reserve (store_keep_free). RocksDB then removes the unfinished tables.
  *
@@ -135,7 +135,7 @@ static void compact(struct rocks *rocks, struct bytes start, struct bytes end)
 
 enum err rocks_no_room(struct why *why)
 {
-    return why_set(why, ERR_DISK_FULL, "the disk has too little free space: free some, or remove backups on it");
+    return why_set(why, ERR_DISK_FULL, "the disk has too little free space: free some");
 }
 
 enum err rocks_compact_keys(struct rocks *rocks, struct bytes start, struct bytes end, struct why *why)

@@ -216,7 +216,5 @@ struct hash128 row_user_deletion_hash(uint32_t slot, const struct row_user_delet
     add_number(&run, row->deletes);
     add_number(&run, row->messages);
     add_number(&run, row->last_index);
-    add_number(&run, row->channels_in_doubt);
-    add_slice(&run, row->removed_rows);
     return end(&run, KEY_USER_DELETION);
 }

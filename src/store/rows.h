@@ -92,9 +92,6 @@ struct row_user_deletion {
     struct delete_origin origin;
     uint64_t began_ms, ended_ms;
     uint64_t deletes, messages, last_index; /* what it deleted, and the last delete; see user_deletion_counted */
-    uint64_t
-        channels_in_doubt; /* when it is done: empty ones that it has kept, but whose users a restore may have lost */
-    struct bytes removed_rows; /* when it is done: see REMOVED_ROW_BYTES */
 };
 
 /* See store_put_mark. */

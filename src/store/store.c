@@ -423,8 +423,7 @@ static enum err check_whose(struct store *store, struct store_options *options, 
         err = read_boot(store, why);
     if (err == OK && options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, options->accept_short_log);
-    bool is_copy = options->read_only && options->is_backup;
-    if (err != OK || is_copy || engine->ops->has_promise(engine))
+    if (err != OK || engine->ops->has_promise(engine))
         return err;
     if (!options->accept_short_log)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: restore it, or " STORE_RESYNC,
@@ -451,8 +450,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
         err = open_engine(store->engine, options, why);
     if (err == OK)
         err = check_whose(store, options, why);
-    bool is_copy = options->read_only && options->is_backup;
-    if (err == OK && !is_copy && store->engine->ops->has_promise(store->engine)) {
+    if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
         if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
             err = OK;
@@ -463,7 +461,7 @@ static enum err open_all(struct store *store, const struct store_options *given,
         err = store_open_log(store, options, why);
     if (err == OK && !options->read_only && !options->accept_short_log)
         err = check_promises(store, why);
-    if (err == OK && !is_copy && !store->identity.created)
+    if (err == OK && !store->identity.created)
         err = find_suspect(store, options->boot_id, &store->is_suspect, why);
     if (err == OK && !options->read_only && options->accept_short_log && store->is_suspect)
         err = write_suspect(store, why);
@@ -633,48 +631,6 @@ bool store_is_flush_due(const struct store *store)
 {
     uint64_t bytes = atomic_load(&store->written_bytes) - atomic_load(&store->flushed_bytes);
     return bytes >= store->flush_bytes;
-}
-
-static enum err sync_file(const char *path, struct why *why)
-{
-    int fd = -1;
-    enum err err = file_open(path, O_RDONLY, 0, &fd, why);
-    if (err != OK)
-        return err;
-    err = file_sync_data(fd, why);
-    (void)close(fd);
-    return err;
-}
-
-/* RocksDB does not sync the logs that it copied. */
-static enum err sync_files(const char *dir, struct why *why)
-{
-    struct file_names names = {0};
-    enum err err = file_list(dir, &names, why);
-    for (size_t i = 0; err == OK && i < names.count; i++) {
-        char *path = store_path_in(dir, names.items[i]);
-        err = sync_file(path, why);
-        free(path);
-    }
-    file_names_done(&names);
-    return err == OK ? file_sync_dir(dir, why) : err;
-}
-
-enum err store_checkpoint(struct store *store, const char *dir, struct why *why)
-{
-    char *path = store_path_in(dir, "db"), *log = store_path_in(dir, "log");
-    enum err err = file_make_dirs(dir, 0700, why);
-    if (err == OK) /* first, so that it has everything that the rows may lack */
-        err = store_copy_log(store, log, why);
-    if (err == OK)
-        err = store->engine->ops->checkpoint(store->engine, path, why);
-    if (err == OK)
-        err = sync_files(path, why);
-    if (err == OK)
-        err = file_sync_dir(dir, why);
-    free(path);
-    free(log);
-    return err;
 }
 
 enum err store_poll(struct store *store, struct why *why)

@@ -43,7 +43,6 @@ struct store_options {
     const char *dir;        /* the data directory; RocksDB uses dir/db, the Raft log dir/log */
     bool create;            /* create a database if there is none */
     bool read_only;         /* for tools: changes nothing, not even the number of starts */
-    bool is_backup;         /* with read_only: a backup, which has no promise file */
     const char *cluster_id; /* 1-64 bytes; NULL with read_only: any */
     uint64_t node_id;       /* of a new data directory, 1..65535 */
     uint32_t slot_count;
@@ -163,8 +162,7 @@ enum store_slot_key {
     STORE_SLOT_REPLACED,      /* mark: rows of any family were removed */
     STORE_SLOT_PURGED,        /* deletes that are purged on this node; see node/erasure/purge.c */
     STORE_SLOT_SUSPECT,       /* the log may have lost promises that the promise file lacks, too */
-    STORE_SLOT_PREDECESSOR,   /* slot 0: the cluster that a restore or a recovery has replaced, as STORE_SLOT_CLUSTER */
-    STORE_SLOT_BACKUPS,       /* slot 0: the backups of this node; see node/jobs/catalog.h */
+    STORE_SLOT_PREDECESSOR,   /* slot 0: the cluster that a restore has replaced, as STORE_SLOT_CLUSTER */
     STORE_SLOT_ANCESTORS,     /* the histories before the restores of the slot */
     STORE_SLOT_CONSUMERS,     /* the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
@@ -274,9 +272,6 @@ MUST_USE enum err store_get_user_channel(struct store *store, const struct store
                                          struct bytes from_uid, struct channel channel, struct row_user_channel *ret);
 MUST_USE enum err store_get_user_deletion(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           uint64_t log_index, struct store_value *value, struct row_user_deletion *ret);
-/* The highest log index of a delete record in (above, below). */
-MUST_USE enum err store_find_delete_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                           uint64_t above, uint64_t below, uint64_t *ret_index);
 /* The message row with the highest seq <= seq. */
 MUST_USE enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct channel channel, uint64_t seq, struct store_value *value,
@@ -392,13 +387,12 @@ struct store_stats {
     uint64_t writes_stopped, delayed_writes_bytes_per_s; /* writes_stopped 1: all writes wait; rate 0: no delay */
 };
 void store_stats(struct store *store, struct store_stats *ret);
-/* Compactions, purges and checkpoints leave this many bytes of the disk free, and at least 8 MiB. */
+/* Compactions and purges leave this many bytes of the disk free, and at least 8 MiB. */
 void store_keep_free(struct store *store, uint64_t bytes);
 /* Whether that much stays free if rows of this size are written, and all rows in memory go to a table. */
 bool store_has_room(struct store *store, uint64_t bytes);
-/* Removes unfinished tables and backups of a store that is not open. It needs no free space. backup_dir: as `shared` of
- * backup_dir_of. Errors: as store_open */
-MUST_USE enum err store_remove_leftovers(const char *dir, const char *backup_dir, struct why *why);
+/* Removes unfinished tables of a store that is not open. It needs no free space. Errors: as store_open */
+MUST_USE enum err store_remove_leftovers(const char *dir, struct why *why);
 /* Empties the block cache, so that the next reads use the files. */
 void store_forget_cached(struct store *store);
 /* Writes all rows in memory to files. Rows that were written before it began are durable when it returns. It can take
@@ -410,10 +404,6 @@ MUST_USE enum err store_flush(struct store *store, struct why *why);
 MUST_USE enum err store_secure(struct store *store, struct why *why);
 /* Whether the rows in memory are enough for a table of their own. */
 bool store_is_flush_due(const struct store *store);
-/* Creates the directory dir with a synced copy of the database. Writes continue meanwhile. The copy has no
- * promise file: open it with read_only and is_backup. Files are hard links if dir is on the same file system.
- * Errors: ERR_IO, ERR_DISK_FULL  dir may be incomplete */
-MUST_USE enum err store_checkpoint(struct store *store, const char *dir, struct why *why);
 const char *store_family_name(enum store_family family); /* static string */
 /* Size of the rows of a family in tables, estimated. */
 uint64_t store_family_bytes(struct store *store, enum store_family family);

@@ -303,7 +303,7 @@ static void user_deletion_fields(struct codec *codec, struct command_user_deleti
     codec_bool(codec, &deletion->erases);
     fields_codec(codec, selection_fields(&deletion->selection));
     fields_codec(codec, delete_origin_fields(&deletion->origin));
-    CODEC_NUMBERS(codec, &deletion->deletes, &deletion->messages, &deletion->last_index, &deletion->channels_in_doubt);
+    CODEC_NUMBERS(codec, &deletion->deletes, &deletion->messages, &deletion->last_index);
 }
 
 static void forgotten_user(struct codec *codec, struct bytes *from_uid)

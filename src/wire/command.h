@@ -125,12 +125,12 @@ enum user_deletion_step {
 };
 
 struct command_user_deletion {
-    uint8_t step;                /* enum user_deletion_step */
-    struct bytes job;            /* names the job in all slots; UNBLOCK: empty */
-    struct selection selection;  /* BEGIN; UNBLOCK: only from_uid */
-    struct delete_origin origin; /* BEGIN */
-    bool blocks, erases;         /* BEGIN: as in struct row_user_deletion (store/rows.h) */
-    uint64_t deletes, messages, last_index, channels_in_doubt; /* END: likewise */
+    uint8_t step;                           /* enum user_deletion_step */
+    struct bytes job;                       /* names the job in all slots; UNBLOCK: empty */
+    struct selection selection;             /* BEGIN; UNBLOCK: only from_uid */
+    struct delete_origin origin;            /* BEGIN */
+    bool blocks, erases;                    /* BEGIN: as in struct row_user_deletion (store/rows.h) */
+    uint64_t deletes, messages, last_index; /* END: likewise */
 };
 
 enum { FORGET_USERS_MAX = 1000 };

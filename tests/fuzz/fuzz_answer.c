@@ -64,23 +64,6 @@ static void probe_job(struct bytes bytes)
     arena_done(&arena);
 }
 
-static void probe_backups(struct bytes bytes)
-{
-    struct arena arena;
-    struct node_backups backups;
-    struct buf again = BUF_INIT;
-    arena_init(&arena);
-    if (node_backups_answer_decode(bytes, &arena, &backups)) {
-        demand(backups.count <= NODE_BACKUPS_MAX);
-        for (uint32_t i = 0; i < backups.count; i++)
-            demand(backups.items[i].state <= NODE_BACKUP_DAMAGED && backups.items[i].path != NULL);
-        backups_encode(&again, &backups);
-        demand(node_backups_answer_decode(buf_bytes(&again), &arena, &backups));
-    }
-    buf_done(&again);
-    arena_done(&arena);
-}
-
 static void probe_placement(struct bytes bytes)
 {
     struct node_placement *placement = node_placement_decode(bytes);
@@ -119,9 +102,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         probe_job(bytes);
     else if (data[0] % 4 == 1)
         probe_placement(bytes);
-    else if (data[0] % 4 == 2)
-        probe_change(bytes);
     else
-        probe_backups(bytes);
+        probe_change(bytes);
     return 0;
 }

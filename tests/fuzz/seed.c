@@ -9,7 +9,6 @@
 #include "node/catchup/marker.h"
 #include "node/jobs/jobs.h"
 #include "node/members/placement.h"
-#include "store/backup.h"
 #include "store/internal.h"
 #include "store/record.h"
 #include "tests/unit/node/helpers.h"
@@ -339,37 +338,6 @@ static void make_cursor(struct rng *rng, struct arena *arena, uint32_t number, s
         buf_append_bytes(buf, cursor.name);
 }
 
-/* Every third manifest is complete. The others lack the header and the checksum, which the
- * fuzzer adds. */
-static void make_manifest(struct rng *rng, struct arena *arena, uint32_t number, struct buf *buf)
-{
-    struct backup_slot slots[3] = {0};
-    struct backup_manifest manifest = {
-        .id = "nightly-1",
-        .identity = {.format = STORE_FORMAT, .cluster_id = "fuzzed", .node_id = 1 + number},
-        .created_ms = rng_next(rng),
-        .bytes = rng_below(rng, 1 << 20),
-        .slots = slots};
-    struct buf whole = BUF_INIT;
-    (void)arena;
-    manifest.identity.slot_count = 1 + number % 3;
-    if (number % 4 == 0)
-        memcpy(manifest.damage, "slot 1", 7);
-    for (uint32_t i = 0; i < manifest.identity.slot_count; i++) {
-        slots[i].last_delete = rng_below(rng, 1000);
-        slots[i].applied = (struct row_applied){.index = 1000 + rng_below(rng, 1000), .term = 3};
-        slots[i].log_index = 2000 + rng_below(rng, 1 << 20);
-        slots[i].log_term = slots[i].hard_term = 4;
-        slots[i].state = (uint8_t)rng_below(rng, BACKUP_SLOT_STATES);
-    }
-    backup_manifest_encode(&manifest, &whole);
-    if (number % 3 == 0)
-        buf_append_bytes(buf, buf_bytes(&whole));
-    else
-        buf_append(buf, whole.data + 16, whole.len - 20);
-    buf_done(&whole);
-}
-
 static void make_members(struct rng *rng, struct arena *arena, uint32_t number, struct buf *buf)
 {
     struct members members;
@@ -414,18 +382,6 @@ static void put_placement(struct rng *rng, struct buf *buf)
     members_done(&to);
 }
 
-static void put_backups(uint32_t number, struct buf *buf)
-{
-    struct node_backup backup = {.id = "nightly",
-                                 .state = (uint8_t)(number % (NODE_BACKUP_DAMAGED + 1)),
-                                 .cluster_id = "lethe",
-                                 .node = 2,
-                                 .bytes = 4096,
-                                 .created_ms = 1000,
-                                 .path = "/backups/nightly"};
-    backups_encode(buf, &(struct node_backups){.items = &backup, .count = 1});
-}
-
 static void make_answer(struct rng *rng, struct arena *arena, uint32_t number, struct buf *buf)
 {
     struct node_member_change change = {.what = (enum node_member_what)(number / 4),
@@ -441,8 +397,6 @@ static void make_answer(struct rng *rng, struct arena *arena, uint32_t number, s
         put_job(number, buf);
     } else if (number % 4 == 1) {
         put_placement(rng, buf);
-    } else if (number % 4 == 3) {
-        put_backups(number, buf);
     } else {
         struct blob *blob = node_member_encode(&change);
         buf_append_bytes(buf, blob_bytes(blob));
@@ -590,10 +544,10 @@ static const struct {
     const char *name;
     seed_maker *make;
 } makers[] = {
-    {"command", make_command}, {"packet", make_packet},     {"chunk", make_chunk},           {"hello", make_hello},
-    {"call", make_call},       {"frame", make_frame},       {"record", make_record},         {"cursor", make_cursor},
-    {"remote", make_remote},   {"manifest", make_manifest}, {"operations", make_operations}, {"members", make_members},
-    {"answer", make_answer},   {"install", make_install},   {"fetch", make_fetch},           {"peer", make_peer},
+    {"command", make_command}, {"packet", make_packet},         {"chunk", make_chunk},     {"hello", make_hello},
+    {"call", make_call},       {"frame", make_frame},           {"record", make_record},   {"cursor", make_cursor},
+    {"remote", make_remote},   {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
+    {"install", make_install}, {"fetch", make_fetch},           {"peer", make_peer},
 };
 
 static void make_folder(const char *path)

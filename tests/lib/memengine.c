@@ -683,12 +683,6 @@ static void memory_close(struct engine *engine)
     free(memory);
 }
 
-static enum err memory_checkpoint(struct engine *engine, const char *path, struct why *why)
-{
-    (void)engine;
-    return why_set(why, ERR_NOT_SUPPORTED, "a store in memory cannot be copied to '%s'", path);
-}
-
 /* Decides now whether the failed write is there, like recovery from a log. */
 static enum err open_locked(struct memdisk *disk, struct why *why)
 {
@@ -818,7 +812,6 @@ static const struct engine_ops memory_ops = {
     .iter_prev = memory_iter_prev,
     .iter_close = memory_iter_close,
     .flush = memory_flush,
-    .checkpoint = memory_checkpoint,
     .family_bytes = memory_family_bytes,
     .compact = memory_compact,
     .find_damage = memory_find_damage,

@@ -85,7 +85,7 @@ void world_options_init(struct world_options *options, uint32_t nodes, uint64_t 
     node_options_init(&options->node);
     options->node.slot_count = 1;
     options->node.replica_count = RAFT_MEMBERS_MAX; /* every node holds every slot */
-    options->node.data_dir = NULL;                  /* no backups */
+    options->node.data_dir = NULL;
     options->node.disk_ballast_bytes = 0;
     options->node.auto_replace = false; /* a new id needs another machine */
 }

@@ -24,9 +24,8 @@ GUIDE = os.path.join(ROOT, "docs", "operations.md")
 
 LAG_THRESHOLD = 5
 CERTIFICATE = "lethe_certificate_expiry_timestamp_seconds"
-# From Prometheus itself; only with TLS, with an open snapshot, or with a backup.
-ABSENT = ("up", CERTIFICATE, "lethe_rocksdb_oldest_snapshot_timestamp_seconds",
-          "lethe_backup_last_success_timestamp_seconds", "lethe_backup_last_success_size_bytes")
+# From Prometheus itself; only with TLS, or with an open snapshot.
+ABSENT = ("up", CERTIFICATE, "lethe_rocksdb_oldest_snapshot_timestamp_seconds")
 # The nodes are scraped every second instead of every 15 seconds, and all times in the rules are scaled.
 TIME_SCALE = 15
 

@@ -595,10 +595,6 @@ static const struct {
     {"check", verb_check},
     {"audit", verb_audit},
     {"keep-disk", verb_keep_disk},
-    {"backup", verb_backup},
-    {"journal", verb_journal},
-    {"restore", verb_restore},
-    {"recover", verb_recover},
     {"cut-log", verb_cut_log},
     {"roll-back", verb_roll_back},
 };

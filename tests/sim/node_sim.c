@@ -200,10 +200,8 @@ void sim_free(struct world *world)
         world_crash(world, id, MEMDISK_KEEP_ALL); /* its open calls are answered */
         machine_free_damage(&world->machines[id]);
         machine_free_copy(&world->machines[id]);
-        machine_free_backup(&world->machines[id]);
     }
     world_free(world);
-    journals_free(sim);
     clients_free(sim->clients);
     readers_free(sim->readers);
     witness_free(sim->witness);

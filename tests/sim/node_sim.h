@@ -57,7 +57,6 @@ struct history {
     struct fill fill;
     struct damage *damage;  /* owned; NULL: nothing that can be undone */
     struct disk_copy *copy; /* owned; NULL: none */
-    struct memdisk *backup; /* owned; NULL: none */
 };
 
 struct sim {
@@ -83,7 +82,6 @@ struct sim {
     bool is_all_checked;
     uint32_t spares;                  /* the last machines, for node_volumes.c */
     struct cluster_identity identity; /* with spares: of the first cluster */
-    struct journals *journals;        /* of node_rescue.c; owned; NULL: none */
 };
 
 /* Whether the slot has no majority, because of `cut slot=`. */
@@ -142,13 +140,6 @@ enum step verb_erase_user(struct world *world, const struct words *words);
 enum step verb_unblock(struct world *world, const struct words *words);
 bool has_late_user_job(struct world *world, slot_id slot); /* I50 */
 enum step wait_expired(struct world *world);               /* I40 */
-/* ---- node_rescue.c ---------------------------------------------------------------------------- */
-void machine_free_backup(struct machine *machine);
-void journals_free(struct sim *sim);
-enum step verb_journal(struct world *world, const struct words *words);
-enum step verb_backup(struct world *world, const struct words *words);
-enum step verb_restore(struct world *world, const struct words *words);
-enum step verb_recover(struct world *world, const struct words *words);
 /* ---- node_members.c --------------------------------------------------------------------------- */
 /* Whether the newest table has the node as a live member, with its current data directory. */
 bool world_is_member(struct world *world, node_id id);

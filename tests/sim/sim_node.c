@@ -14,7 +14,7 @@ enum { CHANNELS = 5, KINDS_MAX = 40, MIB = 1 << 20 };
 struct drawn {
     unsigned nodes, founders, slots, seq_guess, numbers; /* nodes: including those that may join */
     bool has_network, has_cuts, has_crashes, has_writes, has_slow, has_clocks, has_single_steps;
-    bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions, has_rescue;
+    bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions;
     bool has_full_disks, has_stuck_slot, has_slow_reads, has_expiry;
     unsigned spares; /* of the nodes: they take the place of those that lose their volumes */
     unsigned loss, dup, reorder, delay;
@@ -44,7 +44,6 @@ static void draw_faults(struct rng *rng, struct drawn *d)
     d->has_reads = one_in(rng, 6);
     d->has_damage = d->nodes > 2 && one_in(rng, 4);
     d->has_slow = one_in(rng, 5);
-    d->has_rescue = one_in(rng, 5);
     d->has_clocks = one_in(rng, 5);
     d->has_single_steps = one_in(rng, 2);
     d->has_log_limits = one_in(rng, 2);
@@ -452,30 +451,6 @@ static void draw_member(struct rng *rng, struct buf *line, void *state)
     if (one_in(rng, 3))
         buf_printf(line, " zone=%c", one_in(rng, 2) ? 'a' : 'b');
     buf_put_u8(line, '\n');
-}
-
-/* A backup at any moment; a restore, or a recovery from some nodes. Neither changes the cluster. */
-static void draw_rescue(struct rng *rng, struct buf *line, void *state)
-{
-    const struct drawn *d = state;
-    switch (rng_below(rng, 4)) {
-    case 0: {
-        unsigned left = (unsigned)rng_between(rng, 1, d->nodes), first = any_node(rng, d);
-        buf_append_string(line, "recover ");
-        for (unsigned i = 0; i < left; i++)
-            buf_printf(line, "%s%u", i > 0 ? "," : "", (first + i - 1) % d->nodes + 1);
-        buf_put_u8(line, '\n');
-        break;
-    }
-    case 1:
-        buf_append_string(line, one_in(rng, 2) ? "journal\nrestore\n" : "restore\n");
-        break;
-    case 2:
-        buf_append_string(line, "journal\n");
-        break;
-    default:
-        buf_printf(line, "backup %u\n", any_node(rng, d));
-    }
 }
 
 /* Starts a node with another build, or finalizes an upgrade. */
@@ -991,7 +966,6 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {d->has_slow ? 4 : 0, draw_slow},
         {d->has_slow_reads ? 6 : 0, draw_slow_reads},
         {d->has_full_disks ? 6 : 0, draw_full_disk},
-        {d->has_rescue ? 5 : 0, draw_rescue},
         {d->has_clocks ? 3 : 0, draw_clock},
         {d->has_expiry ? 2 : 0, draw_retain},
         {d->has_expiry ? 3 : 0, draw_rule},
@@ -1015,19 +989,19 @@ static const struct generator generator = {
             "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED IDLE_FORGOTTEN "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
-            "backup journal restore recover fail-write fail-sync fail-promise fail-read damage "
+            "fail-write fail-sync fail-promise fail-read damage "
             "keep-disk spoil compact flush "
             "cut-log roll-back check "
             "audit slow slow-reads APPLY_PAUSED APPLY_STALLED "
             "stall "
             "disk-space wall skew pause serve ELECTION DELTA FULL INSTALLED FINALIZED LOST_ROW AMNESIA "
-            "QUARANTINE PURGED USER_DELETED FORGOTTEN RESTORED RESTORED_TAIL "
+            "QUARANTINE PURGED USER_DELETED FORGOTTEN "
             "quiet QUIET_DAYS QUIET_REPAIR QUIET_STUCK serve-full FULL_ENDS_NODE "
             "FULL_IN_WRITE FULL_IN_APPLY FULL_IN_FLUSH FULL_IN_INSTALL FULL_IN_PURGE FULL_IN_CHECK "
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "
             "disk_full old_data_directory new_data_directory ANSWERED "
-            "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE READER_RESTORED "
-            "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED RESTORE_DELETES_EDITED "
+            "sync READER_BEHIND READER_GAP READER_SCAN READER_EMPTIED READER_REMOTE "
+            "edit EDITED EDITED_AGAIN EDIT_REPEATED EDIT_REFUSED READER_EDITED WORKER_EDITED "
             "rolling ROLLED "
             "lose return REPLACED LOST_MAJORITY LOST_IN_CHANGE RETURNED_BEFORE RETURNED_DURING RETURNED_AFTER "
             "HOLE IMPORT_KNOWN IMPORT_DELETED seq_taken seq_skipped timestamp_too_early timestamp_in_future "

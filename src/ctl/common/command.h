@@ -36,7 +36,7 @@ struct ctl_flags {
     const char *reason, *operator_name, *before, *seqs, *channel, *file, *number_name;
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
-    const char *node; /* --node or --to */
+    const char *node; /* --to */
     const char *cursor, *slots;
     const char *ttl, *max_age, *max_idle;
     uint64_t max_messages, max_bytes;
@@ -90,12 +90,6 @@ int ctl_run_node_remove(struct ctl *ctl);
 int ctl_run_node_placement(struct ctl *ctl);
 int ctl_run_upgrade_finalize(struct ctl *ctl);
 int ctl_run_leader_balance(struct ctl *ctl);
-int ctl_run_backup_create(struct ctl *ctl);
-int ctl_run_backup_download(struct ctl *ctl);
-int ctl_run_backup_list(struct ctl *ctl);
-int ctl_run_backup_replace(struct ctl *ctl);
-int ctl_run_backup_verify(struct ctl *ctl);
-int ctl_run_journal(struct ctl *ctl);
 int ctl_run_alarm_list(struct ctl *ctl);
 int ctl_run_alarm_clear(struct ctl *ctl);
 int ctl_run_health(struct ctl *ctl);

@@ -284,10 +284,6 @@ static void print_job(const struct certificate *certificate, struct buf *out)
         buf_append_string(out, ", only the selected id");
     if (job->selection.forget_channels)
         buf_append_string(out, "\nforgotten: those of these channels that had no messages left, with their names");
-    if (total.channels_in_doubt > 0)
-        buf_printf(out,
-                   "\nin doubt:  %llu empty channels were kept; a restore may have lost the users' messages in them",
-                   (unsigned long long)total.channels_in_doubt);
     buf_append_string(out, "\nended:     ");
     ctl_print_time(total.ended_ms, out);
     buf_append_string(out, "\n");

@@ -31,10 +31,9 @@ static json_t *alarm_json(node_id node, const struct node_alarm *alarm)
 }
 
 static const char *const work_names[NODE_WORKS] = {
-    [NODE_WORK_PURGE] = "purge",           [NODE_WORK_EXPIRY] = "expiry",
-    [NODE_WORK_REPAIR] = "repair",         [NODE_WORK_JOB] = "job",
-    [NODE_WORK_BACKUP] = "backup",         [NODE_WORK_RAFT_LOG] = "raft_log",
-    [NODE_WORK_DELETE_LOG] = "delete_log", [NODE_WORK_CONSUMER] = "consumer"};
+    [NODE_WORK_PURGE] = "purge",      [NODE_WORK_EXPIRY] = "expiry",     [NODE_WORK_REPAIR] = "repair",
+    [NODE_WORK_JOB] = "job",          [NODE_WORK_RAFT_LOG] = "raft_log", [NODE_WORK_DELETE_LOG] = "delete_log",
+    [NODE_WORK_CONSUMER] = "consumer"};
 
 static json_t *overdue_json(node_id node, const char *work, const struct node_overdue *item)
 {

@@ -16,8 +16,6 @@ request_handler nodes_add_run, nodes_promote_run, nodes_drain_run, nodes_undrain
 request_handler nodes_remove_run, placement_run, placement_plan_run, upgrade_finalize_run;
 /* jobs.c, node_jobs.c */
 request_handler check_run, compaction_run, job_run, jobs_run, job_cancel_run;
-/* backups.c */
-request_handler backups_list_run, backup_create_run, backup_verify_run, backup_download_run, backup_remove_run;
 /* alarms.c */
 request_handler alarms_run, alarm_clear_run;
 /* health.c */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs of one node: checks, backups and compactions. A job belongs to the node in its id; other nodes forward requests
+/* Jobs of one node: checks and compactions. A job belongs to the node in its id; other nodes forward requests
  * for it. */
 #include "http/cluster/handlers.h"
 #include "http/cluster/job_view.h"
@@ -9,7 +9,6 @@
 
 static struct job_view view_of(node_id owner, const struct node_job *job)
 {
-    bool has_backup = job->kind == NODE_JOB_BACKUP || job->kind == NODE_JOB_VERIFY;
     return (struct job_view){.id = job->id,
                              .kind = node_job_kind_slug((enum node_job_kind)job->kind),
                              .state = (enum node_job_state)job->state,
@@ -22,7 +21,6 @@ static struct job_view view_of(node_id owner, const struct node_job *job)
                              .started_ms = job->started_ms,
                              .ended_ms = job->ended_ms,
                              .detail = job->text,
-                             .details = has_backup ? JTREE_OBJECT({"backup", jtree_nonempty(job->subject)}) : NULL,
                              .items_count = job->items_count};
 }
 

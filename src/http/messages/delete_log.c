@@ -3,14 +3,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "http/cluster/jobs.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
 #include "http/request/cursor.h"
 #include "http/messages/certificate.h"
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
-#include "text/base64.h"
 #include "text/jwrite.h"
 #include "http/request/reply.h"
 #include "text/times.h"
@@ -257,12 +255,10 @@ struct list_state {
     struct msg_deletes_query query;
     struct selection channels; /* only their records are listed */
     bool has_channel, is_one_slot;
-    const char *cluster;   /* with marks: identity of the cluster */
-    uint64_t limits_index; /* with marks: the slot's first limits were read at this log index; 0: not yet */
     uint64_t floor, scope;
 };
 
-enum { CURSOR_SLOT, CURSOR_SINCE_INDEX, CURSOR_NEXT_KIND, CURSOR_LIMITS_INDEX, CURSOR_GENERATION, CURSOR_RETRY };
+enum { CURSOR_SLOT, CURSOR_SINCE_INDEX };
 
 static void write_record(struct buf *out, const struct msg_delete_record *record)
 {
@@ -275,7 +271,6 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_string(out, "channel_id", record->channel.id);
     if (record->channel.id.len == 0) {
         jwrite_member_u64(out, "channel_number", record->trace.number);
-        jwrite_member_u64(out, "channel_hash", record->trace.hash);
         jwrite_member_bool(out, "forgets", record->trace.is_last);
     }
     jwrite_member_u64(out, "start_seq", count == 0 ? 0 : ranges[0].start);
@@ -288,7 +283,6 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
     jwrite_member_u64(out, "slot", record->slot);
     jwrite_member_u64(out, "log_index", record->log_index);
-    jwrite_member_u64(out, "after_index", record->after_index);
     jwrite_texts(out, delete_origin_given(&record->origin));
     jwrite_member_string(out, "request_id", record->origin.request_id);
     if (record->origin.previous_index != 0)
@@ -354,121 +348,14 @@ static void write_item(struct request *req, const struct msg_delete_record *reco
     }
 }
 
-static void write_limits(struct buf *out, uint32_t slot, const struct msg_limits *limits)
-{
-    buf_put_u8(out, '{');
-    jwrite_member_u64(out, "slot", slot);
-    jwrite_member_u64(out, "channel_type", limits->channel.type);
-    jwrite_member_string(out, "channel_id", limits->channel.id);
-    jwrite_member_u64(out, "channel_number", limits->number);
-    jwrite_member_u64(out, "max_age_ms", limits->max_age_ms);
-    jwrite_member_u64(out, "max_messages", limits->max_messages);
-    jwrite_member_u64(out, "max_bytes", limits->max_bytes);
-    buf_append_string(out, "}\n");
-}
-
-static void write_retry(struct buf *out, uint32_t slot, const struct msg_retry *retry)
-{
-    char id[HASH128_HEX_SIZE];
-    hash128_hex(retry->id, id);
-    buf_put_u8(out, '{');
-    jwrite_member_text(out, "retry", id);
-    jwrite_member_u64(out, "slot", slot);
-    jwrite_member_u64(out, "message_seq", retry->seq);
-    jwrite_member_u64(out, "log_index", retry->log_index);
-    jwrite_member_u64(out, "position", retry->position);
-    jwrite_member_u64(out, "timestamp", retry->timestamp_ms);
-    buf_append_string(out, "}\n");
-}
-
-/* It has the names that the slot still has: those of a running job, and that of a blocked user. */
-static void write_job(struct buf *out, const struct msg_user_deletion *job)
-{
-    static const char *const states[] = {"running", "done", "cancelled"};
-    buf_put_u8(out, '{');
-    jwrite_member_string(out, "job_id", job->job);
-    jwrite_member_u64(out, "slot", job->slot);
-    jwrite_member_u64(out, "log_index", job->log_index);
-    jwrite_member_text(out, "state", states[job->state]);
-    jwrite_member_bool(out, "block", job->blocks);
-    jwrite_member_bool(out, "erase", job->erases);
-    jwrite_key(out, "selection");
-    jwrite_fields(out, selection_fields(&job->selection));
-    jwrite_texts(out, delete_origin_given(&job->origin));
-    jwrite_member_string(out, "request_id", job->origin.request_id);
-    jwrite_member_u64(out, "began_at", job->began_ms);
-    jwrite_member_u64(out, "ended_at", job->ended_ms);
-    jwrite_member_u64(out, "deletes", job->deletes);
-    jwrite_member_u64(out, "messages", job->messages);
-    jwrite_member_u64(out, "last_index", job->last_index);
-    jwrite_member_u64(out, "first_index", job->origin.first_index);
-    jwrite_member_u64(out, "changed_index", job->changed_index);
-    jwrite_member_u64(out, "channels_in_doubt", job->channels_in_doubt);
-    jwrite_key(out, "removed_rows");
-    buf_put_u8(out, '"');
-    base64_append(out, job->removed_rows);
-    buf_append_string(out, "\"}\n");
-}
-
-/* Written after the other lines of a slot. It states that the slot has no other records up to
- * through_index, so that a reader who stores the log elsewhere can detect gaps. */
-static void write_mark(struct request *req, const struct list_state *state, const struct msg_deletes *found)
-{
-    struct buf *out = &req->out;
-    uint64_t skipped_ms = node_skipped_ms(http_node(req->http));
-    buf_put_u8(out, '{');
-    jwrite_member_text(out, "cluster", state->cluster);
-    jwrite_member_u64(out, "slot", state->scan.at);
-    jwrite_member_u64(out, "after_index", found->last_index);
-    jwrite_member_u64(out, "through_index", found->applied_index);
-    jwrite_member_u64(out, "through_term", found->applied_term);
-    jwrite_member_u64(out, "erase_index", found->erase);
-    jwrite_member_u64(out, "limits_index", state->limits_index);
-    if (skipped_ms != 0)
-        jwrite_member_u64(out, "clock_jumps_ms", skipped_ms);
-    if (state->scan.at == 0 && found->rules.revision != 0) {
-        struct buf rules = BUF_INIT;
-        retention_rules_encode(&found->rules, &rules);
-        buf_append_string(out, ",\"rules\":\"");
-        base64_append(out, buf_bytes(&rules));
-        buf_put_u8(out, '"');
-        buf_done(&rules);
-    }
-    buf_append_string(out, "}\n");
-}
-
-/* The lines that follow the deletes of a slot in a journal. */
-static void write_state(struct request *req, struct list_state *state, const struct msg_deletes *found)
-{
-    struct buf *out = &req->out;
-    bool has_begun = !found->more || found->next.id.len > 0 || found->retries_at.of != MSG_RETRIES_NONE;
-    if (has_begun && state->limits_index == 0)
-        state->limits_index = found->applied_index;
-    for (uint32_t i = 0; i < found->limits_count; i++)
-        write_limits(out, state->scan.at, &found->limits[i]);
-    for (uint32_t i = 0; i < found->retries_count; i++)
-        write_retry(out, state->scan.at, &found->retries[i]);
-    for (uint32_t i = 0; i < found->jobs_count; i++)
-        write_job(out, &found->jobs[i]);
-    if (!found->more)
-        write_mark(req, state, found);
-    state->query.next = found->more ? found->next : (struct channel){0};
-    state->query.next.id = arena_copy(&req->arena, state->query.next.id);
-    state->query.retries_at = found->retries_at;
-    state->limits_index = found->more ? state->limits_index : 0;
-}
-
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct list_state *state = (const struct list_state *)scan;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETES, .deletes = state->query};
     ret->deletes.slot = slot;
     ret->deletes.limit = limit;
-    if (slot != scan->at) {
+    if (slot != scan->at)
         ret->deletes.since_index = 0;
-        ret->deletes.next = (struct channel){0};
-        ret->deletes.retries_at = (struct msg_retries_at){0};
-    }
 }
 
 static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
@@ -483,8 +370,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         return err;
     }
     struct msg_deletes found = answer.deletes;
-    bool is_cut = found.count > scan->left;
-    if (is_cut) { /* another node ran the query with a larger limit */
+    if (found.count > scan->left) { /* another node ran the query with a larger limit */
         found.count = (uint32_t)scan->left;
         found.more = true;
         found.next_index = found.records[found.count - 1].log_index;
@@ -495,8 +381,6 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
             scan->left--;
         }
     }
-    if (state->query.is_journal && !is_cut)
-        write_state(req, state, &found);
     arena_done(&arena);
     state->floor = found.floor;
     state->query.since_index = found.more ? found.next_index : 0; /* 0: of the next slot */
@@ -512,11 +396,6 @@ static void finish(struct request *req)
     struct cursor next = {.scope = state->scope};
     next.numbers[CURSOR_SLOT] = state->scan.at;
     next.numbers[CURSOR_SINCE_INDEX] = state->query.since_index;
-    next.numbers[CURSOR_NEXT_KIND] = (uint64_t)state->query.retries_at.of << 8 | state->query.next.type;
-    next.numbers[CURSOR_GENERATION] = state->query.retries_at.generation;
-    next.numbers[CURSOR_RETRY] = state->query.retries_at.id_high;
-    next.numbers[CURSOR_LIMITS_INDEX] = state->limits_index;
-    next.name = state->query.next.id;
     if (req->accepts == MEDIA_JSON) {
         buf_put_u8(&req->out, ']');
         jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* each slot has its own */
@@ -589,24 +468,6 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
     return OK;
 }
 
-/* Marks are only possible without filters, because a filter hides records. */
-static enum err read_marks(struct request *req, struct list_state *state, struct why *why)
-{
-    static const char *const filters[] = {"operator", "reason", "since", "until", "channel_type"};
-    enum err err = query_bool(&req->query, "marks", &state->query.is_journal, why);
-    if (err != OK || !state->query.is_journal)
-        return err;
-    if (req->accepts != MEDIA_NDJSON)
-        return why_set(why, ERR_BAD_PARAMETER, "'marks' is only allowed with 'Accept: application/x-ndjson'");
-    for (size_t i = 0; i < ARRAY_LEN(filters); i++)
-        if (query_has(&req->query, filters[i]))
-            return why_set(why, ERR_BAD_PARAMETER, "'marks' and '%s' cannot be combined", filters[i]);
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    node_get_cluster(http_node(req->http), cluster);
-    state->cluster = cluster->identity;
-    return OK;
-}
-
 static enum err read_cursor(struct request *req, struct list_state *state, struct why *why)
 {
     struct bytes text;
@@ -621,52 +482,9 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
         return err;
     if (cursor.numbers[CURSOR_SLOT] < state->scan.at || cursor.numbers[CURSOR_SLOT] >= state->scan.end)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
-    uint64_t retries_of = cursor.numbers[CURSOR_NEXT_KIND] >> 8;
-    state->query.next = (struct channel){(uint8_t)cursor.numbers[CURSOR_NEXT_KIND], cursor.name};
-    state->query.retries_at =
-        (struct msg_retries_at){(uint8_t)retries_of, cursor.numbers[CURSOR_GENERATION], cursor.numbers[CURSOR_RETRY]};
-    if (retries_of > MSG_RETRIES_FORGOTTEN || (cursor.name.len > 0 && channel_check(state->query.next, NULL) != OK))
-        return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
-    state->limits_index = cursor.numbers[CURSOR_LIMITS_INDEX];
     state->scan.at = (uint32_t)cursor.numbers[CURSOR_SLOT];
     state->query.since_index = cursor.numbers[CURSOR_SINCE_INDEX];
     return OK;
-}
-
-/* The backups that the nodes know. A journal is needed most when a node is down, so that is no error. */
-static void write_catalogs(struct request *req)
-{
-    struct buf *out = &req->out;
-    for (uint32_t i = 0; i < req->calls_count; i++) {
-        struct node_call *call = &req->calls[i];
-        buf_put_u8(out, '{');
-        jwrite_member_u64(out, "node", call->job.node);
-        jwrite_member_u64(out, "listed_at", node_time_ms(http_node(req->http)));
-        jwrite_key(out, "backups");
-        buf_append_string(out, call->err == OK ? "\"" : "null");
-        if (call->err == OK)
-            base64_append(out, blob_bytes(call->answer));
-        buf_append_string(out, call->err == OK ? "\"}\n" : "}\n");
-        node_call_free_result(call);
-    }
-    slot_scan_start(req);
-}
-
-/* A node that does not answer must leave time for the slots. */
-static void ask_for_catalogs(struct request *req)
-{
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    node_get_cluster(http_node(req->http), cluster);
-    struct node_call *calls = arena_alloc(&req->arena, (cluster->peers_count + 1) * sizeof(*calls));
-    uint64_t deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms) / 4;
-    for (uint32_t i = 0; i < cluster->peers_count; i++) {
-        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_CATALOG, BYTES_NONE);
-        calls[i].deadline_ms = MIN(calls[i].deadline_ms, deadline_ms);
-    }
-    if (cluster->peers_count == 0)
-        slot_scan_start(req);
-    else
-        request_wait_calls(req, calls, cluster->peers_count, write_catalogs);
 }
 
 static void start_list(struct request *req, bool in_path)
@@ -683,8 +501,6 @@ static void start_list(struct request *req, bool in_path)
     if (err == OK)
         err = set_slots(req, state, &why);
     if (err == OK)
-        err = read_marks(req, state, &why);
-    if (err == OK)
         err = read_cursor(req, state, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -694,10 +510,7 @@ static void start_list(struct request *req, bool in_path)
         buf_append_string(&req->out, "{\"deletes\":[");
     else if (req->accepts == MEDIA_CSV)
         write_csv_head(&req->out);
-    if (state->query.is_journal && !state->is_one_slot && !query_has(&req->query, "cursor"))
-        ask_for_catalogs(req);
-    else
-        slot_scan_start(req);
+    slot_scan_start(req);
 }
 
 void channel_deletes_run(struct request *req)

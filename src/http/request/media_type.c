@@ -51,7 +51,6 @@ static int fit(struct slice range, enum media media)
         [MEDIA_TEXT] = {"text/plain", "text/plain"},
         [MEDIA_CSV] = {"text/csv", "text/csv"},
         [MEDIA_RAW] = {"application/octet-stream", "application/octet-stream"},
-        [MEDIA_TAR] = {"application/x-tar", "application/octet-stream"},
         [MEDIA_EVENTS] = {"text/event-stream", "text/event-stream"},
         [MEDIA_HTML] = {"text/html", "text/html"},
         [MEDIA_CSS] = {"text/css", "text/css"},

@@ -119,7 +119,6 @@ const char *reply_media_type(enum media media)
         [MEDIA_TEXT] = "text/plain; charset=utf-8",
         [MEDIA_CSV] = "text/csv; charset=utf-8",
         [MEDIA_RAW] = "application/octet-stream",
-        [MEDIA_TAR] = "application/x-tar",
         [MEDIA_EVENTS] = "text/event-stream",
         [MEDIA_HTML] = "text/html; charset=utf-8",
         [MEDIA_CSS] = "text/css; charset=utf-8",

@@ -43,7 +43,6 @@ enum media {
     MEDIA_TEXT,
     MEDIA_CSV,
     MEDIA_RAW,
-    MEDIA_TAR,
     MEDIA_EVENTS,
     MEDIA_HTML,
     MEDIA_CSS,
@@ -132,8 +131,7 @@ struct request {
         const char *name, *value;
     } extra[REQUEST_EXTRA_HEADERS_MAX];
     uint32_t extra_count;
-    uint64_t stream_bytes; /* length of a stream, if it is known; the client then notices an early end. 0: unknown */
-    size_t envelope_len;   /* length of an error in the route's own format, without its end */
+    size_t envelope_len; /* length of an error in the route's own format, without its end */
 
     /* these stay for the next request of the connection */
     struct arena arena;

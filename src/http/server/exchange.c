@@ -85,10 +85,6 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
             node_call_free_result(&ex->req.calls[i]);
     const char *remote = connection_with(ex)->remote;
     uint64_t now_us = clock_mono_us();
-    if (ex->sent_bytes < ex->req.stream_bytes)
-        log_warn("http", "a download is incomplete", "sent=%llu bytes=%llu " ORIGIN_FIELDS " client=%s",
-                 (unsigned long long)ex->sent_bytes, (unsigned long long)ex->req.stream_bytes,
-                 ORIGIN_ARGS(ex->req.id, ex->req.trace), remote);
     access_audit(&ex->req, remote);
     access_log(&ex->req, remote, now_us);
     inflight_set(ex, 0);

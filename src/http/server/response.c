@@ -110,7 +110,7 @@ enum stream_next response_write_part(struct exchange *ex)
     ex->streamed = 0;
     ex->waits = false;
     if (access_check_again(&ex->req, &why) != OK)
-        return ex->req.stream_bytes != 0 ? STREAM_BREAKS : STREAM_ENDS;
+        return STREAM_ENDS;
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
         ret = ex->stream_more(&ex->req);
@@ -209,8 +209,7 @@ static struct MHD_Response *new_response(struct exchange *ex)
     if (ex->on_lines != NULL)
         return MHD_create_response_for_upgrade(on_upgrade, ex);
     if (ex->stream_more != NULL)
-        return MHD_create_response_from_callback(ex->req.stream_bytes != 0 ? ex->req.stream_bytes : MHD_SIZE_UNKNOWN,
-                                                 STREAM_BLOCK_BYTES, read_stream, ex, NULL);
+        return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK_BYTES, read_stream, ex, NULL);
     if (ex->req.out.len > REPLY_AT_ONCE_BYTES)
         return MHD_create_response_from_callback(ex->req.out.len, REPLY_BLOCK_BYTES, read_reply, ex, NULL);
     stats_add(&loop_of(ex)->stats->sent_bytes, ex->req.out.len);

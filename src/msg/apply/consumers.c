@@ -133,18 +133,3 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     save(msg, slot, &consumers);
     return OK;
 }
-
-enum err consumers_restore(struct msg *msg, struct slot *slot, uint64_t index, struct why *why)
-{
-    struct consumers consumers;
-    enum err err = load(msg, slot, &consumers, why);
-    if (err != OK || consumers.count == 0)
-        return err;
-    for (uint32_t i = 0; i < consumers.count; i++) {
-        /* Its copy may have followed another restore since the backup, and lack messages below its index. */
-        consumers.items[i].stated.index = 0;
-        consumers.items[i].since_index = index; /* it may have been removed before a job of the journal ended */
-    }
-    save(msg, slot, &consumers);
-    return OK;
-}

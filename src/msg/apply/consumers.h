@@ -16,7 +16,5 @@ struct consumers {
 MUST_USE enum err consumers_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                  struct arena *arena, struct consumers *ret, struct why *why);
 MUST_USE enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Marks all consumers as restored by the entry `index`, and moves their cursors to the start. */
-MUST_USE enum err consumers_restore(struct msg *msg, struct slot *slot, uint64_t index, struct why *why);
 
 #endif

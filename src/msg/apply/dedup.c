@@ -161,37 +161,6 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     return err;
 }
 
-/* The rows come without their channels, so they are stored like those of forgotten ones. No id may be stored twice: a
- * later FORGET would give both rows one key. */
-enum err dedup_replay(struct msg *msg, struct slot *slot, uint64_t index, const struct msg_retry *retries,
-                      uint32_t count, struct why *why)
-{
-    enum err err = msg_apply_flush(msg, why);
-    if (err != OK)
-        return err;
-    struct map *lacking = map_new();
-    for (uint32_t i = 0; i < count; i++)
-        map_put(lacking, bytes_of(&retries[i].id, sizeof(retries[i].id)), slot);
-    struct store_iter *iter = store_iter_dedup(msg->store, NULL, slot->id);
-    while (store_iter_next(iter)) {
-        uint64_t generation;
-        struct hash128 id;
-        (void)store_iter_dedup_row(iter, &generation, &id);
-        (void)map_remove(lacking, bytes_of(&id, sizeof(id)));
-    }
-    err = store_iter_done(iter);
-    for (const struct msg_retry *at = retries; err == OK && at < retries + count; at++)
-        if (map_remove(lacking, bytes_of(&at->id, sizeof(at->id))) != NULL)
-            put_row(msg, slot, CHANNEL_FORGOTTEN, at->id,
-                    &(struct row_dedup){at->seq, at->log_index, at->timestamp_ms, at->position});
-    map_free(lacking, NULL);
-    if (err != OK)
-        return why_set(why, err, "cannot read the dedup rows of slot %u", slot->id);
-    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, index);
-    slot->state_changed = true;
-    return OK;
-}
-
 static void put_generations(struct msg *msg, struct slot *slot, struct hash128 old_hash)
 {
     if (slot->state.has_generations_row)

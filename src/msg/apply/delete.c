@@ -39,7 +39,7 @@ struct removal {
     struct hash128 dropped_digest; /* of messages in these intervals */
     uint64_t dropped_bytes;
     uint64_t deleted_count, already_deleted, deleted_bytes;
-    uint32_t steps, steps_max;
+    uint32_t steps;
     struct edits edits;
 };
 
@@ -144,7 +144,7 @@ static void merge_old(const struct head *head, struct range *range, struct inter
     while (found && intervals->at.start <= range->end + 1) {
         const struct row_deleted *old = &intervals->at;
         bool is_merged = old->start <= skip_through; /* with the previous range */
-        if (!is_merged && ++removal->steps >= removal->steps_max && old->end >= range->start && old->end < range->end)
+        if (!is_merged && ++removal->steps >= STEPS_MAX && old->end >= range->start && old->end < range->end)
             range->end = fence->end = old->end;
         removal->already_deleted += range_overlap(*range, (struct range){old->start, old->end});
         if (!is_merged) {
@@ -269,10 +269,6 @@ static void put_record(struct msg *msg, struct slot *slot, const struct head *he
                                        .deleted_count = removal->deleted_count,
                                        .already_deleted = removal->already_deleted,
                                        .origin = delete_->origin};
-    if (entry->replayed != NULL && entry->replayed->has_counts && !MUTANT(restore_counts_again)) {
-        record.deleted_count = entry->replayed->deleted_count;
-        record.already_deleted = entry->replayed->already_deleted;
-    }
     delete_put_record(msg, slot, &record);
 }
 
@@ -307,7 +303,7 @@ static enum err merge_ranges(struct msg *msg, const struct head *head, struct ra
 {
     struct intervals intervals = {0};
     uint32_t count = *ret_count, done = 0;
-    enum err err = edits_find(msg, head, ranges, &count, removal->steps_max / 2, &removal->edits, why);
+    enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
     removal->fences = arena_alloc(&msg->arena, count * sizeof(*removal->fences));
     removal->gone = arena_alloc(&msg->arena, count * sizeof(*removal->gone));
     if (head->row.deleted_count > 0) {
@@ -316,25 +312,12 @@ static enum err merge_ranges(struct msg *msg, const struct head *head, struct ra
         intervals_open(&intervals, msg->store, msg->snapshot, head->slot, head->channel,
                        (struct range){from, ranges[count - 1].end + 1});
     }
-    while (err == OK && done < count && removal->steps < removal->steps_max)
+    while (err == OK && done < count && removal->steps < STEPS_MAX)
         err = merge_range(msg, head, &ranges[done++], &intervals, removal, why);
     *ret_count = done;
     enum err closed = intervals_close(&intervals);
     return err != OK || closed == OK ? err
                                      : why_set(why, closed, "cannot read the deleted intervals of slot %u", head->slot);
-}
-
-/* Takes the seqs of a replayed delete from the skipped ones. They count as deleted by it. */
-static void claim_skipped(struct head *head, uint64_t used_from, struct range range, struct removal *removal)
-{
-    range.start = MAX(range.start, used_from);
-    uint64_t count = range.start > range.end ? 0 : skipped_in(head->row.skipped, range);
-    if (count == 0)
-        return;
-    struct bytes old = head->row.skipped;
-    head->row.skipped = skipped_remove(old, range);
-    free((void *)old.data);
-    removal->deleted_count += count;
 }
 
 static enum err remove_ranges(struct msg *msg, struct slot *slot, struct head *head, const struct entry *entry,
@@ -346,11 +329,8 @@ static enum err remove_ranges(struct msg *msg, struct slot *slot, struct head *h
     put_fences(msg, slot, head, removal);
     removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, normal->ranges[normal->count - 1].end);
     head->row.delete_version++;
-    for (uint32_t i = 0; i < normal->count; i++) {
+    for (uint32_t i = 0; i < normal->count; i++)
         removal->already_deleted -= skipped_in(head->row.skipped, normal->ranges[i]);
-        if (entry->used_from > 0)
-            claim_skipped(head, entry->used_from, normal->ranges[i], removal);
-    }
     for (uint32_t i = 0; i < removal->gone_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->gone[i].start, removal->gone[i].end);
     head_put_row(msg, slot, head, entry->index);
@@ -381,8 +361,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
     struct normal normal;
-    /* A delete that is replayed is deleted as a whole. */
-    struct removal removal = {.steps_max = entry->used_from > 0 ? UINT32_MAX : STEPS_MAX};
+    struct removal removal = {0};
     bool beyond;
     err = normalise(entry, head, &msg->arena, &normal, &beyond, why);
     if (err != OK)
@@ -419,43 +398,11 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
         return err;
     struct entry entry = {.command = command};
     struct normal normal;
-    struct removal removal = {.steps_max = STEPS_MAX};
+    struct removal removal = {0};
     bool beyond;
     err = normalise(&entry, head, &reader->arena, &normal, &beyond, why);
     if (err == OK && !beyond && normal.count > 0)
         err = merge_ranges(reader, head, normal.ranges, &normal.count, &removal, why);
-    free(removal.dropped_starts);
-    free(removal.dropped_hashes);
-    return err;
-}
-
-/* Adds the seqs after the last one to a deleted interval. Their totals are those of the last seq. */
-enum err delete_skip(struct msg *msg, struct slot *slot, uint64_t index, struct channel channel, uint64_t through_seq,
-                     uint64_t time_ms, struct why *why)
-{
-    struct head *head;
-    enum err err = head_get(msg, slot, channel, &head, why);
-    if (err != OK || through_seq <= head->last_seq)
-        return err;
-    if (through_seq > MSG_SEQ_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "seq %" PRIu64 " is above the maximum", through_seq);
-    if (head_is_changed(msg, head))
-        err = msg_apply_flush(msg, why);
-    struct range range = {head->last_seq + 1, through_seq};
-    struct removal removal = {.steps_max = UINT32_MAX};
-    uint32_t count = 1;
-    if (!head->exists)
-        head->row.created_ms = time_ms;
-    head->last_seq = through_seq;
-    if (err == OK)
-        err = merge_ranges(msg, head, &range, &count, &removal, why);
-    if (err == OK) {
-        put_fences(msg, slot, head, &removal);
-        struct bytes old = head->row.skipped;
-        head->row.skipped = skipped_add(old, range);
-        free((void *)old.data);
-        head_put_row(msg, slot, head, index);
-    }
     free(removal.dropped_starts);
     free(removal.dropped_hashes);
     return err;

@@ -26,7 +26,7 @@ struct forget {
     struct slot *slot;
     struct channel channel;
     struct channel_trace trace;
-    uint64_t steps, steps_max;
+    uint64_t steps;
 };
 
 /* ---- the table of seqs ------------------------------------------------------------------------ */
@@ -85,7 +85,7 @@ static enum err hide_records(struct forget *forget)
     struct slot *slot = forget->slot;
     struct store_iter *iter =
         store_iter_delete_log(msg->store, msg->snapshot, slot->id, &forget->channel, 0, UINT64_MAX);
-    while (forget->steps < forget->steps_max && store_iter_next(iter) && !MUTANT(forget_keeps_name)) {
+    while (forget->steps < FORGET_STEPS_MAX && store_iter_next(iter) && !MUTANT(forget_keeps_name)) {
         struct row_delete_record record = *store_iter_delete_record(iter);
         store_remove_delete_record(msg->batch, slot->id, &record);
         slot_sub(slot, row_delete_record_hash(slot->id, &record));
@@ -116,7 +116,7 @@ static enum err hide_retries(struct forget *forget, struct generation *generatio
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
     struct store_raw *raw = store_raw_open(forget->msg->store, forget->msg->snapshot, &range);
     enum err err = OK;
-    for (; err == OK && forget->steps < forget->steps_max && store_raw_next(raw); forget->steps++) {
+    for (; err == OK && forget->steps < FORGET_STEPS_MAX && store_raw_next(raw); forget->steps++) {
         struct store_row row;
         err = store_row_decode(STORE_DEDUP, store_raw_key(raw), store_raw_value(raw), NULL, &row);
         if (err == OK)
@@ -187,7 +187,7 @@ static enum err change_rows(struct forget *forget, const struct head *head, cons
     enum err err = hide_records(forget);
     for (uint32_t i = 0; err == OK && i < state->generations_count; i++)
         err = state->generations[i].rows == 0 ? OK : hide_retries(forget, &state->generations[i]);
-    if (forget->steps >= forget->steps_max)
+    if (forget->steps >= FORGET_STEPS_MAX)
         return err; /* the rows of users stay, because a job finds the channel by them */
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)
         err = remove_user(forget, command->users[i]);
@@ -226,20 +226,19 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     err = msg_apply_flush(msg, why); /* what it reads may be in the open batch */
     if (err != OK)
         return err;
-    bool is_replayed = entry->used_from > 0, is_gone = false;
+    bool is_gone = false;
     const struct slot before = *slot;
     struct forget forget = {.msg = msg,
                             .slot = slot,
                             .channel = head->channel,
-                            .trace = {.number = head->row.number, .hash = channel_short_hash(head->channel)},
-                            .steps_max = is_replayed ? UINT64_MAX : FORGET_STEPS_MAX};
+                            .trace = {.number = head->row.number, .hash = channel_short_hash(head->channel)}};
     err = change_rows(&forget, head, command, &is_gone);
     if (err != OK) {
         store_batch_clear(msg->batch); /* nothing else is in it */
         *slot = before;
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }
-    if (is_gone && !is_replayed)
+    if (is_gone)
         put_last_record(&forget, head, entry);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     if ((entry->command->flags & COMMAND_ERASE) != 0)
@@ -263,18 +262,4 @@ enum err forget_check(struct msg *reader, struct slot *slot, const struct comman
     store_batch_free(reader->batch);
     reader->batch = NULL;
     return err;
-}
-
-enum err forget_replay_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record,
-                              struct why *why)
-{
-    enum err err = msg_apply_flush(msg, why);
-    if (err == OK)
-        err = raise_seq(msg, slot, record->trace.hash, record->ranges[record->ranges_count - 1].end, why);
-    if (err != OK)
-        return err;
-    put_record(msg, slot, record);
-    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, record->log_index);
-    slot->state_changed = true;
-    return OK;
 }

@@ -193,33 +193,6 @@ enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t t
     return err;
 }
 
-enum err msg_skip_seqs(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct channel channel,
-                       uint64_t through_seq, uint64_t time_ms, struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(index > slot->applied.index);
-    arena_clear(&msg->arena);
-    err = delete_skip(msg, slot, index, channel, through_seq, time_ms, why);
-    return err == OK ? finish_entry(msg, slot, index, term, why) : err;
-}
-
-enum err msg_raise_seq_base(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, uint64_t seq_base,
-                            struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(index > slot->applied.index && seq_base > slot->state.seq_base);
-    if (seq_base > SEQ_BASE_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "new channels cannot begin above seq %" PRIu64, seq_base);
-    slot_put_index(msg, slot, STORE_SLOT_SEQ_BASE, &slot->state.seq_base, seq_base);
-    return finish_entry(msg, slot, index, term, why);
-}
-
 enum err msg_set_ancestors(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
                            const struct msg_ancestors *ancestors, struct why *why)
 {
@@ -231,94 +204,6 @@ enum err msg_set_ancestors(struct msg *msg, uint32_t slot_id, uint64_t index, ui
     err = ancestors_put(msg, slot, ancestors, why);
     if (err == OK)
         err = finish_entry(msg, slot, index, term, why);
-    return err == OK ? msg_apply_flush(msg, why) : err;
-}
-
-enum err msg_restore_consumers(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(index > slot->applied.index);
-    arena_clear(&msg->arena);
-    err = consumers_restore(msg, slot, index, why);
-    return err == OK ? finish_entry(msg, slot, index, term, why) : err;
-}
-
-enum err msg_replay_delete(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
-                           const struct command *command, const struct msg_replayed_delete *replayed, struct why *why)
-{
-    struct slot *slot;
-    const struct command_delete *delete_ = &command->delete_;
-    assert(command->kind == COMMAND_DELETE && delete_->ranges_count > 0);
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(index > slot->applied.index);
-    arena_clear(&msg->arena);
-    err = delete_skip(msg, slot, index, delete_->channel, delete_->ranges[delete_->ranges_count - 1].end,
-                      command->time_ms, why);
-    if (err != OK)
-        return err;
-    slot_touch(msg, slot); /* the delete reads rows that were just changed */
-    struct entry entry = {
-        .index = index, .term = term, .command = command, .used_from = replayed->known_seq + 1, .replayed = replayed};
-    return apply_decoded(msg, slot, &entry, NULL, why);
-}
-
-enum err msg_replay_jobs(struct msg *msg, uint32_t slot_id, uint64_t *index, uint64_t term,
-                         const struct msg_replayed_jobs *jobs, struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(*index >= slot->applied.index);
-    arena_clear(&msg->arena);
-    err = user_deletions_replay(msg, slot, index, jobs, why);
-    if (err == OK)
-        err = finish_entry(msg, slot, ++*index, term, why);
-    return err == OK ? msg_apply_flush(msg, why) : err;
-}
-
-enum err msg_replay_retries(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
-                            const struct msg_retry *retries, uint32_t count, struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(index > slot->applied.index);
-    err = dedup_replay(msg, slot, index, retries, count, why);
-    if (err == OK)
-        err = finish_entry(msg, slot, index, term, why);
-    return err == OK ? msg_apply_flush(msg, why) : err;
-}
-
-enum err msg_replay_forget(struct msg *msg, uint32_t slot_id, uint64_t term, const struct command_forget *forget,
-                           struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    const struct command command = {.kind = COMMAND_FORGET, .forget = *forget};
-    struct entry entry = {.index = slot->applied.index, .term = term, .command = &command, .used_from = 1};
-    return apply_decoded(msg, slot, &entry, NULL, why);
-}
-
-enum err msg_replay_trace(struct msg *msg, uint32_t slot_id, uint64_t term, const struct row_delete_record *record,
-                          struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(record->log_index > slot->applied.index && record->channel.id.len == 0 && record->ranges_count > 0);
-    err = forget_replay_record(msg, slot, record, why);
-    if (err == OK)
-        err = finish_entry(msg, slot, record->log_index, term, why);
     return err == OK ? msg_apply_flush(msg, why) : err;
 }
 

@@ -19,7 +19,7 @@ static enum err check_job(struct msg *reader, uint32_t slot, const struct comman
         if (jobs.rows[i].state != USER_DELETION_RUNNING || !bytes_is_equal(jobs.rows[i].job, command->job))
             continue;
         struct store_batch *batch = store_batch_new(reader->store); /* it is never written */
-        err = user_channels_remove(reader->store, batch, slot, &jobs.rows[i], &(struct hash128){0}, NULL, why);
+        err = user_channels_remove(reader->store, batch, slot, &jobs.rows[i], &(struct hash128){0}, why);
         store_batch_free(batch);
     }
     return err;

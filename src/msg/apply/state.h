@@ -131,9 +131,6 @@ struct entry {
     uint64_t index, term;
     const struct command *command;
     struct msg_result *result; /* NULL: the caller does not need it */
-    uint64_t used_from; /* of a replayed delete: from this seq on, its ranges were used even if they are listed as
-                         * skipped; 0: not replayed */
-    const struct msg_replayed_delete *replayed; /* NULL: not a replayed delete */
 };
 
 /* slot.c */
@@ -202,9 +199,6 @@ void dedup_find_fresh(const struct msg *msg, const struct message_body *message,
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row);
 void dedup_forget_fresh(struct msg *msg);
-/* The changes of msg_replay_retries. The open batch must be written before the next entry is applied. */
-MUST_USE enum err dedup_replay(struct msg *msg, struct slot *slot, uint64_t index, const struct msg_retry *retries,
-                               uint32_t count, struct why *why);
 MUST_USE enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry,
                                          struct why *why);
 
@@ -258,8 +252,6 @@ struct msg_screened *screen_append(const struct msg *msg, struct msg *reader, st
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that delete_apply would read. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
-MUST_USE enum err delete_skip(struct msg *msg, struct slot *slot, uint64_t index, struct channel channel,
-                              uint64_t through_seq, uint64_t time_ms, struct why *why);
 /* Adds the seqs after the last one, up to end, to the deleted intervals. *tail is the interval that ends at the last seq,
  * if there is one, and becomes the new one. Reads nothing. The caller puts the row. */
 void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
@@ -289,9 +281,6 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
                       uint64_t last_seq);
 /* forget.c. After these functions, the open batch must be written before the next entry is applied. */
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Adds the record of a forgotten channel that this store never had, and keeps its seqs from being used again. */
-MUST_USE enum err forget_replay_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record,
-                                       struct why *why);
 /* Reads the rows that forget_apply would read. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 MUST_USE enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);

@@ -278,7 +278,6 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 static void keep_row(struct arena *arena, struct row_user_deletion *row)
 {
     row->job = arena_copy(arena, row->job);
-    row->removed_rows = arena_copy(arena, row->removed_rows);
     fields_keep(arena, delete_origin_fields(&row->origin));
     fields_keep(arena, selection_fields(&row->selection));
 }
@@ -365,15 +364,8 @@ enum err users_load(struct msg *msg, struct slot *slot, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot->id);
 }
 
-/* Stands for a row without its user: no other user has the same first seq in the channel. */
-static uint64_t row_trace(struct channel channel, const struct row_user_channel *row)
-{
-    return row->first_seq << 16 | channel_short_hash(channel);
-}
-
 enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                              const struct row_user_deletion *row, struct hash128 *ret_gone, struct buf *removed,
-                              struct why *why)
+                              const struct row_user_deletion *row, struct hash128 *ret_gone, struct why *why)
 {
     *ret_gone = (struct hash128){0};
     if (row->selection.before_ms != 0)
@@ -387,8 +379,6 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
             if (found->log_index < row->log_index && selection_has_channel(&row->selection, channel)) {
                 *ret_gone = hash128_add(*ret_gone, row_user_channel_hash(slot, channel, from_uid, found));
                 store_remove_user_channel(batch, slot, from_uid, channel);
-                if (removed != NULL && removed->len < REMOVED_ROWS_MAX_BYTES)
-                    buf_put_le64(removed, row_trace(channel, found));
             }
         }
         enum err err = store_iter_done(iter);
@@ -481,10 +471,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
         return err;
     if (is_done) {
         struct hash128 gone;
-        struct buf removed = BUF_INIT;
-        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, &removed, why);
-        row->removed_rows = arena_copy(&msg->arena, buf_bytes(&removed));
-        buf_done(&removed);
+        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
             store_batch_clear(msg->batch); /* nothing else is in it */
             return err;
@@ -497,7 +484,6 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
-    row->channels_in_doubt = command->channels_in_doubt;
     row->origin.first_index = command->origin.first_index;
     row->blocks = row->blocks && is_done;
     withhold_names(row);
@@ -607,138 +593,4 @@ void user_deletions_put_counts(struct msg *msg, struct slot *slot, const struct 
             put_changed(msg, slot, &jobs->rows[i], row);
         }
     }
-}
-
-/* ---- jobs of another store -------------------------------------------------------------------- */
-
-/* The rows of users that done jobs have removed in the other store. */
-struct removed {
-    struct map *traces;   /* owned; of row_trace. NULL: no job has removed a row */
-    uint64_t known_index; /* the traces say nothing about rows that were written after this index */
-};
-
-static void add_removed(struct removed *removed, struct bytes rows)
-{
-    if (rows.len == REMOVED_ROWS_MAX_BYTES)
-        removed->known_index = 0;
-    for (struct reader reader = reader_of(rows); !reader.failed && !reader_is_done(&reader);) {
-        uint64_t trace = reader_le64(&reader);
-        removed->traces = removed->traces == NULL ? map_new() : removed->traces;
-        map_put(removed->traces, bytes_of(&trace, sizeof(trace)), removed);
-    }
-}
-
-static bool was_removed(const struct removed *removed, struct channel channel, const struct row_user_channel *row)
-{
-    uint64_t trace = row_trace(channel, row);
-    return row->log_index > removed->known_index ||
-           map_find(removed->traces, bytes_of(&trace, sizeof(trace))) != NULL || MUTANT(restore_drops_other_users);
-}
-
-/* A row stays if its user has a message in the channel, or a running job. The rows of other users stay even without
- * messages, because a job with forget_channels finds their channels by them. */
-static enum err remove_rows_again(struct msg *msg, struct slot *slot, const struct removed *removed, struct why *why)
-{
-    struct map *used = map_new();
-    struct store_iter *iter = store_iter_slot_messages(msg->store, NULL, slot->id);
-    while (store_iter_next(iter)) {
-        struct bytes from_uid = store_iter_message(iter)->body.from_uid;
-        struct hash128 hash = pair_hash(msg, slot->id, store_iter_channel(iter), from_uid);
-        map_put(used, hash_key(&hash), slot);
-    }
-    enum err err = store_iter_done(iter);
-    iter = store_iter_user_channels(msg->store, NULL, slot->id, BYTES_NONE, (struct channel){0});
-    while (err == OK && store_iter_next(iter)) {
-        struct bytes from_uid;
-        const struct row_user_channel *row = store_iter_user_channel_row(iter, &from_uid);
-        struct channel channel = store_iter_channel(iter);
-        struct hash128 hash = pair_hash(msg, slot->id, channel, from_uid);
-        if (was_removed(removed, channel, row) && map_find(used, hash_key(&hash)) == NULL &&
-            fence_of(slot, from_uid) == 0) {
-            slot_sub(slot, row_user_channel_hash(slot->id, channel, from_uid, row));
-            store_remove_user_channel(msg->batch, slot->id, from_uid, channel);
-        }
-    }
-    enum err done = store_iter_done(iter);
-    map_free(used, NULL);
-    err = err == OK ? done : err;
-    return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", slot->id);
-}
-
-static struct row_user_deletion row_of(const struct msg_user_deletion *job)
-{
-    return (struct row_user_deletion){.log_index = job->log_index,
-                                      .state = job->state,
-                                      .job = job->job,
-                                      .selection = job->selection,
-                                      .blocks = job->blocks,
-                                      .erases = job->erases,
-                                      .origin = job->origin,
-                                      .began_ms = job->began_ms,
-                                      .ended_ms = job->ended_ms,
-                                      .deletes = job->deletes,
-                                      .messages = job->messages,
-                                      .last_index = job->last_index,
-                                      .channels_in_doubt = job->channels_in_doubt,
-                                      .changed_index = job->changed_index,
-                                      .removed_rows = job->removed_rows};
-}
-
-static const struct row_user_deletion *find_row(const struct user_deletions *deletions, struct bytes job)
-{
-    for (uint32_t i = 0; i < deletions->count; i++)
-        if (bytes_is_equal(deletions->rows[i].job, job))
-            return &deletions->rows[i];
-    return NULL;
-}
-
-/* Returns whether the job has become done. old may be NULL. */
-static bool replay_job(struct msg *msg, struct slot *slot, uint64_t index, const struct msg_replayed_jobs *jobs,
-                       const struct row_user_deletion *old, struct row_user_deletion row)
-{
-    bool was_done = old != NULL && old->state == USER_DELETION_DONE;
-    if (row.state == USER_DELETION_DONE && !was_done && jobs->lacks_deletes && !MUTANT(restore_job_with_gaps)) {
-        bool blocks = row.blocks;
-        row.state = USER_DELETION_CANCELLED;
-        row = old != NULL ? *old : row; /* if it was running, it runs again */
-        row.blocks = blocks;
-        row.changed_index = index;
-    }
-    if (row.state == USER_DELETION_RUNNING && row.log_index <= jobs->log_end && old == NULL)
-        row.last_index = MAX(row.last_index, row.log_index); /* its deletes are before its new index */
-    if (old != NULL)
-        row.log_index = old->log_index;
-    else if (row.log_index <= jobs->log_end)
-        row.log_index = index; /* this store had another entry there */
-    /* Otherwise it keeps the index of its end, by which a certificate tells the backups from before the purge. */
-    if (row.changed_index < row.log_index || row.changed_index <= jobs->log_end)
-        row.changed_index = old != NULL && old->changed_index == row.changed_index ? row.changed_index : index;
-    put_changed(msg, slot, old, &row);
-    return row.state == USER_DELETION_DONE && !was_done;
-}
-
-enum err user_deletions_replay(struct msg *msg, struct slot *slot, uint64_t *index,
-                               const struct msg_replayed_jobs *jobs, struct why *why)
-{
-    struct user_deletions stored;
-    struct removed removed = {.known_index = jobs->applied};
-    enum err err = msg_apply_flush(msg, why);
-    if (err == OK)
-        err = user_deletions_read(msg->store, NULL, slot->id, &msg->arena, &stored, why);
-    for (uint32_t i = 0; err == OK && i < jobs->count; i++) {
-        const struct row_user_deletion *old = find_row(&stored, jobs->items[i].job);
-        if ((old == NULL || old->changed_index <= jobs->through_index) &&
-            replay_job(msg, slot, ++*index, jobs, old, row_of(&jobs->items[i])))
-            add_removed(&removed, jobs->items[i].removed_rows);
-    }
-    slot_touch(msg, slot);
-    if (err == OK)
-        err = msg_apply_flush(msg, why);
-    if (err == OK)
-        err = users_load(msg, slot, why);
-    if (err == OK && removed.traces != NULL && !MUTANT(restore_keeps_names))
-        err = remove_rows_again(msg, slot, &removed, why);
-    map_free(removed.traces, NULL);
-    users_forget(msg);
-    return err;
 }

@@ -23,9 +23,6 @@ bool user_is_known_blocked(const struct msg *msg, uint32_t slot, struct bytes fr
 void users_forget_blocks(struct msg *msg, uint32_t slot);
 MUST_USE enum err users_load(struct msg *msg, struct slot *slot, struct why *why);
 MUST_USE enum err user_deletion_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* The changes of msg_replay_jobs. */
-MUST_USE enum err user_deletions_replay(struct msg *msg, struct slot *slot, uint64_t *index,
-                                        const struct msg_replayed_jobs *jobs, struct why *why);
 /* Reads the row of the job that began at log_index into arena. Errors: also ERR_NOT_FOUND */
 MUST_USE enum err user_deletion_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                      uint64_t log_index, struct arena *arena, struct row_user_deletion *ret,
@@ -37,10 +34,9 @@ struct user_deletions {
 MUST_USE enum err user_deletions_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                       struct arena *arena, struct user_deletions *ret, struct why *why);
 /* Removes the rows of channels in which a user of the job has written nothing since it began. *ret_gone: what they
- * added to the digest. Appends row_user_deletion.removed_rows to `removed`, which may be NULL. */
+ * added to the digest. */
 MUST_USE enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                                       const struct row_user_deletion *row, struct hash128 *ret_gone,
-                                       struct buf *removed, struct why *why);
+                                       const struct row_user_deletion *row, struct hash128 *ret_gone, struct why *why);
 /* Removes the rows of jobs that ended at floor or earlier, and their entries in jobs (of struct slot; may be NULL). Adds to *gone what they added to the digest. */
 MUST_USE enum err user_deletions_collect(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                          struct map *jobs, struct hash128 *gone, struct why *why);

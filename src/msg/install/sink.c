@@ -100,7 +100,6 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_PURGED:
     case STORE_SLOT_SUSPECT:
     case STORE_SLOT_PREDECESSOR:
-    case STORE_SLOT_BACKUPS:
     case STORE_SLOT_CONSUMERS:
     case STORE_SLOT_RULES:
     case STORE_SLOT_RESTORED:

@@ -381,7 +381,7 @@ static enum err remove_user_channels(struct msg_sink *sink, const struct row_use
     struct hash128 gone;
     enum err err = sink_write(sink, why); /* rows in the batch would be removed again */
     if (err == OK)
-        err = user_channels_remove(sink->store, sink->batch, sink->slot, own, &gone, NULL, why);
+        err = user_channels_remove(sink->store, sink->batch, sink->slot, own, &gone, why);
     if (err == OK) {
         sink_sub(sink, gone);
         err = sink_write(sink, why);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Queries about the delete log. Records at or below the floor were removed. Above the floor the log is
  * complete. */
-#include "msg/apply/expiry.h"
 #include "msg/query/view.h"
 
 enum { SEEN_MAX = 2000 }; /* records that one query reads */
@@ -36,19 +35,9 @@ static bool is_wanted(const struct msg_deletes_query *query, const struct row_de
     return query->reason.len == 0 || bytes_is_equal(row->origin.reason, query->reason);
 }
 
-/* Sets after_index to the log index of the previous record of the slot, or to the floor if there is none. */
-static enum err find_before(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot, uint64_t floor,
-                            struct msg_delete_record *record)
-{
-    record->after_index = floor < record->log_index ? floor : 0;
-    enum err err = store_find_delete_before(msg->store, snapshot, slot, record->after_index, record->log_index,
-                                            &record->after_index);
-    return err == ERR_NOT_FOUND ? OK : err;
-}
-
 static enum err collect_records(struct msg *msg, const struct store_snapshot *snapshot,
-                                const struct msg_deletes_query *query, uint64_t floor, struct arena *arena,
-                                struct msg_deletes *ret, struct why *why)
+                                const struct msg_deletes_query *query, struct arena *arena, struct msg_deletes *ret,
+                                struct why *why)
 {
     uint32_t limit = query->limit == 0 || query->limit > MSG_LIST_MAX ? MSG_LIST_MAX : query->limit;
     uint32_t count = 0, capacity = 0, seen = 0;
@@ -69,16 +58,12 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
         if (wanted && count == capacity)
             records = arena_grow(arena, records, count, &capacity, sizeof(*records));
         if (wanted) {
-            delete_record_copy(arena, query->slot, row, &records[count]);
+            delete_record_copy(arena, query->slot, row, &records[count++]);
             bytes += sizeof(*records) + row->ranges_count * sizeof(struct range);
-            records[count++].after_index = query->channel == NULL ? before : 0;
         }
         before = row->log_index;
     }
     enum err err = store_iter_done(iter);
-    for (uint32_t i = 0; err == OK && i < count; i++)
-        if (records[i].after_index == 0)
-            err = find_before(msg, snapshot, query->slot, floor, &records[i]);
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", query->slot);
     ret->records = records;
@@ -86,66 +71,6 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     ret->more = more;
     ret->next_index = more ? before : 0;
     return OK;
-}
-
-/* Collects the limits and the retries of the channels after ret->next. Sets ret->more if something is left. */
-static enum err collect_channels(struct retries_walk *walk, struct msg_deletes *ret)
-{
-    struct msg_limits *limits = NULL;
-    uint32_t capacity = 0, seen = 0;
-    enum err err = OK;
-    struct store_iter *iter = store_iter_channels(walk->store, walk->snapshot, walk->slot, -1, BYTES_NONE, ret->next);
-    while (err == OK && !ret->more && store_iter_next(iter)) {
-        const struct row_channel *row = store_iter_channel_row(iter);
-        struct channel channel = store_iter_channel(iter);
-        ret->next = (struct channel){channel.type, arena_copy(walk->arena, channel.id)};
-        if (row->deleted_count + row->edited_count > 0 && row->log_index > walk->state->generations[0].id)
-            err = retries_collect(walk, ret->next, (struct msg_retries_at){0});
-        ret->more |= ++seen == SEEN_MAX;
-        if (row->retention.len == 0)
-            continue;
-        struct msg_channel found = {0};
-        retention_decode(row->retention, &found);
-        if (ret->limits_count == capacity)
-            limits = arena_grow(walk->arena, limits, ret->limits_count, &capacity, sizeof(*limits));
-        limits[ret->limits_count++] =
-            (struct msg_limits){ret->next, found.retention_max_age_ms, found.retention_max_messages,
-                                found.retention_max_bytes, row->number};
-    }
-    ret->limits = limits;
-    enum err done = store_iter_done(iter);
-    return err == OK ? done : err;
-}
-
-/* What a restore needs besides the deletes. It has no history, so the journal gets its present state. The retries of
- * forgotten channels come last, because a channel can be forgotten between two queries. */
-static enum err collect_state(struct msg *msg, struct retries_walk *walk, const struct msg_deletes_query *query,
-                              struct why *why)
-{
-    struct msg_deletes *ret = walk->ret;
-    struct msg_user_deletions jobs = {0};
-    struct msg_retries_at at = query->retries_at;
-    ret->next = query->next;
-    if (ret->more) {
-        ret->retries_at = at;
-        return OK;
-    }
-    ret->next_index = ret->count > 0 ? ret->records[ret->count - 1].log_index : query->since_index;
-    enum err err = at.of == MSG_RETRIES_OF_NEXT && query->next.id.len > 0 ? retries_collect(walk, query->next, at) : OK;
-    if (err == OK && !ret->more && at.of != MSG_RETRIES_FORGOTTEN)
-        err = collect_channels(walk, ret);
-    if (err == OK && !ret->more)
-        err =
-            retries_collect(walk, CHANNEL_FORGOTTEN, at.of == MSG_RETRIES_FORGOTTEN ? at : (struct msg_retries_at){0});
-    if (err != OK)
-        return why_set(why, err, "cannot read the channels of slot %u and their dedup rows", query->slot);
-    if (!ret->more)
-        err = user_deletions_list(msg, walk->snapshot, query->slot, BYTES_NONE, walk->arena, &jobs, why);
-    if (err == OK && !ret->more)
-        err = rules_read(msg->store, walk->snapshot, query->slot, walk->arena, &ret->rules, why);
-    ret->jobs = jobs.items;
-    ret->jobs_count = jobs.count;
-    return err;
 }
 
 enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query, struct arena *arena,
@@ -161,24 +86,7 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     else
         err = slot_read_state(msg->store, snapshot, query->slot, &state, why);
     if (err == OK)
-        err = collect_records(msg, snapshot, query, state.floor, arena, &found, why);
-    if (err == OK && query->is_journal) {
-        found.applied_term = applied.term;
-        found.erase = state.erase;
-        struct retries_walk walk = {.store = msg->store,
-                                    .snapshot = snapshot,
-                                    .slot = query->slot,
-                                    .state = &state,
-                                    .arena = arena,
-                                    .ret = &found};
-        err = collect_state(msg, &walk, query, why);
-    }
-    if (err == OK) {
-        found.last_index = state.floor;
-        enum err none =
-            store_find_delete_before(msg->store, snapshot, query->slot, state.floor, UINT64_MAX, &found.last_index);
-        err = none == ERR_NOT_FOUND ? OK : none;
-    }
+        err = collect_records(msg, snapshot, query, arena, &found, why);
     store_snapshot_free(msg->store, snapshot);
     if (err == OK) {
         found.floor = state.floor;

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Plans FORGET commands: finds channels without messages, and the users that have rows for them. The keys of these
- * rows begin with the user, so all of them must be read. A plan therefore covers a large part of the slot's channels.
- *
- * A restore loses the messages after its source, but keeps the names of their channels if the source, a delete or a limit
- * has them. So of a channel from before a restore, neither the age nor all users are known. */
+ * rows begin with the user, so all of them must be read. A plan therefore covers a large part of the slot's channels. */
 #include "msg/query/view.h"
 
 enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
@@ -11,8 +8,7 @@ enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 struct candidate {
     struct candidate *next;
     struct channel channel;
-    uint64_t first_index; /* as in struct delete_origin */
-    bool is_restored;
+    uint64_t first_index;  /* as in struct delete_origin */
     struct bytes selected; /* one user of the selection who has written in it; empty: none */
     struct bytes *users;   /* the others */
     uint32_t count, capacity;
@@ -24,7 +20,6 @@ struct planner {
     struct view view;
     struct arena *arena;
     uint32_t channels_max;           /* that the plan looks at */
-    uint64_t restored_index;         /* of the last restore; 0: there was none */
     struct candidate *first, **last; /* in arena */
     struct map *by_name;             /* owned; of the candidates */
 };
@@ -42,9 +37,8 @@ static enum err consider(struct planner *planner, struct channel channel, const 
 {
     const struct msg_forgets_query *query = planner->query;
     uint64_t created = message_id_log_index(row->number);
-    bool is_restored = created < planner->restored_index;
-    bool is_later = created >= query->below_index && (!is_restored || MUTANT(forget_skips_restored));
-    if (row->deleted_count != row->last_seq || is_later || !selection_has_channel(&query->selection, channel))
+    if (row->deleted_count != row->last_seq || created >= query->below_index ||
+        !selection_has_channel(&query->selection, channel))
         return OK;
     enum err err = view_load_row(&planner->view, channel, row, why);
     if (err != OK || planner->view.last_seq != row->last_seq)
@@ -53,8 +47,7 @@ static enum err consider(struct planner *planner, struct channel channel, const 
     struct candidate *candidate = arena_alloc(planner->arena, sizeof(*candidate));
     /* Skipped seqs may have been used by an earlier channel of this name. */
     *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)},
-                                    .first_index = row->skipped.len > 0 ? 0 : created,
-                                    .is_restored = is_restored};
+                                    .first_index = row->skipped.len > 0 ? 0 : created};
     *planner->last = candidate;
     planner->last = &candidate->next;
     map_put(planner->by_name, name_key(channel, &key), candidate);
@@ -169,29 +162,13 @@ enum err forgets_add_users(const struct view *view, struct command_forget *const
     return err;
 }
 
-/* A job that has run before a restore has left its deletes, also where the rows of its users are lost. */
-static enum err find_own_delete(const struct planner *planner, struct channel channel, bool *ret, struct why *why)
-{
-    const struct view *view = &planner->view;
-    struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &channel, 0, UINT64_MAX);
-    while (!*ret && store_iter_next(iter))
-        *ret = bytes_is_equal(store_iter_delete_record(iter)->origin.request_id, planner->query->job);
-    enum err err = store_iter_done(iter);
-    return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", view->slot);
-}
-
 /* The row of a selected user goes with the last command, so that the next plan has the channel again. */
-static enum err make_commands(const struct planner *planner, struct msg_forgets *ret, struct why *why)
+static void make_commands(const struct planner *planner, struct msg_forgets *ret)
 {
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands) + 1);
-    enum err err = OK;
     ret->commands = commands;
-    for (struct candidate *one = planner->first; err == OK && one != NULL; one = one->next) {
-        bool is_wanted = planner->query->selection.from_uid.len == 0 || one->selected.len > 0;
-        if (!is_wanted && one->is_restored)
-            err = find_own_delete(planner, one->channel, &is_wanted, why);
-        ret->channels_in_doubt += !is_wanted && one->is_restored && !MUTANT(forget_has_no_doubt);
-        if (!is_wanted)
+    for (struct candidate *one = planner->first; one != NULL; one = one->next) {
+        if (planner->query->selection.from_uid.len > 0 && one->selected.len == 0)
             continue;
         if (one->selected.len > 0 && !one->has_more)
             append_user(planner->arena, one, one->selected);
@@ -202,24 +179,19 @@ static enum err make_commands(const struct planner *planner, struct msg_forgets 
                                                          .has_more_users = one->has_more,
                                                          .origin.first_index = one->first_index};
     }
-    return err;
 }
 
-static enum err read_slot(struct msg *msg, struct planner *planner, struct why *why)
+static enum err read_slot(struct planner *planner, struct why *why)
 {
     struct view *view = &planner->view;
     struct slot_state state;
-    struct msg_ancestors ancestors;
     enum err err = store_get_applied(view->store, view->snapshot, view->slot, &view->applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", view->slot);
     err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
-    if (err == OK)
-        err = msg_get_ancestors(msg, view->slot, &ancestors, why);
     if (err != OK)
         return err;
     planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), UINT32_MAX);
-    planner->restored_index = ancestors.count == 0 ? 0 : ancestors.items[ancestors.count - 1].restored_index;
     return OK;
 }
 
@@ -236,15 +208,15 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
     store_value_init(&view->value);
     store_value_init(&view->scrap);
     *ret = (struct msg_forgets){0};
-    enum err err = read_slot(msg, &planner, why);
-    if (err == OK && query->selection.from_uid.len > 0 && planner.restored_index == 0)
+    enum err err = read_slot(&planner, why);
+    if (err == OK && query->selection.from_uid.len > 0)
         err = find_channels_of_users(&planner, ret, why);
     else if (err == OK)
         err = find_channels(&planner, ret, why);
     if (err == OK && planner.first != NULL)
         err = find_users(&planner, why);
     if (err == OK)
-        err = make_commands(&planner, ret, why);
+        make_commands(&planner, ret);
     ret->applied_index = view->applied.index;
     map_free(planner.by_name, NULL);
     view_close(view);

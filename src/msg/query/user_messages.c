@@ -365,9 +365,7 @@ static struct msg_user_deletion item_of(uint32_t slot, const struct row_user_del
                                       .deletes = row->deletes,
                                       .messages = row->messages,
                                       .last_index = row->last_index,
-                                      .channels_in_doubt = row->channels_in_doubt,
-                                      .changed_index = row->changed_index,
-                                      .removed_rows = row->removed_rows};
+                                      .changed_index = row->changed_index};
 }
 
 enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index, bool counts_deletes,

@@ -60,21 +60,6 @@ void reverse_messages(struct msg_message *items, uint32_t count);
 /* Describes a failed read in why. Returns err. */
 enum err view_fault(const struct view *view, enum err err, const char *what, uint64_t seq, struct why *why);
 
-/* retries.c: adds dedup rows to the answer for a journal. */
-struct retries_walk {
-    struct store *store;
-    const struct store_snapshot *snapshot;
-    uint32_t slot;
-    const struct slot_state *state;
-    struct arena *arena;
-    struct msg_deletes *ret;
-    struct msg_retry *items; /* in arena. This field and the next ones begin as 0 */
-    uint32_t capacity, read;
-};
-/* Adds those of the deleted messages of a channel or of CHANNEL_FORGOTTEN, from `at` on. If the answer is full, it sets
- * `more` and retries_at. */
-MUST_USE enum err retries_collect(struct retries_walk *walk, struct channel channel, struct msg_retries_at at);
-
 /* msg_list_user_deletions in a snapshot of the caller (user_messages.c). */
 MUST_USE enum err user_deletions_list(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
                                       struct bytes job, struct arena *arena, struct msg_user_deletions *ret,

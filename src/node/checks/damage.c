@@ -125,7 +125,7 @@ static void report_lost_log(struct group *group)
         return;
     checks->has_reported_lost_log = true;
     alarm_raise(group->node, NODE_ALARM_CORRUPT,
-                "slot %u is stopped: its Raft log may have lost entries that no other node has; use 'lethed recover'",
+                "slot %u is stopped: its Raft log may have lost entries that no other node has; use 'lethed restore'",
                 group->slot);
 }
 

@@ -69,7 +69,6 @@ struct node {
     struct purge *purge;           /* erasure/, as the next one */
     struct user_deletions_work *user_deletions;
     struct jobs *job_table; /* jobs/. Thread: any, as the next two */
-    struct backups *backups;
     struct compaction *compaction;
     atomic_uint_fast64_t history; /* node_history */
 

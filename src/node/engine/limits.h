@@ -87,8 +87,6 @@ enum {
     NODE_CONSUMERS_LOOK_MS = 10000,    /* interval at which a leader measures the lag of consumers */
     NODE_COLLECT_LOOK_MS = 10000,      /* interval at which a leader looks for old delete records */
     NODE_COLLECT_MAX_RECORDS = 10000,  /* read each time */
-    NODE_BACKUP_SWEEP_MS = 600 * 1000, /* interval at which a node looks for expired backups */
-    NODE_BACKUP_APPLY_US = 2000000,    /* a backup waits this long until the entries in its copy are applied */
     NODE_PURGE_WAIT_MS = 10000,        /* a purge waits this long for members to receive log entries */
     NODE_PURGE_RETRY_MS = 500,         /* and looks again after this time whether old files are gone */
     NODE_PURGE_PAUSE_MS = 60000,       /* after an error */

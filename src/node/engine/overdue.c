@@ -8,9 +8,8 @@ enum { MINUTE_MS = 60000, HOUR_MS = 60 * MINUTE_MS };
 /* docs/operations.md has this table. */
 static const int64_t allowed_ms[NODE_WORKS] = {
     [NODE_WORK_PURGE] = 0, /* its items are offered from erasure.deadline on */
-    [NODE_WORK_EXPIRY] = MINUTE_MS, [NODE_WORK_REPAIR] = HOUR_MS,   [NODE_WORK_JOB] = HOUR_MS,
-    [NODE_WORK_BACKUP] = HOUR_MS,   [NODE_WORK_RAFT_LOG] = HOUR_MS, [NODE_WORK_DELETE_LOG] = HOUR_MS,
-    [NODE_WORK_CONSUMER] = HOUR_MS,
+    [NODE_WORK_EXPIRY] = MINUTE_MS, [NODE_WORK_REPAIR] = HOUR_MS,     [NODE_WORK_JOB] = HOUR_MS,
+    [NODE_WORK_RAFT_LOG] = HOUR_MS, [NODE_WORK_DELETE_LOG] = HOUR_MS, [NODE_WORK_CONSUMER] = HOUR_MS,
 };
 
 void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by)

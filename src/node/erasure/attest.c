@@ -111,8 +111,7 @@ static void add_slot(struct job_view *view, const struct group *group, const str
                                                                       .last_index = row->last_index,
                                                                       .end_index = row->changed_index,
                                                                       .began_ms = row->began_ms,
-                                                                      .ended_ms = row->ended_ms,
-                                                                      .channels_in_doubt = row->channels_in_doubt};
+                                                                      .ended_ms = row->ended_ms};
 }
 
 /* Returns why this node cannot sign for the slot, or NULL. */

@@ -20,7 +20,7 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
     for (uint32_t i = 0; i < slot->replicas.count; i++)
         codec_u32(codec, &slot->replicas.nodes[i], UINT32_MAX);
     CODEC_NUMBERS(codec, &slot->deletes, &slot->messages, &slot->last_index, &slot->end_index, &slot->began_ms,
-                  &slot->ended_ms, &slot->channels_in_doubt);
+                  &slot->ended_ms);
 }
 
 static void named_consumer_fields(struct codec *codec, struct certificate_consumer *consumer)

@@ -49,14 +49,13 @@ struct deletion {
     raft_index first_index;                 /* as in struct delete_origin, of what the passes have seen */
     struct channel next;                    /* where the pass continues; id owned. No id: from the beginning */
     uint64_t next_seq;
-    struct plan *plan;          /* owned; NULL: none is left, or the background thread has it */
-    uint64_t channels_in_doubt; /* of this pass */
-    bool has_found;             /* this pass has found messages */
-    bool has_damage;            /* this pass has left out damaged rows */
-    bool forgets;               /* the messages are gone, and the passes look for channels to forget */
-    bool is_ending;             /* its END was proposed */
-    raft_index clean_index;     /* at which a whole pass has found no messages, and left out none */
-    uint64_t retry_ms;          /* the last pass met damage, and the next one waits until then; else 0 */
+    struct plan *plan;      /* owned; NULL: none is left, or the background thread has it */
+    bool has_found;         /* this pass has found messages */
+    bool has_damage;        /* this pass has left out damaged rows */
+    bool forgets;           /* the messages are gone, and the passes look for channels to forget */
+    bool is_ending;         /* its END was proposed */
+    raft_index clean_index; /* at which a whole pass has found no messages, and left out none */
+    uint64_t retry_ms;      /* the last pass met damage, and the next one waits until then; else 0 */
 };
 
 struct led_slot {
@@ -134,7 +133,6 @@ static enum err plan_forgets(const struct group *group, struct user_deletions_wo
     const struct msg_forgets_query query = {.slot = work->slot,
                                             .selection = work->query.selection,
                                             .below_index = work->query.below_index,
-                                            .job = work->deletion.job,
                                             .after = work->query.next};
     struct plan *plan = work->plan;
     enum err err = OK;
@@ -331,13 +329,10 @@ static void take_plan(struct group *group, struct led_slot *slot, struct deletio
         work->plan = NULL;
         return;
     }
-    item->channels_in_doubt += plan->channels_in_doubt;
     continue_at(item, &(struct msg_user){.more = plan->more, .next = plan->last});
     if (plan->more)
         return;
-    if (item->has_found)
-        item->channels_in_doubt = 0;
-    else
+    if (!item->has_found)
         set_clean(group, slot, item, plan->applied_index);
     item->has_found = false;
 }
@@ -466,8 +461,7 @@ static void end_clean_jobs(struct group *group)
                                                     .origin.first_index = item->first_index,
                                                     .deletes = item->deletes,
                                                     .messages = item->messages,
-                                                    .last_index = item->last_index,
-                                                    .channels_in_doubt = item->channels_in_doubt}};
+                                                    .last_index = item->last_index}};
         struct raft_pos pos;
         slot->has_more_ends = room == 0;
         if (room == 0)

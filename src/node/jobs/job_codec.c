@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes requests about jobs and backups, and their responses (job_requests.c). Pure. */
+/* Encodes and decodes requests about jobs, and their responses (job_requests.c). Pure. */
 #include <string.h>
 
 #include "base/codec.h"
@@ -62,7 +62,6 @@ static void job_fields(struct codec *codec, struct node_job *job)
     CODEC_NUMBERS(codec, (uint64_t *)&job->slot, &job->created_ms, &job->started_ms, &job->ended_ms, &job->eta_ms);
     codec_u32(codec, &job->progress, NODE_JOB_PROGRESS_MAX);
     codec_string(codec, job->text, sizeof(job->text));
-    codec_string(codec, job->subject, sizeof(job->subject));
     codec_u32(codec, &job->items_left_out, UINT32_MAX);
     CODEC_ARRAY(codec, job->items, job->items_count, NODE_JOB_ITEMS_MAX, item_fields);
     for (uint32_t i = 0; i < job->items_count && job->kind == NODE_JOB_COMPACTION; i++)
@@ -85,39 +84,4 @@ bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct nod
         return true;
     }
     return false;
-}
-
-static void backup_fields(struct codec *codec, struct node_backup *backup)
-{
-    codec_string(codec, backup->id, sizeof(backup->id));
-    codec_u8(codec, &backup->state, NODE_BACKUP_DAMAGED);
-    codec_string(codec, backup->cluster_id, sizeof(backup->cluster_id));
-    codec_u64(codec, &backup->node, WIRE_NODE_ID_MAX);
-    CODEC_NUMBERS(codec, &backup->incarnation, &backup->bytes, &backup->created_ms, &backup->verified_ms,
-                  &backup->age_ms, &backup->expires_ms);
-    codec_string(codec, backup->detail, sizeof(backup->detail));
-    struct bytes path = codec_is_reading(codec) ? BYTES_NONE : bytes_of_string(backup->path);
-    codec_block(codec, &path, UINT16_MAX);
-    if (codec_is_reading(codec))
-        backup->path = arena_string(codec->arena, path);
-}
-
-static void backups_fields(struct codec *codec, struct node_backups *backups)
-{
-    CODEC_ARRAY(codec, backups->items, backups->count, NODE_BACKUPS_MAX, backup_fields);
-    codec_bool(codec, &backups->has_more);
-}
-
-void backups_encode(struct buf *buf, const struct node_backups *backups)
-{
-    struct codec codec = codec_writer(buf);
-    backups_fields(&codec, (struct node_backups *)backups);
-}
-
-bool node_backups_answer_decode(struct bytes answer, struct arena *arena, struct node_backups *ret)
-{
-    struct codec codec = codec_reader(answer, arena);
-    *ret = (struct node_backups){.count = 0};
-    backups_fields(&codec, ret);
-    return codec_is_done(&codec);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a node's jobs: work that outlasts a request, such as a check, a backup or a compaction. The
+/* The table of a node's jobs: work that outlasts a request, such as a check or a compaction. The
  * table only records. The module that carries out a job starts it with jobs_begin, reports what it has done,
  * and polls jobs_is_cancelled. The table is in memory: a restart empties it. node.h has what clients see of
  * a job. Thread: any, unless a comment says otherwise. */
@@ -29,7 +29,6 @@ bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, ch
 /* These do nothing if the job has ended. */
 void jobs_report(struct jobs *jobs, const char *id, uint64_t done);                      /* parts that are done */
 void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item); /* copied */
-void jobs_set_subject(struct jobs *jobs, const char *id, const char *subject);
 /* state: DONE, FAILED (text says why) or CANCELLED */
 void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms);
 
@@ -47,7 +46,5 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why);
 
 /* Appends what node_job_answer_decode reads. */
 void jobs_encode(struct buf *buf, const struct node_job *job);
-/* Appends what node_backups_answer_decode reads. */
-void backups_encode(struct buf *buf, const struct node_backups *backups);
 
 #endif

@@ -17,7 +17,6 @@
 #include <string.h>
 
 #include "node/engine/disk.h"
-#include "node/jobs/backup.h"
 #include "node/jobs/jobs.h"
 #include "node/members/state.h"
 #include "sys/failpoint.h"
@@ -61,10 +60,8 @@ static enum err store_identity_row(struct node *node, const struct cluster_ident
 {
     struct buf row = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
-    if (store_identity(node->store)->node_id != node->options.id && !MUTANT(id_not_stored)) {
+    if (store_identity(node->store)->node_id != node->options.id && !MUTANT(id_not_stored))
         store_put_node_id(batch, node->store, node->options.id);
-        backups_follow_id(node);
-    }
     cluster_identity_encode_row(&row, identity, first);
     store_put_slot_value(batch, 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
     if (table != NULL && table->revision > 0)

@@ -167,7 +167,7 @@ static void judge_caller(struct node *node)
         !atomic_load(&node->is_disputed) && !MUTANT(late_caller_ignored)) {
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER,
                     "this cluster began with empty nodes, but node %s has data of the cluster %s, with this node as "
-                    "a member: bring the data directories back, or see 'lethed recover'",
+                    "a member: bring the data directories back, or see 'lethed restore'",
                     growth->caller, cluster_identity_text(&growth->caller_identity).text);
         refuse_writes(node);
     }

@@ -12,7 +12,6 @@
 #include "node/calls/calls.h"
 #include "node/engine/disk.h"
 #include "node/engine/limits.h"
-#include "node/jobs/backup.h"
 #include "node/members/state.h"
 #include "sys/log.h"
 #include "wire/config.h"
@@ -433,22 +432,11 @@ static void update_peers(struct node *node)
     free(peers);
 }
 
-static void inherit_backups(struct node *node)
-{
-    const struct members *table = &node->membership->table;
-    for (uint32_t i = 0; i < table->rows_count; i++) {
-        const struct members_row *row = &table->rows[i];
-        if (!members_is_live(row) && row->id != node->options.id && strcmp(row->name, node->options.name) == 0)
-            backups_inherit(node, row->id, row->incarnation);
-    }
-}
-
 static void follow_table(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     update_peers(node);
-    inherit_backups(node);
     table_update_rejection(node);
     node->world.set_members(node->world.arg, table);
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -611,7 +599,6 @@ void members_start(struct node *node)
     node->membership->started_ms = node->now_ms;
     node->membership->growth.was_blank = members_is_blank(node);
     update_peers(node);
-    inherit_backups(node);
     for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
     /* Without an address, no node can call. A node that needs other voters cannot serve beside them. */

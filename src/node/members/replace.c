@@ -66,7 +66,7 @@ static enum err check_leaders(const struct node *node, struct why *why)
         if (!node_peer_is_up(node, leader)) {
             return why_set(why, ERR_CONFLICT,
                            "slot %u has no leader. If it has no majority without it, start the other nodes, or see "
-                           "'lethed recover'",
+                           "'lethed restore'",
                            slot);
         }
     }

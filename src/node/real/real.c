@@ -63,8 +63,7 @@ static void world_disk_submit(void *arg, struct node_disk_job *job)
 
 static enum err real_start_lane(struct real *real, unsigned lane, struct why *why)
 {
-    static const char *const names[] = {"lethe-back",    "lethe-check", "lethe-backup",
-                                        "lethe-compact", "lethe-flush", "lethe-rows"};
+    static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
     const char *name = names[MIN(lane, (unsigned)NODE_BACKGROUND_READ)];
     /* Clients wait for reads. Too many rows in memory stop writes. */
     bool is_patient = lane < NODE_BACKGROUND_FLUSH;
@@ -265,10 +264,9 @@ static bool real_free_ballast(struct real *real, struct node_boot *boot)
     return true;
 }
 
-static enum err real_remove_leftovers(const char *data_dir, const char *backup_dir, struct file_disk *ret_disk,
-                                      struct why *why)
+static enum err real_remove_leftovers(const char *data_dir, struct file_disk *ret_disk, struct why *why)
 {
-    if (store_remove_leftovers(data_dir, backup_dir, why) != OK)
+    if (store_remove_leftovers(data_dir, why) != OK)
         log_warn("node", "cannot remove unfinished files", "detail=%s", LOG_QUOTED(why->text));
     return file_disk_of(data_dir, ret_disk, why);
 }
@@ -280,11 +278,9 @@ static enum err real_check_room(struct real *real, const struct node_options *op
     struct file_disk disk;
     enum err err = file_disk_of(options->data_dir, &disk, why);
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES)
-        err = real_remove_leftovers(options->data_dir, NULL, &disk, why);
+        err = real_remove_leftovers(options->data_dir, &disk, why);
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_free_ballast(real, boot))
         err = file_disk_of(options->data_dir, &disk, why);
-    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) /* last, because that volume may hang */
-        err = real_remove_leftovers(options->data_dir, options->backup_dir, &disk, why);
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) {
         return why_set(why, ERR_DISK_FULL,
                        "%" PRIu64 " bytes are free in '%s', a start needs %d: free some space and "

@@ -46,10 +46,9 @@ void sample_init(struct sample *sample)
 
 void sample_be_job(struct sample *sample)
 {
-    static const struct certificate_slot slots[] = {
-        {0, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000, 0},
-        {1, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001, 2},
-        {2, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002, 0}};
+    static const struct certificate_slot slots[] = {{0, {2, {1, 2}}, 3, 2500, 345, 346, 1750000000100, 1750000003000},
+                                                    {1, {2, {1, 3}}, 0, 0, 0, 6, 1750000000098, 1750000003001},
+                                                    {2, {2, {2, 3}}, 1, 14, 889, 890, 1750000000099, 1750000003002}};
     static const int held[SAMPLE_MEMBERS][SAMPLE_SLOTS] = {{0, 1}, {0, 2}, {1, 2}};
     sample->job = (struct certificate_job){.id = bytes_of_string("user-0123456789abcdef"),
                                            .origin.operator_name = sample->record.origin.operator_name,

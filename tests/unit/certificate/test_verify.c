@@ -418,8 +418,7 @@ START_TEST(the_largest_job_fits)
                                              9007199254740991,
                                              9007199254740991,
                                              1750000000100,
-                                             1750000003000,
-                                             0};
+                                             1750000003000};
     for (uint32_t i = 0; i < ARRAY_LEN(parts); i++) {
         parts[i] = sample.parts[0];
         parts[i].statement.node = 65000 + i;

@@ -46,14 +46,13 @@ START_TEST(test_flag_forms)
     struct load load =
         load_with(NULL, NULL,
                   WORDS("--data-dir=x", "--node-name", "7", "--auth-allow-insecure", "--http-listen=0.0.0.0:80",
-                        "--storage-memory-bytes=1GiB", "--dedup-window-hours=2", "--storage-backup-expire-days=3"));
+                        "--storage-memory-bytes=1GiB", "--dedup-window-hours=2"));
     ck_assert_msg(load.err == OK, "%s", load.why.text);
     ck_assert_str_eq(load.config.data_dir, "x");
     ck_assert_str_eq(load.config.name, "7");
     ck_assert(load.config.auth_allow_insecure);
     ck_assert_uint_eq(load.config.memory_bytes, 1ull << 30);
     ck_assert_uint_eq(load.config.dedup_window_ms, 2 * 3600000);
-    ck_assert_uint_eq(load.config.backup_expire_ms, 3 * 86400000);
     config_done(&load.config);
 }
 END_TEST

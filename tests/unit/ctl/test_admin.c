@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* node, upgrade, leader, backup, alarm: requests, and that changes need confirmation. */
+/* node, upgrade, leader, alarm: requests, and that changes need confirmation. */
 #include "probe.h"
 #include "sys/file.h"
 
@@ -78,12 +78,9 @@ START_TEST(test_node_usage)
                                              "{\"id\":7,\"name\":\"b\",\"state\":\"leaving\"}]}"},
                  {"POST /v1/admin/slots/3/transfer-leader", "{}"},
                  {"POST /v1/admin/slots/3/full-sync", "{}"},
-                 {"POST /v1/admin/backups", "{\"id\":\"5-1-1\"}", 202},
                  {"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
     ck_assert_int_eq(PROBE(&named, "leader", "transfer", "3", "--to", "b"), CTL_OK);
     ck_assert(probe_sent(&named, "{\"to\":5}"));
-    ck_assert_int_eq(PROBE(&named, "backup", "create", "x", "--node", "b", "--no-wait"), CTL_OK);
-    ck_assert(probe_sent(&named, "{\"name\":\"x\",\"node\":5}"));
     ck_assert_int_eq(PROBE(&named, "full-sync", "3", "b", "--yes"), CTL_OK);
     ck_assert(probe_sent(&named, "{\"node\":5}"));
     ck_assert_int_eq(PROBE(&named, "node", "replace", "b", "b.lethe:1", "--yes"), CTL_OK);
@@ -147,86 +144,6 @@ START_TEST(test_leader_balance)
 }
 END_TEST
 
-START_TEST(test_backup_replace)
-{
-    struct probe probe = {
-        .rows = {{"GET /v1/cluster", "{\"nodes\":[{\"id\":1},{\"id\":4}]}"},
-                 {"POST /v1/admin/backups HTTP", "{\"id\":\"1-2\"}", 202, 0, "Location: /v1/jobs/1-2\r\n"},
-                 {"GET /v1/jobs/1-2", "{\"id\":\"1-2\",\"state\":\"failed\"}"}}};
-    ck_assert_int_ne(PROBE(&probe, "backup", "replace"), CTL_OK);
-    ck_assert(!probe_sent(&probe, "POST"));
-    ck_assert_int_eq(PROBE(&probe, "backup", "replace", "--yes"), CTL_REFUSED);
-    ck_assert(probe_sent(&probe, "{\"node\":1,\"replace\":true}"));
-    ck_assert(probe_sent(&probe, "{\"node\":4,\"replace\":true}")); /* although node 1 failed */
-}
-END_TEST
-
-START_TEST(test_backup)
-{
-    struct probe probe = {
-        .rows = {{"POST /v1/admin/backups HTTP", "{\"id\":\"1-2\"}", 202, 0, "Location: /v1/jobs/1-2\r\n"},
-                 {"POST /v1/admin/backups/b%2F1:verify", "{\"id\":\"1-2\"}", 202, 0, "Location: /v1/jobs/1-2\r\n"},
-                 {"GET /v1/jobs/1-2", "{\"id\":\"1-2\",\"state\":\"done\",\"backup\":\"b/1\"}"},
-                 {"GET /v1/admin/backups", "{\"backups\":[{\"id\":\"b/1\",\"node\":2,"
-                                           "\"bytes\":1024,\"verified\":true}]}"}}};
-    ck_assert_int_eq(PROBE(&probe, "backup", "create", "b/1"), CTL_OK);
-    ck_assert(probe_sent(&probe, "{\"name\":\"b/1\"}"));
-    ck_assert_str_eq(probe.out, "b/1: done\n");
-    ck_assert_int_eq(PROBE(&probe, "backup", "verify", "b/1"), CTL_OK);
-    ck_assert_int_eq(PROBE(&probe, "backup", "list"), CTL_OK);
-    ck_assert(probe_said(&probe, "b/1     -        2  1.0 KiB  yes"));
-}
-END_TEST
-
-#define JOURNAL "GET /v1/deletes?marks=1&limit=10000"
-#define RECORDS "{\"slot\":0,\"reason\":\"\\\"through_index\\\":\"}\n{\"of\": \"another kind\"}\n"
-#define MARK(cluster) "{\"cluster\":\"" cluster "\",\"slot\":0,\"after_index\":0,\"through_index\":9}\n"
-#define SAVED_RECORDS                                                                                                  \
-    "{\"slot\":0,\"reason\":\"\\\"through_index\\\":\",\"checksum\":\"dd81f996dba7ba60\"}\n"                           \
-    "{\"of\": \"another kind\",\"checksum\":\"45b1dd71851c9722\"}\n"
-#define SAVED_MARK                                                                                                     \
-    "{\"cluster\":\"aa\",\"slot\":0,\"after_index\":0,\"through_index\":9,\"checksum\":\"2502925cf9d6a0f9\"}\n"
-
-/* The directory has only this file, with this content. */
-static void expect_only_file(const char *dir, const char *path, const char *content)
-{
-    struct file_names names;
-    struct buf got = BUF_INIT;
-    ck_assert_int_eq(file_list(dir, &names, NULL), OK);
-    ck_assert_uint_eq(names.count, 1);
-    ck_assert_int_eq(file_read(path, 4096, &got, NULL), OK);
-    ck_assert_str_eq(buf_string(&got), content);
-    file_names_done(&names);
-    buf_done(&got);
-}
-
-START_TEST(test_journal)
-{
-    char *dir = unit_temp_dir(), path[512];
-    snprintf(path, sizeof(path), "%s/journal", dir);
-    struct probe probe = {
-        .rows = {{JOURNAL " ", RECORDS, 200, 0, "Lethe-Next-Cursor: c1\r\n"}, {JOURNAL "&cursor=c1 ", MARK("aa")}}};
-    ck_assert_int_eq(PROBE(&probe, "journal"), CTL_OK);
-    ck_assert_str_eq(probe.out, SAVED_RECORDS SAVED_MARK);
-    ck_assert_int_eq(PROBE(&probe, "journal", "-f", path), CTL_OK);
-    ck_assert_str_eq(probe.out, "2 records of 1 slots\n");
-    expect_only_file(dir, path, SAVED_RECORDS SAVED_MARK);
-
-    struct probe newer = {.rows = {{JOURNAL, MARK("aa")}}}, restored = {.rows = {{JOURNAL, MARK("bb")}}};
-    ck_assert_int_eq(PROBE(&newer, "journal", "-f", path), CTL_OK);
-    ck_assert_int_eq(PROBE(&restored, "journal", "-f", path), CTL_REFUSED);
-    ck_assert(probe_told(&restored, "another cluster (aa)"));
-    struct probe cut = {
-        .rows = {{JOURNAL " ", MARK("aa") RECORDS, 200, 0, "Lethe-Next-Cursor: c1\r\n"}, {JOURNAL, NULL}}};
-    ck_assert_int_eq(PROBE(&cut, "journal", "-f", path), CTL_UNREACHABLE);
-    struct probe other = {.rows = {{JOURNAL, "<html>"}}};
-    ck_assert_int_eq(PROBE(&other, "journal"), CTL_REFUSED);
-    expect_only_file(dir, path, SAVED_MARK);
-    ck_assert_int_eq(PROBE(&newer, "journal", "-f", "/nonexistent/journal"), CTL_LOCAL);
-    free(dir);
-}
-END_TEST
-
 #define CLUSTER                                                                                                        \
     {"GET /v1/cluster", "{\"nodes\":[{\"id\":1,\"http_address\":\"%URL%\"}],\"slots\":{"                               \
                         "\"total\":1,\"with_leader\":1}}"}
@@ -254,5 +171,5 @@ END_TEST
 Suite *suite_admin(void)
 {
     return UNIT_SUITE("admin", 60, test_node_changes, test_node_usage, test_node_job, test_upgrade_finalize,
-                      test_leader_balance, test_backup, test_backup_replace, test_journal, test_alarms);
+                      test_leader_balance, test_alarms);
 }

@@ -103,7 +103,6 @@ START_TEST(verify_says_what_a_job_has_deleted)
                          "2025-06-15T15:06:40.098Z\n"
                          "channels:  type 0, ids that begin with room-\n"
                          "forgotten: those of these channels that had no messages left, with their names\n"
-                         "in doubt:  2 empty channels were kept; a restore may have lost the users' messages in them\n"
                          "ended:     2025-06-15T15:06:43.002Z\n"));
 }
 END_TEST

@@ -367,11 +367,7 @@ static struct blob *answer_of_owner(const struct node_call *call)
     struct buf out = BUF_INIT;
     if (question.data[0] == NODE_JOB_ASK_CANCEL)
         job.state = NODE_JOB_CANCELLED;
-    struct node_backup backup = {.id = "theirs", .node = call->job.node, .path = "/backups/theirs"};
-    struct node_backups backups = {.items = &backup, .count = 1};
-    if (question.data[0] == NODE_JOB_ASK_BACKUPS)
-        backups_encode(&out, &backups);
-    else if (question.data[0] == NODE_JOB_ASK_GET || question.data[0] == NODE_JOB_ASK_CANCEL)
+    if (question.data[0] == NODE_JOB_ASK_GET || question.data[0] == NODE_JOB_ASK_CANCEL)
         jobs_encode(&out, &job);
     else
         buf_append_string(&out, job.id);
@@ -1212,63 +1208,6 @@ static enum err find_message_id(struct node *node, struct channel name, uint64_t
     }
     mutex_unlock(&node->lock);
     return err == OK ? OK : why_set(why, err, "no such message");
-}
-
-/* ---- two backups; no real one is created ----------------------------------------------------- */
-enum err node_start_backup(struct node *node, struct bytes name, bool replaces, char *ret_job, struct why *why)
-{
-    (void)replaces;
-    if (bytes_is_equal(name, bytes_of_string("good")))
-        return why_set(why, ERR_CONFLICT, "there is a backup 'good' already");
-    enum err err = jobs_add(node->jobs, NODE_JOB_BACKUP, -1, 1, 1000, ret_job, why);
-    return err;
-}
-
-enum err node_start_verify(struct node *node, struct bytes id, char *ret_job, struct why *why)
-{
-    if (!bytes_is_equal(id, bytes_of_string("good")))
-        return why_set(why, ERR_NOT_FOUND, "node 1 has no such backup");
-    return jobs_add(node->jobs, NODE_JOB_VERIFY, -1, 1, 1000, ret_job, why);
-}
-
-enum err node_list_backups(struct node *node, struct arena *arena, struct node_backups *ret, struct why *why)
-{
-    (void)node;
-    (void)why;
-    static const struct node_backup items[] = {{.id = "good",
-                                                .state = NODE_BACKUP_VERIFIED,
-                                                .cluster_id = "lethe",
-                                                .node = 1,
-                                                .incarnation = 0xabc,
-                                                .bytes = 4096,
-                                                .created_ms = 1000,
-                                                .verified_ms = 2000,
-                                                .age_ms = 5000,
-                                                .expires_ms = 9000,
-                                                .path = "/backups/good"},
-                                               {.id = "bad",
-                                                .state = NODE_BACKUP_DAMAGED,
-                                                .node = 1,
-                                                .detail = "cannot read \xc3\xa4\xc3",
-                                                .path = "/caf\xe9/bad"}};
-    *ret = (struct node_backups){.items = arena_alloc(arena, sizeof(items)), .count = ARRAY_LEN(items)};
-    memcpy(ret->items, items, sizeof(items));
-    return OK;
-}
-
-enum err node_note_download(struct node *node, struct bytes id, struct why *why)
-{
-    (void)node, (void)id, (void)why;
-    return OK;
-}
-
-enum err node_remove_backup(struct node *node, struct bytes id, struct why *why)
-{
-    (void)node;
-    if (bytes_is_equal(id, bytes_of_string("good")))
-        return OK;
-    return bytes_is_equal(id, bytes_of_string("bad")) ? why_set(why, ERR_CONFLICT, "a job is at work on backup 'bad'")
-                                                      : why_set(why, ERR_NOT_FOUND, "node 1 has no such backup");
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */

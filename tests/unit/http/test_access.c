@@ -100,32 +100,19 @@ START_TEST(every_route_checks_roles)
         char target[128];
         target_of(route, target, sizeof(target));
         bool is_open = (route->access & ACCESS_OPEN) != 0;
-        bool needs_two = strcmp(route->name, "download_backup") == 0;
         /* Some bodies are large. */
         const char *method = strcmp(route->method, "GET") == 0 ? "HEAD" : route->method;
         int status = ask(method, target, NULL, NULL);
         ck_assert_msg((status == 401) == !is_open, "%s %s without a token: %d", route->method, target, status);
         ck_assert_int_eq(client_has(&client, "WWW-Authenticate: Bearer realm=\"lethe\"\r\n"), !is_open);
         for (unsigned role = 0; role < ROLES_COUNT; role++) {
-            bool is_enough = is_open || ((route->access & 1u << role) != 0 && !needs_two);
+            bool is_enough = is_open || (route->access & 1u << role) != 0;
             status = ask_as(one_each[role][0], method, target, NULL);
             ck_assert_msg((status == 403) == !is_enough && status != 401, "%s %s as %s: %d", route->method, target,
                           one_each[role][0], status);
         }
     }
     ck_assert_uint_eq(fake_node_commands(node), 0);
-    stop();
-}
-END_TEST
-
-/* A backup has the messages of all channels. */
-START_TEST(download_needs_admin_and_read)
-{
-    static const char *const rows[][2] = {{"admin", "admin"}, {"limited", "admin,read@2/"}, {"both", "admin,read"}};
-    start(rows, ARRAY_LEN(rows));
-    ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/backups/none:download", NULL), 403);
-    ck_assert_int_eq(ask_as("limited", "POST", "/v1/admin/backups/none:download", NULL), 403);
-    ck_assert_int_eq(ask_as("both", "POST", "/v1/admin/backups/none:download", NULL), 404);
     stop();
 }
 END_TEST
@@ -308,7 +295,7 @@ START_TEST(denied_requests_are_logged)
     log_set_fd(fileno(log));
     ck_assert_int_eq(ask_as("admin", "GET", "/v1/jobs", NULL), 200);
     ck_assert_int_eq(ask_as("read", "GET", "/v1/admin/config", NULL), 403);
-    ck_assert_int_eq(ask("GET", "/v1/admin/backups", NULL, NULL), 401);
+    ck_assert_int_eq(ask("GET", "/v1/admin/config", NULL, NULL), 401);
     ck_assert_int_eq(ask_as("write", "DELETE", "/v1/channels/2/c", NULL), 403);
     ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/compact-log", "{}"), 200);
     ck_assert_int_eq(ask("GET", "/livez", NULL, NULL), 200);
@@ -318,7 +305,7 @@ START_TEST(denied_requests_are_logged)
     text[len] = '\0';
     fclose(log);
     static const char *const wanted[] = {"operator=read method=GET path=/v1/admin/config status=403 ",
-                                         "operator=- method=GET path=/v1/admin/backups status=401 ",
+                                         "operator=- method=GET path=/v1/admin/config status=401 ",
                                          "operator=write method=DELETE path=/v1/channels/2/c status=403 ",
                                          "operator=admin method=POST path=/v1/admin/compact-log status=200 "};
     for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
@@ -463,9 +450,8 @@ END_TEST
 
 Suite *suite_access(void)
 {
-    return UNIT_SUITE("access", 20, every_route_checks_roles, download_needs_admin_and_read, jobs_have_their_roles,
-                      missing_token_is_explained, without_token_little_is_read, roles_are_limited_to_channels,
-                      operator_is_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
-                      denied_requests_are_logged, revoked_tokens_end_streams, unknown_hosts_are_refused,
-                      cross_site_requests_are_refused);
+    return UNIT_SUITE("access", 20, every_route_checks_roles, jobs_have_their_roles, missing_token_is_explained,
+                      without_token_little_is_read, roles_are_limited_to_channels, operator_is_the_token,
+                      tokens_are_reloaded, invalid_tokens_prevent_the_start, denied_requests_are_logged,
+                      revoked_tokens_end_streams, unknown_hosts_are_refused, cross_site_requests_are_refused);
 }

@@ -436,8 +436,6 @@ START_TEST(jobs_of_other_nodes)
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":3,\"family\":\"messages\"}"), 202);
     ck_assert_str_eq(client.body, "{\"id\":\"3-1-1\"}");
     ck_assert(client_has(&client, "Location: /v1/jobs/3-1-1\r\n"));
-    ck_assert_int_eq(post("/v1/admin/backups", "{\"node\":3}"), 202);
-    ck_assert_str_eq(client.body, "{\"id\":\"3-1-1\"}");
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":1}"), 202);
     ck_assert_str_eq(client.body, "{\"id\":\"1-7-1\"}");
     ck_assert_int_eq(post("/v1/admin/compactions", "{\"node\":0}"), 400);
@@ -505,56 +503,6 @@ START_TEST(operations_on_nodes)
     ck_assert(!client_has(&client, "members-3"));
     ck_assert_int_eq(ask("GET", "/v1/jobs/members-3", NULL, NULL), 503);
     ck_assert_int_eq(ask("GET", "/v1/admin/placement", NULL, NULL), 503);
-    stop();
-}
-END_TEST
-
-/* The list has the backups of all nodes, and names the nodes that do not answer. */
-START_TEST(lists_backups_of_other_nodes)
-{
-    start();
-    fake_node_set_follower(node, 1);
-    ck_assert_int_eq(ask("GET", "/v1/admin/backups", NULL, NULL), 200);
-    ck_assert(client_has(&client, "{\"id\":\"good\","));
-    ck_assert(client_has(&client, "{\"id\":\"theirs\",\"state\":\"unverified\",\"verified\":false,"
-                                  "\"node\":2,"));
-    ck_assert(client_has(&client, "],\"more\":false,\"failed\":[]}"));
-    fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);
-    ck_assert_int_eq(ask("GET", "/v1/admin/backups", NULL, NULL), 200);
-    ck_assert(client_has(&client, "{\"id\":\"good\","));
-    ck_assert(!client_has(&client, "theirs"));
-    ck_assert(client_has(&client, "\"failed\":[{\"node\":2,"));
-    ck_assert(client_has(&client, "\"code\":\"busy\"}]}"));
-    stop();
-}
-END_TEST
-
-START_TEST(lists_backups)
-{
-    start();
-    ck_assert_int_eq(ask("GET", "/v1/admin/backups", NULL, NULL), 200);
-    ck_assert(client_has(&client, "{\"backups\":[{\"id\":\"good\",\"state\":\"verified\",\"verified\":true,"
-                                  "\"node\":1,\"cluster_id\":\"lethe\",\"incarnation\":"
-                                  "\"0000000000000abc\",\"created_at\":1000,\"verified_at\":2000,"
-                                  "\"expires_at\":9000,\"age_ms\":5000,\"bytes\":4096,"
-                                  "\"holds_deleted\":true,\"path\":\"/backups/good\",\"detail\":null},"));
-    ck_assert(client_has(&client, "\"state\":\"damaged\",\"verified\":false,\"node\":1,"));
-    /* The fake node has a path in Latin-1, and a text that ends inside a character. */
-    ck_assert(client_has(&client, "\"path\":\"/caf?/bad\",\"detail\":\"cannot read \xc3\xa4?\"}"));
-    ck_assert(client_has(&client, "],\"more\":false,\"failed\":[]}"));
-    ck_assert_int_eq(post("/v1/admin/backups", "{\"name\":7}"), 400);
-    ck_assert_int_eq(post("/v1/admin/backups", "{\"name\":\"good\"}"), 409);
-    ck_assert_int_eq(post("/v1/admin/backups", "{\"name\":\"new\"}"), 202);
-    ck_assert(client_has(&client, "Location: /v1/jobs/1-7-1\r\n"));
-    ck_assert_int_eq(ask("GET", "/v1/jobs/1-7-1", NULL, NULL), 200);
-    ck_assert(client_has(&client, "\"kind\":\"backup\","));
-    ck_assert(client_has(&client, "\"backup\":null,"));
-    ck_assert_int_eq(post("/v1/admin/backups/good:verify", "{}"), 202);
-    ck_assert_int_eq(post("/v1/admin/backups/none:verify", "{}"), 404);
-    ck_assert_int_eq(ask("DELETE", "/v1/admin/backups/good", NULL, NULL), 200);
-    ck_assert_str_eq(client.body, "{\"id\":\"good\",\"removed\":true}");
-    ck_assert_int_eq(ask("DELETE", "/v1/admin/backups/bad", NULL, NULL), 409);
-    ck_assert_int_eq(ask("DELETE", "/v1/admin/backups/none", NULL, NULL), 404);
     stop();
 }
 END_TEST
@@ -945,8 +893,6 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  operations_on_nodes,
                                  lists_jobs,
                                  jobs_of_other_nodes,
-                                 lists_backups,
-                                 lists_backups_of_other_nodes,
                                  failed_admin_requests,
                                  returns_the_configuration,
                                  long_poll_returns_a_message,

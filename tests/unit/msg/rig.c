@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "rig.h"
 
+#include "msg/apply/state.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -197,6 +199,30 @@ void rig_generation(struct rig *rig, uint32_t slot, uint64_t window_ms)
 {
     struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {window_ms}};
     msg_result_free(rig_apply(rig, slot, &command));
+}
+
+void rig_skip(struct rig *rig, struct channel channel, uint64_t through_seq)
+{
+    struct slot *slot;
+    struct head *head;
+    struct row_deleted tail = {0};
+    uint32_t id = rig_slot(channel);
+    rig_flush(rig);
+    ck_assert_ok(slot_open(rig->msg, id, &slot, why));
+    ck_assert_ok(head_get(rig->msg, slot, channel, &head, why));
+    if (head->row.deleted_count > 0)
+        ck_assert_int_eq(store_find_deleted_before(rig->store, NULL, id, channel, head->last_seq, &tail), OK);
+    delete_add_hole(rig->msg, slot, head, through_seq, true, &tail);
+    head_put_row(rig->msg, slot, head, ++rig->index[id]);
+    ck_assert_ok(msg_apply_nothing(rig->msg, id, rig->index[id], 1, why));
+}
+
+void rig_set_seq_base(struct rig *rig, uint32_t id, uint64_t seq_base)
+{
+    struct slot *slot;
+    ck_assert_ok(slot_open(rig->msg, id, &slot, why));
+    slot_put_index(rig->msg, slot, STORE_SLOT_SEQ_BASE, &slot->state.seq_base, seq_base);
+    ck_assert_ok(msg_apply_nothing(rig->msg, id, ++rig->index[id], 1, why));
 }
 
 void rig_flush(struct rig *rig)

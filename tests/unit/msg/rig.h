@@ -55,6 +55,9 @@ struct msg_delete_result rig_delete(struct rig *rig, const char *channel, uint64
 struct msg_delete_result rig_delete_ranges(struct rig *rig, const char *channel, const struct range *ranges,
                                            uint32_t count, uint16_t flags);
 void rig_generation(struct rig *rig, uint32_t slot, uint64_t window_ms);
+/* What a restore leaves: skipped seqs up to through_seq, and a seq above which new channels begin. */
+void rig_skip(struct rig *rig, struct channel channel, uint64_t through_seq);
+void rig_set_seq_base(struct rig *rig, uint32_t slot, uint64_t seq_base);
 void rig_flush(struct rig *rig);
 void rig_clear(struct rig *rig);
 

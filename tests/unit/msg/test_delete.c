@@ -373,47 +373,6 @@ START_TEST(the_delete_log_lists_and_filters)
 }
 END_TEST
 
-START_TEST(each_record_names_the_previous_one)
-{
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    uint32_t slot = rig_slot(channel_of("room"));
-    rig_fill(&rig, "room", 20);
-    for (uint32_t i = 1; i <= 5; i++) {
-        rig.time_ms = 1000 * i;
-        rig_delete(&rig, "room", i, i);
-    }
-    rig_flush(&rig);
-    struct channel channel = channel_of("room");
-    struct msg_deletes_query query = {.slot = slot};
-    struct msg_deletes all, some;
-    ck_assert_ok(msg_list_deletes(rig.msg, &query, &rig.arena, &all, why));
-    ck_assert_uint_eq(all.count, 5);
-    ck_assert_uint_eq(all.records[0].after_index, 0);
-    ck_assert_uint_eq(all.last_index, all.records[4].log_index);
-    for (uint32_t i = 1; i < all.count; i++)
-        ck_assert_uint_eq(all.records[i].after_index, all.records[i - 1].log_index);
-    /* The same with other starting points and filters. */
-    struct msg_deletes_query queries[] = {{.slot = slot, .since_index = all.records[2].log_index},
-                                          {.slot = slot, .since_ms = 4000},
-                                          {.slot = slot, .channel = &channel, .since_index = all.records[2].log_index}};
-    for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
-        ck_assert_ok(msg_list_deletes(rig.msg, &queries[i], &rig.arena, &some, why));
-        ck_assert_uint_eq(some.count, 2);
-        ck_assert_uint_eq(some.records[0].after_index, all.records[2].log_index);
-        ck_assert_uint_eq(some.records[1].after_index, all.records[3].log_index);
-    }
-    /* Removed records are no longer known. The floor shows up to which index. */
-    struct command command = {.kind = COMMAND_RAISE_FLOOR, .raise_floor = {.floor = all.records[1].log_index + 0}};
-    msg_result_free(rig_apply(&rig, slot, &command));
-    rig_flush(&rig);
-    ck_assert_ok(msg_list_deletes(rig.msg, &query, &rig.arena, &some, why));
-    ck_assert_uint_eq(some.count, 3);
-    ck_assert_uint_eq(some.records[0].after_index, all.records[1].log_index);
-    rig_close(&rig);
-}
-END_TEST
-
 static void assert_deleted(struct rig *rig, bool descending, const char *expected)
 {
     const struct msg_page_query query = {.channel = channel_of("room"), .limit = 100, .descending = descending};
@@ -437,14 +396,13 @@ START_TEST(skipped_seqs_are_not_deleted_messages)
     uint32_t slot = rig_slot(room), other = rig_slot(new);
     rig_fill(&rig, "room", 5);
     rig_delete(&rig, "room", 4, 5);
-    ck_assert_ok(msg_skip_seqs(rig.msg, slot, ++rig.index[slot], 1, room, 105, 9000, why));
-    ck_assert_ok(msg_skip_seqs(rig.msg, slot, ++rig.index[slot], 1, room, 50, 9000, why));
-    ck_assert_ok(msg_skip_seqs(rig.msg, other, ++rig.index[other], 1, new, 50, 9000, why));
+    rig_skip(&rig, room, 105);
+    rig_skip(&rig, new, 50);
     rig_flush(&rig);
     rig_reopen(&rig);
     ck_assert_uint_eq(rig_append(&rig, "room", message_of("x", NULL)).seq, 106);
     ck_assert_uint_eq(rig_append(&rig, "unknown", message_of("x", NULL)).seq, 51);
-    ck_assert_ok(msg_skip_seqs(rig.msg, slot, ++rig.index[slot], 1, room, 200, 9000, why));
+    rig_skip(&rig, room, 200);
     rig_flush(&rig);
     assert_deleted(&rig, false, "4-5 ");
     ck_assert_int_eq(msg_get_message(rig.msg, room, 50, &rig.arena, &message, NULL, NULL, NULL), ERR_SEQ_NOT_FOUND);
@@ -476,38 +434,6 @@ START_TEST(skipped_seqs_are_not_deleted_messages)
     assert_deleted(&rig, true, "1-5 106-106 ");
     (void)rig_check(&rig, slot);
     (void)rig_check(&rig, other);
-    rig_close(&rig);
-}
-END_TEST
-
-/* The list of skipped seqs is in the channel row, so it must not grow with the number of replayed deletes. */
-START_TEST(replayed_deletes_leave_a_short_list)
-{
-    struct rig rig = {0};
-    struct msg_channel found;
-    struct row_channel row;
-    struct store_value value;
-    rig_open_memory(&rig);
-    struct channel room = channel_of("room");
-    uint32_t slot = rig_slot(room);
-    rig_fill(&rig, "room", 5);
-    for (uint64_t i = 1; i <= 1000; i++) {
-        const struct range range = {i * 10, i * 10};
-        const struct command command = {
-            .kind = COMMAND_DELETE, .time_ms = 9000, .delete_ = {.channel = room, .ranges = &range, .ranges_count = 1}};
-        const struct msg_replayed_delete replayed = {.known_seq = 5};
-        ck_assert_ok(msg_replay_delete(rig.msg, slot, ++rig.index[slot], 1, &command, &replayed, why));
-    }
-    rig_flush(&rig);
-    (void)rig_check(&rig, slot);
-    ck_assert_ok(msg_get_channel(rig.msg, room, &rig.arena, &found, why));
-    ck_assert_uint_eq(found.last_seq, 10000);
-    ck_assert_uint_eq(found.message_count, 5);
-    ck_assert_uint_ge(found.deleted_count, 1000);
-    store_value_init(&value);
-    ck_assert_ok(store_get_channel(rig.store, NULL, slot, room, &value, &row));
-    ck_assert_uint_le(row.skipped.len, 2000);
-    store_value_done(&value);
     rig_close(&rig);
 }
 END_TEST
@@ -577,7 +503,7 @@ START_TEST(retention_is_kept_in_the_row)
 }
 END_TEST
 
-/* Certificates leave out the backups from before this index. A message during a job writes the user's row again. */
+/* A message during a job writes the user's row again. */
 START_TEST(a_job_knows_the_index_of_a_deleted_message)
 {
     struct rig rig = {0};
@@ -674,11 +600,6 @@ START_TEST(a_job_concerns_later_consumers_until_they_confirm)
     ck_assert(!is_concerned(&rig, EARLIER, job) && is_concerned(&rig, LATER, job));
     confirm(&rig, "later", job);
     ck_assert(!is_concerned(&rig, LATER, job));
-
-    /* The note can be from a time when a consumer of the backup was removed. */
-    ck_assert_ok(msg_restore_consumers(rig.msg, 0, ++rig.index[0], 1, why));
-    confirm(&rig, "earlier", job - 1);
-    ck_assert(is_concerned(&rig, EARLIER, job));
     rig_close(&rig);
 }
 END_TEST
@@ -703,24 +624,6 @@ START_TEST(a_confirmation_does_not_outlive_its_consumer)
     rig_flush(&rig);
     ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
     ck_assert(found.count == 1 && found.items[0].state.stated.index == 0);
-    rig_close(&rig);
-}
-END_TEST
-
-START_TEST(a_restored_consumer_is_pending)
-{
-    struct rig rig = {0};
-    struct msg_consumers found;
-    rig_open_memory(&rig);
-    confirm(&rig, "search", 0);
-    confirm(&rig, "search", rig.index[0]);
-    rig_flush(&rig);
-    ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
-    ck_assert_uint_eq(found.items[0].pending_since_ms, 0);
-    ck_assert_ok(msg_restore_consumers(rig.msg, 0, ++rig.index[0], 1, why));
-    rig_flush(&rig);
-    ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
-    ck_assert_uint_ne(found.items[0].pending_since_ms, 0);
     rig_close(&rig);
 }
 END_TEST
@@ -760,14 +663,12 @@ END_TEST
 
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
-                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
-                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
-                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
-                      each_record_names_the_previous_one, skipped_seqs_are_not_deleted_messages,
-                      replayed_deletes_leave_a_short_list, deletes_above_an_index_are_counted,
-                      retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message,
-                      a_job_covers_its_collected_deletes, a_job_counts_its_collected_deletes,
-                      a_job_covers_the_deletes_of_others, a_job_concerns_later_consumers_until_they_confirm,
-                      a_confirmation_does_not_outlive_its_consumer, a_restored_consumer_is_pending);
+    return UNIT_SUITE(
+        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
+        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
+        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
+        the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
+        retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message, a_job_covers_its_collected_deletes,
+        a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others,
+        a_job_concerns_later_consumers_until_they_confirm, a_confirmation_does_not_outlive_its_consumer);
 }

@@ -174,7 +174,7 @@ START_TEST(channels_begin_above_the_seq_base)
     pair_open(&pair, 1, false);
     uint64_t bases[RIG_SLOTS];
     for (uint32_t slot = 0; slot < RIG_SLOTS; slot++) {
-        ck_assert_ok(msg_raise_seq_base(pair.leader.msg, slot, ++pair.leader.index[slot], 1, 1000, why));
+        rig_set_seq_base(&pair.leader, slot, 1000);
         rig_flush(&pair.leader);
         pair_transfer(&pair, slot, MSG_INSTALL_FULL, 0, 0);
         bases[slot] = pair.leader.index[slot];

@@ -199,7 +199,7 @@ START_TEST(a_restored_channel_is_idle_from_the_restore_on)
     begin(&rig);
     send_with_ttl(&rig, 0);
     set_rule(&rig, 1, (struct retention){.max_idle_ms = 1000}, START_MS + DAY_MS);
-    ck_assert_ok(msg_skip_seqs(rig.msg, room_slot(), ++rig.index[room_slot()], 1, channel_of("room"), 100, 1, NULL));
+    rig_skip(&rig, channel_of("room"), 100);
     ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);
     send_with_ttl(&rig, 0); /* with a time before the restore, as a sender can give it */
     ck_assert_uint_eq(look(&rig, START_MS + DAY_MS, false).commands_count, 0);

@@ -258,7 +258,6 @@ static const struct msg_channel channels[] = {
 static const struct msg_delete_record records[] = {
     {.slot = 1,
      .log_index = 2,
-     .after_index = 1,
      .deleted_at_ms = 3,
      .channel = {.type = 9, .id = {(const uint8_t *)"room", 4}},
      .ranges = ranges,
@@ -312,7 +311,7 @@ static const struct msg_answer whole = {
              .applied_index = 21},
     .message = {.seq = 5, .body.payload = {(const uint8_t *)"x", 1}},
     .channels = {.channels = channels, .count = 2, .more = true},
-    .deletes = {.records = records, .count = 1, .more = true, .floor = 6, .last_index = 7, .applied_index = 21},
+    .deletes = {.records = records, .count = 1, .more = true, .floor = 6, .applied_index = 21},
     .preview = {.err = ERR_BAD_RANGE,
                 .logged = true,
                 .ranges = ranges,
@@ -384,7 +383,6 @@ static void same_record(const struct msg_delete_record *got, const struct msg_de
 {
     SAME(slot);
     SAME(log_index);
-    SAME(after_index);
     SAME(deleted_at_ms);
     SAME_CHANNEL(channel);
     same_ranges(got->ranges, got->ranges_count, want->ranges, want->ranges_count);
@@ -486,7 +484,6 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(deletes.count);
         SAME(deletes.more);
         SAME(deletes.floor);
-        SAME(deletes.last_index);
         SAME(deletes.applied_index);
         same_record(&got->deletes.records[0], &want->deletes.records[0]);
     } else if (kind == MSG_QUERY_DELETE) {

@@ -9,8 +9,6 @@
 #include "node/engine/limits.h"
 #include "node/erasure/erasure.h"
 #include "node/erasure/purge_times.h"
-#include "node/jobs/backup.h"
-#include "store/backup.h"
 
 Suite *suite_attest(void);
 
@@ -444,23 +442,6 @@ START_TEST(a_follower_does_not_sign_while_it_has_logged_a_retry)
 }
 END_TEST
 
-START_TEST(a_backup_knows_a_retry_that_is_not_applied)
-{
-    struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
-    struct node *node = world_node(rig.world, follower);
-    struct store *store = rig.world->machines[follower].store;
-    struct backup_slot before = {0}, after = {0};
-    ck_assert_int_eq(backup_read_slot(store, 0, &before, NULL), OK);
-    send_named(&rig, true);
-    ck_assert_int_eq(backup_read_slot(store, 0, &after, NULL), OK);
-    ck_assert_uint_eq(after.applied.index, before.applied.index);
-    ck_assert(!backups_copy_has_unstored(node, 0, &before, before.applied.index));
-    ck_assert(backups_copy_has_unstored(node, 0, &after, before.applied.index));
-    rig_free(&rig);
-}
-END_TEST
-
 /* The erased text without its client_msg_no, and with a condition that fails. */
 static void send_refused(struct rig *rig, slot_id slot)
 {
@@ -590,26 +571,6 @@ static struct rig rig_with_cancelled_copy(node_id *ret_receiver)
     return rig;
 }
 
-START_TEST(a_backup_knows_a_cancelled_copy)
-{
-    node_id receiver;
-    struct rig rig = rig_with_cancelled_copy(&receiver);
-    struct node *node = world_node(rig.world, receiver);
-    const struct group *group = &node->groups[0];
-    const struct backup_slot copy = {.state = BACKUP_SLOT_MOVED};
-    ck_assert_uint_eq(backups_purged_now(group), 0);
-    for (int i = 0; i < PURGE_MS / 1000 && group->state != REPLICA_REMOVED; i++)
-        world_run(rig.world, 1000);
-    ck_assert(!backups_copy_is_empty(node, 0, &copy, group->last.index)); /* as if the log were not written yet */
-    world_run(rig.world, PURGE_MS);
-    ck_assert_int_eq(group->state, REPLICA_REMOVED);
-    ck_assert(!backups_copy_is_empty(node, 0, &copy, 0)); /* this backup began before the slot came */
-    ck_assert_uint_eq(backups_purged_now(group), UINT64_MAX);
-    ck_assert(backups_copy_is_empty(node, 0, &copy, group->last.index));
-    rig_free(&rig);
-}
-END_TEST
-
 START_TEST(a_node_does_not_sign_while_it_has_a_cancelled_copy)
 {
     node_id receiver;
@@ -697,20 +658,6 @@ START_TEST(constant_refusals_do_not_prevent_a_certificate)
     send_refused(&rig, 0);
     expect_refusal(&rig, rig.leader, ERR_CONFLICT, "retry");
     arena_done(&arena);
-    rig_free(&rig);
-}
-END_TEST
-
-START_TEST(a_backup_knows_a_refused_payload)
-{
-    struct rig rig = rig_with_erased_message();
-    struct node *node = world_node(rig.world, rig.leader);
-    struct backup_slot copy = {0};
-    send_refused(&rig, 0);
-    world_run(rig.world, 1000);
-    ck_assert_int_eq(backup_read_slot(rig.world->machines[rig.leader].store, 0, &copy, NULL), OK);
-    ck_assert(backups_copy_has_unstored(node, 0, &copy, copy.applied.index - 1));
-    ck_assert(!backups_copy_has_unstored(node, 0, &copy, copy.applied.index));
     rig_free(&rig);
 }
 END_TEST
@@ -865,7 +812,7 @@ Suite *suite_attest(void)
     return UNIT_SUITE(
         "attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots, nodes_sign_a_job_when_they_have_purged_all_slots,
         nodes_do_not_sign_while_they_have_a_retry, a_follower_does_not_sign_while_it_has_logged_a_retry,
-        a_backup_knows_a_retry_that_is_not_applied, the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
+        the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
         the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
         the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
         the_rows_of_the_certificate_of_a_job_are_read_again, ended_jobs_cost_the_loop_nothing,
@@ -874,8 +821,7 @@ Suite *suite_attest(void)
         constant_retries_do_not_prevent_a_certificate, nodes_do_not_sign_while_they_have_a_refused_payload,
         a_follower_does_not_sign_while_it_has_logged_a_refused_payload, constant_refusals_do_not_prevent_a_certificate,
         a_follower_does_not_sign_while_it_has_logged_what_makes_a_send_fail,
-        a_node_does_not_sign_while_it_has_a_cancelled_copy, a_backup_knows_a_refused_payload,
-        a_replica_is_purged_after_its_rows_are_removed, retries_among_new_messages_do_not_prevent_a_certificate,
-        a_cancelled_job_is_not_signed, the_time_of_a_purge_survives_later_ones_and_a_restart,
-        old_purge_times_become_bounds, a_backup_knows_a_cancelled_copy);
+        a_node_does_not_sign_while_it_has_a_cancelled_copy, a_replica_is_purged_after_its_rows_are_removed,
+        retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
+        the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
 }

@@ -8,8 +8,6 @@
 #include "node/checks/state.h"
 #include "node/engine/engine.h"
 #include "node/erasure/erasure.h"
-#include "node/jobs/backup.h"
-#include "store/backup.h"
 #include "wire/chunk.h"
 #include "wire/frame.h"
 
@@ -366,16 +364,11 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     machine->store = NULL;
     test_start(world, peer);
     world_run(world, 2000);
-    const struct group *group = &world_node(world, peer)->groups[0];
-    const struct backup_slot copy = {.applied.index = LATER_INDEX}; /* begins now, and ends when it has caught up */
-    unsigned resets = purge_count_resets(group);
-    ck_assert(!backups_copy_went_back(group, &copy, LATER_INDEX, resets));
     struct test_call call = order(world, peer, NODE_CALL_FULL_SYNC, peer, false, 2000);
     ck_assert_msg(call.call.err == OK, "%s", call.call.why.text);
     test_call_done(&call);
     world_run(world, 3000);
     expect_equal(world);
-    ck_assert(backups_copy_went_back(group, &copy, LATER_INDEX, resets));
     call = order(world, leader, NODE_CALL_REPLICAS, 0, false, 1000);
     for (uint32_t i = 0; i < call.call.admin->items_count; i++)
         ck_assert_uint_lt(call.call.admin->items[i].purged, LATER_INDEX);

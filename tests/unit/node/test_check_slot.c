@@ -9,40 +9,6 @@
 #include "node/jobs/jobs.h"
 #include "wire/frame.h"
 
-/* Encoded, decoded, and refused when truncated. */
-START_TEST(backups_are_sent_to_other_nodes)
-{
-    struct arena arena;
-    struct buf buf = BUF_INIT;
-    struct node_backup items[] = {{.id = "new",
-                                   .state = NODE_BACKUP_VERIFIED,
-                                   .cluster_id = "lethe",
-                                   .node = 2,
-                                   .incarnation = 7,
-                                   .bytes = 4096,
-                                   .created_ms = 1000,
-                                   .verified_ms = 2000,
-                                   .age_ms = 3000,
-                                   .expires_ms = UINT64_MAX,
-                                   .path = "/backups/new"},
-                                  {.id = "old", .node = 2, .detail = "damaged", .path = ""}};
-    struct node_backups sent = {.items = items, .count = 2, .has_more = true}, got;
-    arena_init(&arena);
-    backups_encode(&buf, &sent);
-    ck_assert(node_backups_answer_decode(buf_bytes(&buf), &arena, &got));
-    ck_assert_uint_eq(got.count, 2);
-    ck_assert(got.has_more);
-    ck_assert_str_eq(got.items[0].path, "/backups/new");
-    ck_assert_uint_eq(got.items[0].expires_ms, UINT64_MAX);
-    ck_assert_int_eq(got.items[0].state, NODE_BACKUP_VERIFIED);
-    ck_assert_str_eq(got.items[1].detail, "damaged");
-    for (size_t len = 0; len < buf.len; len++)
-        ck_assert(!node_backups_answer_decode(bytes_of(buf.data, len), &arena, &got));
-    buf_done(&buf);
-    arena_done(&arena);
-}
-END_TEST
-
 Suite *suite_check(void);
 
 static struct world *three(uint64_t seed, uint64_t interval_ms, node_id *ret_leader)
@@ -736,13 +702,12 @@ Suite *suite_check(void)
 {
     return UNIT_SUITE(
         "check", 120, a_compaction_job_handles_one_family_after_the_other, any_node_starts_shows_and_cancels_a_job,
-        a_job_id_names_its_node, invalid_answers_about_jobs_are_refused, backups_are_sent_to_other_nodes,
-        a_check_of_equal_replicas_reports_ok, a_check_finds_and_repairs_damaged_rows,
-        a_leader_with_damaged_rows_hands_over, a_new_leader_repairs_what_the_old_one_found,
-        quarantine_survives_a_restart, a_node_that_is_down_is_reported_as_unchecked,
-        a_failed_read_during_a_check_stops_the_node, a_replica_that_is_behind_is_reported_as_unchecked,
-        a_check_survives_the_loss_of_a_leader, one_check_runs_at_a_time_and_can_be_cancelled,
-        a_node_can_stop_during_a_check, rates_let_the_work_end_in_time, checks_and_copies_follow_the_size_of_the_store,
-        checks_run_periodically, a_slot_whose_leader_changes_is_checked_once_in_each_interval,
-        the_job_table_keeps_a_bounded_number_of_jobs);
+        a_job_id_names_its_node, invalid_answers_about_jobs_are_refused, a_check_of_equal_replicas_reports_ok,
+        a_check_finds_and_repairs_damaged_rows, a_leader_with_damaged_rows_hands_over,
+        a_new_leader_repairs_what_the_old_one_found, quarantine_survives_a_restart,
+        a_node_that_is_down_is_reported_as_unchecked, a_failed_read_during_a_check_stops_the_node,
+        a_replica_that_is_behind_is_reported_as_unchecked, a_check_survives_the_loss_of_a_leader,
+        one_check_runs_at_a_time_and_can_be_cancelled, a_node_can_stop_during_a_check, rates_let_the_work_end_in_time,
+        checks_and_copies_follow_the_size_of_the_store, checks_run_periodically,
+        a_slot_whose_leader_changes_is_checked_once_in_each_interval, the_job_table_keeps_a_bounded_number_of_jobs);
 }

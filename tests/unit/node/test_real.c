@@ -14,7 +14,6 @@
 
 #include "helpers.h"
 #include "node/real/real.h"
-#include "store/backup.h"
 #include "sys/clock.h"
 #include "sys/file.h"
 #include "sys/thread.h"
@@ -514,190 +513,6 @@ START_TEST(a_node_catches_up_by_delta_and_by_full_install)
 }
 END_TEST
 
-/* ---- backups ----------------------------------------------------------------------------------------- */
-
-static void wait_job(struct node *node, const char *id, struct arena *arena, struct node_job *ret)
-{
-    struct why why = {0};
-    for (int i = 0; i < 6000; i++) {
-        arena_clear(arena);
-        ck_assert_int_eq(node_get_job(node, bytes_of_string(id), arena, ret, &why), OK);
-        if (ret->state != NODE_JOB_QUEUED && ret->state != NODE_JOB_RUNNING)
-            return;
-        nap(10);
-    }
-    ck_abort_msg("job %s did not end", id);
-}
-
-static void backup(struct node *node, const char *name, struct arena *arena, struct node_job *ret)
-{
-    char id[NODE_JOB_ID_BYTES];
-    struct why why = {0};
-    enum err err = node_start_backup(node, bytes_of_string(name), false, id, &why);
-    ck_assert_msg(err == OK, "%s: %s", err_slug(err), why.text);
-    wait_job(node, id, arena, ret);
-}
-
-static uint32_t list_backups(struct node *node, struct arena *arena, struct node_backup **ret)
-{
-    struct node_backups backups;
-    struct why why = {0};
-    ck_assert_int_eq(node_list_backups(node, arena, &backups, &why), OK);
-    *ret = backups.items;
-    return backups.count;
-}
-
-static void wait_removed(const char *dir, const char *id)
-{
-    char path[512];
-    (void)snprintf(path, sizeof(path), "%s/backups/%s", dir, id);
-    for (int i = 0; i < 6000 && file_is_there(path); i++)
-        nap(10);
-    ck_assert_msg(!file_is_there(path), "%s stays", path);
-}
-
-/* Waits until the overdue backup is blocked by this; NULL: until none is overdue. */
-static void wait_overdue(struct node *node, const char *blocked_by)
-{
-    struct node_metrics metrics;
-    const struct node_overdue *overdue = &metrics.overdue[NODE_WORK_BACKUP];
-    for (int i = 0; i < 6000; i++) {
-        node_get_metrics(node, &metrics);
-        if (overdue->ms == 0 ? blocked_by == NULL : blocked_by != NULL && strcmp(overdue->blocked_by, blocked_by) == 0)
-            return;
-        nap(10);
-    }
-    ck_abort_msg("overdue for %llu ms", (unsigned long long)overdue->ms);
-}
-
-START_TEST(an_expired_backup_that_stays_is_overdue)
-{
-    enum { DAY_MS = 86400 * 1000 };
-    char *dir = unit_temp_dir(), here[512], away[512];
-    struct node_options options = options_of(dir);
-    options.backup_expire_ms = 0;
-    struct node *node = start_with(&options);
-    struct arena arena;
-    struct node_backup *list;
-    struct backup_manifest manifest;
-    struct why why = {0};
-    arena_init(&arena);
-    wait_serving(node);
-    (void)snprintf(here, sizeof(here), "%s/backups", dir);
-    (void)snprintf(away, sizeof(away), "%s/away", dir);
-    const struct real *real = node_world_arg(node);
-    ck_assert_int_eq(backup_make(real->store, away, "old", node_time_ms(node) - 2 * DAY_MS, &manifest, &why), OK);
-    backup_manifest_done(&manifest);
-    ck_assert_int_eq(file_rename(away, here, &why), OK);
-    while (list_backups(node, &arena, &list) == 0)
-        nap(10);
-    ck_assert_int_eq(file_rename(here, away, &why), OK);
-    while (list_backups(node, &arena, &list) == 1 && list[0].state != NODE_BACKUP_DAMAGED)
-        nap(10);
-    options.backup_expire_ms = DAY_MS;
-    ck_assert_int_eq(node_tune(node, &options, &why), OK);
-    wait_overdue(node, "missing");
-    ck_assert_int_eq(file_rename(away, here, &why), OK);
-    (void)list_backups(node, &arena, &list); /* makes the node look now, not in ten minutes */
-    wait_removed(dir, "old");
-    wait_overdue(node, NULL);
-    node_stop(node, 5000);
-    arena_done(&arena);
-    free(dir);
-}
-END_TEST
-
-START_TEST(a_backup_in_the_future_does_not_stay_the_last)
-{
-    char *dir = unit_temp_dir(), here[512], away[512];
-    struct node *node = start(dir);
-    struct arena arena;
-    struct node_job job;
-    struct node_backup *list;
-    struct node_metrics metrics;
-    struct backup_manifest manifest;
-    struct why why = {0};
-    arena_init(&arena);
-    (void)snprintf(here, sizeof(here), "%s/backups", dir);
-    (void)snprintf(away, sizeof(away), "%s/away", dir);
-    const struct real *real = node_world_arg(node);
-    uint64_t future_ms = node_time_ms(node) + 86400 * 1000;
-    ck_assert_int_eq(backup_make(real->store, away, "future", future_ms, &manifest, &why), OK);
-    manifest.verified_ms = future_ms;
-    ck_assert_int_eq(backup_write_manifest(away, &manifest, &why), OK);
-    backup_manifest_done(&manifest);
-    ck_assert_int_eq(file_rename(away, here, &why), OK);
-    while (list_backups(node, &arena, &list) == 0)
-        nap(10);
-    ck_assert_int_eq(list[0].state, NODE_BACKUP_VERIFIED);
-    backup(node, "later", &arena, &job);
-    ck_assert_msg(job.state == NODE_JOB_DONE, "%s", job.text);
-    node_get_metrics(node, &metrics);
-    ck_assert_uint_le(metrics.backup_last_s, node_time_ms(node) / 1000);
-    node_stop(node, 5000);
-    arena_done(&arena);
-    free(dir);
-}
-END_TEST
-
-START_TEST(a_backup_runs_beside_writes)
-{
-    char *dir = unit_temp_dir();
-    struct node_options options = options_of(dir);
-    options.backup_keep = 2;
-    struct node *node = start_with(&options);
-    wait_serving(node);
-    struct caller callers[THREADS];
-    for (int i = 0; i < THREADS; i++) {
-        caller_init(&callers[i], node, i);
-        ck_assert_int_eq(thread_start(&callers[i].thread, "caller", caller_run, &callers[i]), OK);
-    }
-    struct arena arena;
-    struct node_job job;
-    struct node_backup *list;
-    struct why why = {0};
-    char id[NODE_JOB_ID_BYTES];
-    arena_init(&arena);
-    static const char *const names[] = {"first", "second", "third", "fourth"};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        backup(node, names[i], &arena, &job);
-        ck_assert_msg(job.state == NODE_JOB_DONE, "%s", job.text);
-        ck_assert_str_eq(job.subject, names[i]);
-        ck_assert_uint_eq(job.items_count, 16);
-    }
-    for (int i = 0; i < THREADS; i++) {
-        thread_join(&callers[i].thread);
-        ck_assert_uint_eq(callers[i].answered, CALLS);
-        caller_done(&callers[i]);
-    }
-    ck_assert_uint_eq(list_backups(node, &arena, &list), 2);
-    ck_assert_str_eq(list[0].id, "fourth");
-    ck_assert_str_eq(list[1].id, "third");
-    ck_assert_int_eq(list[0].state, NODE_BACKUP_VERIFIED);
-    ck_assert_uint_eq(list[0].expires_ms, list[0].created_ms + options.backup_expire_ms);
-    struct node_metrics metrics;
-    node_get_metrics(node, &metrics);
-    ck_assert_uint_eq(metrics.backup_last_s, list[0].created_ms / 1000);
-    ck_assert_uint_eq(metrics.backup_last_bytes, list[0].bytes);
-    ck_assert_uint_eq(metrics.backups_failed_total, 0);
-    ck_assert_int_eq(node_start_backup(node, bytes_of_string("third"), false, id, &why), ERR_CONFLICT);
-    ck_assert_int_eq(node_start_backup(node, bytes_of_string("../x"), false, id, &why), ERR_BAD_PARAMETER);
-    ck_assert_int_eq(node_start_verify(node, bytes_of_string("../x"), id, &why), ERR_NOT_FOUND);
-    ck_assert_int_eq(node_remove_backup(node, bytes_of_string("first"), &why), ERR_NOT_FOUND);
-    ck_assert_int_eq(node_remove_backup(node, bytes_of_string("third"), &why), OK);
-    ck_assert_uint_eq(list_backups(node, &arena, &list), 1);
-    /* The running node removes a backup when it expires, without a request. */
-    wait_removed(dir, "third");
-    options.backup_expire_ms = node_time_ms(node) - list[0].created_ms + 2000;
-    ck_assert_int_eq(node_tune(node, &options, &why), OK);
-    wait_removed(dir, "fourth");
-    ck_assert_uint_eq(list_backups(node, &arena, &list), 0);
-    node_stop(node, 5000);
-    arena_done(&arena);
-    free(dir);
-}
-END_TEST
-
 /* On a small file system without enough free space, a start fails, reports the free space, and
  * changes nothing. If there is a ballast file, it is removed first and the start succeeds. */
 START_TEST(a_start_with_too_little_free_space_is_refused)
@@ -738,7 +553,7 @@ START_TEST(a_start_with_too_little_free_space_is_refused)
 }
 END_TEST
 
-/* Threads make calls, a backup reads, and options change at the same time. */
+/* Threads make calls, and options change at the same time. */
 START_TEST(options_change_under_load)
 {
     char *dir = unit_temp_dir();
@@ -750,117 +565,27 @@ START_TEST(options_change_under_load)
         caller_init(&callers[i], node, i);
         ck_assert_int_eq(thread_start(&callers[i].thread, "caller", caller_run, &callers[i]), OK);
     }
-    struct arena arena;
-    struct node_job job;
-    struct node_backup *list;
     struct why why = {0};
-    arena_init(&arena);
     for (uint64_t i = 0; i < 4; i++) {
-        char name[16];
-        (void)snprintf(name, sizeof(name), "b%d", (int)i);
         options.submit_max_commands = 1024 + i;
         options.submit_max_bytes = (64ull << 20) + i;
         options.replica_lag_threshold = 1000 + (uint32_t)i;
         options.disk_soft_free_bytes = options.disk_hard_free_bytes = i;
         options.check_interval_ms = i << 30;
-        options.backup_keep = 5 - i;
         options.log_keep_applied = 100 * i;
         options.balance = i % 2 == 0;
         ck_assert_int_eq(node_tune(node, &options, &why), OK);
-        backup(node, name, &arena, &job);
-        ck_assert_msg(job.state == NODE_JOB_DONE, "%s", job.text);
+        nap(5);
     }
     for (int i = 0; i < THREADS; i++) {
         thread_join(&callers[i].thread);
         ck_assert_uint_eq(callers[i].answered, CALLS);
         caller_done(&callers[i]);
     }
-    ck_assert_uint_eq(list_backups(node, &arena, &list), 2); /* the latest value of backup_keep */
     struct node_metrics metrics;
     node_get_metrics(node, &metrics);
     ck_assert_uint_eq(metrics.disk_soft_free_bytes, 3);
     node_stop(node, 5000);
-    arena_done(&arena);
-    free(dir);
-}
-END_TEST
-
-/* Changes one byte in the middle of each table file. */
-static void damage(const char *dir, const char *id)
-{
-    char path[800];
-    struct file_names names;
-    (void)snprintf(path, sizeof(path), "%s/backups/%s/db", dir, id);
-    ck_assert_int_eq(file_list(path, &names, NULL), OK);
-    for (size_t i = 0; i < names.count; i++) {
-        char file[1100];
-        struct buf bytes = BUF_INIT;
-        (void)snprintf(file, sizeof(file), "%s/%s", path, names.items[i]);
-        if (strstr(names.items[i], ".sst") == NULL)
-            continue;
-        ck_assert_int_eq(file_read(file, 1 << 24, &bytes, NULL), OK);
-        bytes.data[40] ^= 0x10;
-        ck_assert_int_eq(file_write_atomic(file, buf_bytes(&bytes), 0600, NULL), OK);
-        buf_done(&bytes);
-    }
-    file_names_done(&names);
-}
-
-START_TEST(a_damaged_backup_is_found)
-{
-    char *dir = unit_temp_dir();
-    struct node *node = start(dir);
-    struct caller caller;
-    struct arena arena;
-    struct node_job job;
-    struct node_backup *list;
-    struct why why = {0};
-    char id[NODE_JOB_ID_BYTES];
-    arena_init(&arena);
-    caller_init(&caller, node, 1);
-    caller_run(&caller);
-    caller_done(&caller);
-    backup(node, "one", &arena, &job);
-    ck_assert_int_eq(job.state, NODE_JOB_DONE);
-    damage(dir, "one");
-    ck_assert_int_eq(node_start_verify(node, bytes_of_string("one"), id, &why), OK);
-    wait_job(node, id, &arena, &job);
-    ck_assert_int_eq(job.state, NODE_JOB_FAILED);
-    ck_assert_ptr_nonnull(strstr(job.text, "'one' is damaged"));
-    ck_assert_uint_eq(list_backups(node, &arena, &list), 1);
-    ck_assert_int_eq(list[0].state, NODE_BACKUP_DAMAGED);
-    ck_assert_str_ne(list[0].detail, "");
-    struct node_metrics metrics;
-    node_get_metrics(node, &metrics);
-    ck_assert_uint_eq(metrics.backup_last_s, NODE_UNKNOWN); /* there is no intact one */
-    ck_assert_uint_eq(metrics.backups_failed_total, 1);
-    node_stop(node, 5000);
-    arena_done(&arena);
-    free(dir);
-}
-END_TEST
-
-START_TEST(a_backup_with_a_short_log_is_damaged)
-{
-    char *dir = unit_temp_dir(), backups[700], path[800], id[NODE_JOB_ID_BYTES];
-    struct node *node = start(dir);
-    struct arena arena;
-    struct node_job job;
-    struct backup_manifest manifest;
-    arena_init(&arena);
-    backup(node, "one", &arena, &job);
-    ck_assert_int_eq(job.state, NODE_JOB_DONE);
-    (void)snprintf(backups, sizeof(backups), "%s/backups", dir);
-    (void)snprintf(path, sizeof(path), "%s/one", backups);
-    ck_assert_int_eq(backup_read_manifest(path, &manifest, NULL), OK);
-    manifest.slots[0].log_index++;
-    ck_assert_int_eq(backup_write_manifest(backups, &manifest, NULL), OK);
-    backup_manifest_done(&manifest);
-    ck_assert_int_eq(node_start_verify(node, bytes_of_string("one"), id, NULL), OK);
-    wait_job(node, id, &arena, &job);
-    ck_assert_ptr_nonnull(strstr(job.text, "its log has lost entries"));
-    node_stop(node, 5000);
-    arena_done(&arena);
     free(dir);
 }
 END_TEST
@@ -965,10 +690,7 @@ Suite *suite_real(void)
 {
     return UNIT_SUITE("real", 120, four_threads_write_and_all_is_there_after_a_restart, a_node_drains_under_load,
                       three_nodes_replicate_over_loopback, an_empty_folder_under_an_old_id_is_refused,
-                      a_node_catches_up_by_delta_and_by_full_install, a_backup_runs_beside_writes,
-                      options_change_under_load, a_start_with_too_little_free_space_is_refused,
-                      an_expired_backup_that_stays_is_overdue, a_damaged_backup_is_found,
-                      a_call_that_applies_nothing_is_reported, the_thread_takes_the_jobs_of_a_slow_disk,
-                      a_loop_that_hangs_between_turns_stops_the_node, a_backup_with_a_short_log_is_damaged,
-                      a_backup_in_the_future_does_not_stay_the_last);
+                      a_node_catches_up_by_delta_and_by_full_install, options_change_under_load,
+                      a_start_with_too_little_free_space_is_refused, a_call_that_applies_nothing_is_reported,
+                      the_thread_takes_the_jobs_of_a_slow_disk, a_loop_that_hangs_between_turns_stops_the_node);
 }

@@ -4,7 +4,6 @@
 
 #include "unit.h"
 
-Suite *suite_backup(void);
 Suite *suite_damage(void);
 Suite *suite_iter(void);
 Suite *suite_memdisk(void);

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "fixture.h"
-#include "store/backup.h"
 #include "store/internal.h"
 #include "store/rocks.h"
 #include "sys/file.h"
@@ -208,36 +207,6 @@ START_TEST(a_slot_without_channels_can_need_a_block)
 }
 END_TEST
 
-/* The backup has a hard link to the table, so the block is cut there, too. */
-START_TEST(a_backup_with_a_cut_block_can_be_read)
-{
-    struct fixture f;
-    struct store_damage damage;
-    struct backup_manifest manifest;
-    struct store *copy = NULL;
-    struct store_value value;
-    struct row_message row;
-    bool is_repairable;
-    char path[700];
-    fixture_open(&f, ON_ROCKS);
-    write_table(&f, 1);
-    assert_ok(backup_make(f.store, f.dir, "one", 1, &manifest, &f.why));
-    backup_manifest_done(&manifest);
-    flip_text(&f, "payload 300", 1); /* of slot 2 */
-    ck_assert_str_eq(read_slot(&f, 2, 300, 301), " corrupt");
-    ck_assert(store_find_damage(f.store, &damage, &is_repairable));
-    assert_ok(store_cut_damage(f.store, &damage, &f.why));
-    snprintf(path, sizeof(path), "%s/one", f.dir);
-    assert_ok(backup_open(path, &copy, &f.why));
-    store_value_init(&value);
-    assert_err(store_get_message(copy, NULL, 2, channel_of(2, "c"), 300, &value, &row), ERR_NOT_FOUND);
-    assert_ok(store_get_message(copy, NULL, 1, channel_of(2, "c"), 300, &value, &row));
-    store_value_done(&value);
-    store_close(copy);
-    fixture_done(&f);
-}
-END_TEST
-
 /* rocksdb_get crashes when it reads a block without rows. */
 START_TEST(rows_of_a_cut_block_are_not_found)
 {
@@ -376,7 +345,7 @@ Suite *suite_damage(void)
 {
     return UNIT_SUITE("damage", 60, a_damaged_block_is_cut_when_its_slot_was_replaced,
                       a_damaged_block_of_an_index_is_repaired, rows_of_a_cut_block_are_not_found,
-                      a_backup_with_a_cut_block_can_be_read, a_slot_without_channels_can_need_a_block,
-                      a_compaction_that_meets_damage_asks_for_another_open, an_intact_block_is_not_cut,
-                      rows_that_no_install_replaces_cannot_be_repaired, an_untested_rocksdb_repairs_nothing);
+                      a_slot_without_channels_can_need_a_block, a_compaction_that_meets_damage_asks_for_another_open,
+                      an_intact_block_is_not_cut, rows_that_no_install_replaces_cannot_be_repaired,
+                      an_untested_rocksdb_repairs_nothing);
 }

@@ -265,7 +265,7 @@ START_TEST(another_branch_ends_at_the_applied_position)
     fixture_write(&f, true);
     store_put_applied(f.batch, 4, &(struct row_applied){5, 2, {0, 0}});
     fixture_write(&f, true);
-    f.options.read_only = true; /* as rescue reads it */
+    f.options.read_only = true; /* as a restore reads it */
     for (int i = 0; i < 2; i++) {
         fixture_reopen(&f);
         assert_ok(store_log_bounds(f.store, 4, &base, &term, &last));

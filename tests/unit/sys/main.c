@@ -22,4 +22,4 @@ int dies(void (*act)(void))
 }
 
 UNIT_MAIN(suite_clock, suite_failpoint, suite_file, suite_log, suite_notify, suite_process, suite_queue, suite_random,
-          suite_signal, suite_tar, suite_thread)
+          suite_signal, suite_thread)

@@ -229,7 +229,6 @@ static void gen_user_deletion(struct rng *rng, struct arena *arena, struct comma
     ret->deletes = gen_number(rng);
     ret->messages = gen_number(rng);
     ret->last_index = gen_number(rng);
-    ret->channels_in_doubt = ret->deletes ^ ret->messages;
 }
 
 void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
@@ -579,7 +578,7 @@ static bool same_user_deletion(const struct command_user_deletion *a, const stru
            bytes_is_equal(a->selection.channel_id, b->selection.channel_id) &&
            a->selection.forget_channels == b->selection.forget_channels &&
            bytes_is_equal(a->selection.channel_prefix, b->selection.channel_prefix) && a->deletes == b->deletes &&
-           a->messages == b->messages && a->last_index == b->last_index && a->channels_in_doubt == b->channels_in_doubt;
+           a->messages == b->messages && a->last_index == b->last_index;
 }
 
 static bool same_rules(const struct retention_rules *a, const struct retention_rules *b)
