@@ -5844,6 +5844,37 @@ components:
       items:
         type: integer
         format: int64
+    CertificateRemains:
+      type: object
+      description: What the certificate does not cover.
+      properties:
+        backups_begun_before:
+          type: string
+          format: date-time
+          description: backups that began before this time can have the messages
+        name_of_blocked_user:
+          type: boolean
+          description: the job blocked its user, whose name remains until the block is ended
+        channel_names:
+          type: string
+          description: which names of the channels of the messages remain
+          enum:
+          - all
+          - not_forgotten
+          - none
+        removed_nodes:
+          $ref: '#/components/schemas/CertificateRemovedNodes'
+        in_words:
+          type: array
+          description: the same in sentences, and what remains of every delete
+          items:
+            type: string
+      required:
+      - backups_begun_before
+      - name_of_blocked_user
+      - channel_names
+      - removed_nodes
+      - in_words
     Certificate:
       type: object
       description: Times are in RFC 3339.
@@ -5854,10 +5885,8 @@ components:
           - lethe-certificate-1
         claim:
           type: string
-        not_claimed:
-          type: array
-          items:
-            type: string
+        remains:
+          $ref: '#/components/schemas/CertificateRemains'
         delete:
           type: object
           properties:
@@ -5928,15 +5957,9 @@ components:
                   removed_nodes:
                     $ref: '#/components/schemas/CertificateRemovedNodes'
                   purged_at:
-                    type:
-                    - string
-                    - 'null'
-                    format: date-time
-                    description: when it had first checked its files, and none had the messages; null if it no longer knows
-                  purged_no_later_than:
                     type: string
                     format: date-time
-                    description: only if `purged_at` is null
+                    description: when its files no longer had the messages; the same at each call
                   consumers:
                     type: string
                     description: the consumers concerned, as this member has them; absent if there is none
@@ -5957,8 +5980,6 @@ components:
             - member
             - public_key
             - signature
-        removed_nodes:
-          $ref: '#/components/schemas/CertificateRemovedNodes'
         consumers_claim:
           type: string
           description: says that a confirmation is the consumer's own statement; only with `consumers`
@@ -5976,10 +5997,9 @@ components:
       required:
       - format
       - claim
-      - not_claimed
+      - remains
       - delete
       - members
-      - removed_nodes
       - issued_by
       - public_key
       - signature
@@ -5993,10 +6013,8 @@ components:
           - lethe-job-certificate-1
         claim:
           type: string
-        not_claimed:
-          type: array
-          items:
-            type: string
+        remains:
+          $ref: '#/components/schemas/CertificateRemains'
         job:
           type: object
           properties:
@@ -6026,6 +6044,9 @@ components:
             forget_channels:
               type: boolean
               description: the job also removed those selected channels that had no messages left, with their names
+            block:
+              type: boolean
+              description: the job also blocked its user
             withheld:
               type: object
               description: further conditions of the job (true), whose names it has not kept
@@ -6053,6 +6074,7 @@ components:
           - channel_type
           - channel_prefix
           - forget_channels
+          - block
           - withheld
           - names_hash
           - slots
@@ -6103,15 +6125,9 @@ components:
                   removed_nodes:
                     $ref: '#/components/schemas/CertificateRemovedNodes'
                   purged_at:
-                    type:
-                    - string
-                    - 'null'
-                    format: date-time
-                    description: when it had first checked its files, and none had the messages; null if it no longer knows
-                  purged_no_later_than:
                     type: string
                     format: date-time
-                    description: only if `purged_at` is null
+                    description: when its files no longer had the messages; the same at each call
                   consumers:
                     type: string
                     description: the consumers concerned, as this member has them; absent if there is none
@@ -6132,8 +6148,6 @@ components:
             - member
             - public_key
             - signature
-        removed_nodes:
-          $ref: '#/components/schemas/CertificateRemovedNodes'
         consumers_claim:
           type: string
           description: says that a confirmation is the consumer's own statement; only with `consumers`
@@ -6151,11 +6165,10 @@ components:
       required:
       - format
       - claim
-      - not_claimed
+      - remains
       - job
       - total
       - members
-      - removed_nodes
       - issued_by
       - public_key
       - signature

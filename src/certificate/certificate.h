@@ -50,6 +50,7 @@ struct certificate_job {
     struct bytes id;
     struct delete_origin origin;
     struct selection selection; /* without from_uid */
+    bool has_blocked;           /* it also blocked its user */
     uint32_t slots_count;       /* of the cluster */
 };
 
@@ -103,8 +104,7 @@ struct certificate_statement {
     const char *cluster; /* identity of the cluster, 16 hex digits */
     uint64_t node, incarnation;
     const char *build;  /* version of the program that looked */
-    uint64_t purged_ms; /* since 1970: when it had first looked, and found nothing left */
-    bool is_bound;      /* it was then or earlier: the member no longer knows the exact time */
+    uint64_t purged_ms; /* since 1970: when its files no longer had the messages */
     /* From the member's own store: what was deleted, when, by whom and why. NULL: a job */
     const struct msg_delete_record *record;
     const struct certificate_job *job;
@@ -142,6 +142,11 @@ struct certificate_total {
     uint64_t began_ms, ended_ms; /* in the first slot, and in the last one */
 };
 struct certificate_total certificate_sum(const struct certificate *certificate);
+enum { CERTIFICATE_REMAINS_MAX = 12 };
+/* Says in words what remains of the messages: fills ret with static sentences, and returns their number. */
+uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX]);
+/* Backups that began before this time can have the messages. */
+uint64_t certificate_deleted_ms(const struct certificate *certificate);
 /* Has each consumer that any member names. It is confirmed only if all members state that. So one honest member prevents
  * both a forged confirmation and a missing consumer. */
 struct certificate_consumers certificate_sum_consumers(const struct certificate *certificate, struct arena *arena);

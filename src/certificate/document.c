@@ -11,51 +11,21 @@
 
 /* These texts are part of the format: to change them, change the format's number, and continue to accept the old one. */
 static const char delete_format[] = "lethe-certificate-1";
-static const char delete_claim[] = "Each member below states that it has checked the files of its store, "
-                                   "and that none of them has the "
-                                   "deleted messages any more. A signature proves who stated this. It "
-                                   "does not prove that the bytes are "
-                                   "gone.";
+static const char delete_claim[] =
+    "Each member below states: at its 'purged_at', no file of its store had the deleted messages, nor any request for "
+    "their slot that was applied before the purge began. A signature proves who stated this, not that it is true.";
 static const char edit_claim[] =
-    "An edit has replaced the text of the message. Each member below states that it has checked "
-    "the files of its store, and that none of them has the versions up to 'replaced_version' any more. A signature "
-    "proves who stated this. It does not prove that the bytes are gone.";
-static const char *const delete_not_claimed[] = {
-    "Backups that began before the delete can have the messages.",
-    "Nodes that had the channel before it moved to the members below.",
-    ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
-     "recognizes a repeated request."),
-    ("Refused requests that are not recognized as retries, if they came after a member had been asked for any "
-     "certificate or for the status of any delete, it purged earlier ones for that, and it signed within ten minutes "
-     "of that purge."),
-    "Memory, and replies that were read before the delete: a slow client can still receive one.",
-    "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
-    "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
-    "Other messages that quote the deleted ones.",
-};
+    "An edit has replaced the text of the message. Each member below states: at its 'purged_at', no file of its store "
+    "had the versions up to 'replaced_version', nor any request for their slot that was applied before the purge "
+    "began. A signature proves who stated this, not that it is true.";
 
 static const char job_format[] = "lethe-job-certificate-1";
 static const char job_claim[] =
     "The job deleted the messages that were stored before it began, and that met its conditions: 'before', "
     "'channel_type' and 'channel_prefix' if they are set, and those that are true in 'withheld'. These are names of "
-    "users or channels, which the certificate does not have. If 'forget_channels' is true, the job also removed those "
-    "selected channels that had no messages left, with their names. Each member below states that it has checked the "
-    "files of its store after the job had ended, and that none of them has the deleted messages any more. A "
-    "signature proves who stated this. It does not prove that the bytes are gone.";
-static const char *const job_not_claimed[] = {
-    "Messages that were sent after the job had begun.",
-    "Names of channels in which the selected users wrote only before an earlier job for them.",
-    "Backups that began before the delete can have the messages.",
-    ("Retries: for a limited time after a message was sent, a hash of its sender and client_msg_no "
-     "recognizes a repeated request."),
-    ("Refused requests that are not recognized as retries, if they came after a member had been asked for any "
-     "certificate or for the status of any delete, it purged earlier ones for that, and it signed within ten minutes "
-     "of that purge."),
-    "Memory, and replies that were read before the delete: a slow client can still receive one.",
-    "Disks: freed blocks keep their bytes until they are overwritten or discarded (TRIM).",
-    "Copies outside of Lethe: those of clients, exports, copied backups, and images of disks.",
-    "Messages of others that quote the deleted ones, or name the user.",
-};
+    "users or channels, which the certificate does not have. Each member below states: at its 'purged_at', no file of "
+    "its store had these messages, nor any request for their slots that was applied before the purge began. A "
+    "signature proves who stated this, not that it is true.";
 
 static const char consumers_claim[] =
     "Consumers keep copies outside of Lethe. 'confirmed' is the consumer's own statement that it has applied the "
@@ -143,6 +113,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
         jwrite_member_u64(out, "channel_type", job->selection.channel_types - 1);
     jwrite_member_string(out, "channel_prefix", job->selection.channel_prefix);
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
+    jwrite_member_bool(out, "block", job->has_blocked);
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);
@@ -261,9 +232,7 @@ static void put_member(struct buf *out, const struct certificate_statement *stat
     }
     put_removed(out, statement);
     put_member_consumers(out, &statement->consumers);
-    put_time_or_null(out, "purged_at", statement->is_bound ? 0 : statement->purged_ms);
-    if (statement->is_bound)
-        put_time(out, "purged_no_later_than", statement->purged_ms);
+    put_time(out, "purged_at", statement->purged_ms);
     buf_put_u8(out, '}');
 }
 
@@ -339,18 +308,60 @@ bool document_knows_format(struct bytes format)
            bytes_is_equal(format, bytes_of_string(job_format));
 }
 
-static void put_head(struct buf *out, const char *format, const char *claim, const char *const *not_claimed,
-                     size_t not_claimed_count)
+uint64_t certificate_deleted_ms(const struct certificate *certificate)
 {
-    jwrite_member_text(out, "format", format);
-    jwrite_member_text(out, "claim", claim);
-    jwrite_key(out, "not_claimed");
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    return first->job == NULL ? first->record->deleted_at_ms : certificate_sum(certificate).ended_ms;
+}
+
+uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX])
+{
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    const struct certificate_job *job = first->job;
+    uint32_t count = 0;
+    ret[count++] = "Backups that began before the delete can have the messages.";
+    if (job != NULL && job->has_blocked)
+        ret[count++] = "The name of the blocked user remains until the block is ended.";
+    if (job != NULL && job->selection.forget_channels)
+        ret[count++] = "The names of channels that still have messages remain, and of those in which the user wrote "
+                       "only before an earlier job.";
+    else if (job != NULL || first->record->channel.id.len > 0)
+        ret[count++] = "The names of the channels remain.";
+    if (first->removed_count > 0)
+        ret[count++] = "The disks of removed nodes can have the messages.";
+    if (job == NULL)
+        ret[count++] = "Nodes from which the channel has moved purge it by themselves, and do not sign.";
+    ret[count++] = "Other messages remain, also if they quote these. A text that a client sends again is new input.";
+    ret[count++] = "For a limited time, a hash of the sender and the client_msg_no remains, to recognize retries.";
+    ret[count++] = "Memory and freed disk blocks keep their bytes until they are overwritten.";
+    ret[count++] =
+        "Copies outside of the cluster remain: in clients, exports, disk images, and nodes from before a restore.";
+    return count;
+}
+
+/* It must have nothing but what follows from the statements of the members. */
+static void put_remains(struct buf *out, const struct certificate *certificate)
+{
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    const struct certificate_job *job = first->job;
+    const char *words[CERTIFICATE_REMAINS_MAX];
+    uint32_t count = certificate_list_remains(certificate, words);
+    jwrite_key(out, "remains");
+    buf_put_u8(out, '{');
+    put_time(out, "backups_begun_before", certificate_deleted_ms(certificate));
+    jwrite_member_bool(out, "name_of_blocked_user", job != NULL && job->has_blocked);
+    if (job == NULL)
+        jwrite_member_text(out, "channel_names", first->record->channel.id.len > 0 ? "all" : "none");
+    else
+        jwrite_member_text(out, "channel_names", job->selection.forget_channels ? "not_forgotten" : "all");
+    put_removed(out, first);
+    jwrite_key(out, "in_words");
     buf_put_u8(out, '[');
-    for (size_t i = 0; i < not_claimed_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         jwrite_comma(out);
-        jwrite_string(out, bytes_of_string(not_claimed[i]));
+        jwrite_string(out, bytes_of_string(words[i]));
     }
-    buf_put_u8(out, ']');
+    buf_append_string(out, "]}");
 }
 
 void document_append_body(const struct certificate *certificate, struct buf *out)
@@ -358,16 +369,16 @@ void document_append_body(const struct certificate *certificate, struct buf *out
     assert(certificate->parts_count > 0);
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
-    if (first->job == NULL)
-        put_head(out, delete_format, delete_is_edit(&first->record->origin) ? edit_claim : delete_claim,
-                 delete_not_claimed, ARRAY_LEN(delete_not_claimed));
-    else
-        put_head(out, job_format, job_claim, job_not_claimed, ARRAY_LEN(job_not_claimed));
+    jwrite_member_text(out, "format", first->job == NULL ? delete_format : job_format);
+    jwrite_member_text(out, "claim",
+                       first->job != NULL                       ? job_claim
+                       : delete_is_edit(&first->record->origin) ? edit_claim
+                                                                : delete_claim);
     put_subject(out, first);
     if (first->job != NULL)
         put_total(out, certificate);
+    put_remains(out, certificate);
     put_parts(out, certificate);
-    put_removed(out, first);
     put_consumers(out, certificate);
     jwrite_member_u64(out, "issued_by", certificate->issuer);
     put_key(out, certificate->issuer_key);

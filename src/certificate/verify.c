@@ -149,6 +149,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
                               get_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
                               get_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
+    job->has_blocked = get_bool(object, "block");
     job->slots_count = (uint32_t)get_number(object, "slots");
     return job;
 }
@@ -202,19 +203,17 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     const struct msg_delete_record *record = job == NULL ? read_record(subject, arena) : NULL;
     const char *cluster = arena_string(arena, get_text(subject, "cluster"));
     uint32_t count = list == NULL ? 0 : list->count, i = 0, removed_count;
-    const uint64_t *removed = read_nodes(find(root, "removed_nodes"), arena, &removed_count);
+    const uint64_t *removed = read_nodes(find(find(root, "remains"), "removed_nodes"), arena, &removed_count);
     struct certificate_part *parts = arena_zero(arena, count * sizeof(*parts));
     for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next) {
         const struct jvalue *member = find(item, "member");
         struct certificate_part *part = &parts[i++];
-        bool is_bound = find(member, "purged_no_later_than") != NULL;
         part->statement = (struct certificate_statement){
             .cluster = cluster,
             .node = get_number(member, "node"),
             .incarnation = get_hex(member, "incarnation"),
             .build = arena_string(arena, get_text(member, "build")),
-            .purged_ms = get_time(member, is_bound ? "purged_no_later_than" : "purged_at"),
-            .is_bound = is_bound,
+            .purged_ms = get_time(member, "purged_at"),
             .record = record,
             .job = job,
             .removed = removed,

@@ -125,26 +125,6 @@ MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes 
  * In doubt: false. For an append it reads rows only for messages of blocked users that have a client_msg_no. It does not
  * wait for a table. */
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
-/* What an encoded command that is not applied yet may leave in the Raft log. In ascending order. */
-enum msg_unstored {
-    MSG_UNSTORED_NONE,
-    MSG_UNSTORED_REFUSED, /* a payload that would be refused now, or that an earlier entry can make fail */
-    MSG_UNSTORED_RETRY    /* a retry of a deleted text, or a text of a blocked user; also in doubt */
-};
-/* earlier: notes of this function about the entries before, which are not applied either. Begin with an empty map. */
-struct map;
-enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded, struct map *earlier);
-/* An append, divided into such retries and the rest. Or an edit that is late: it has no rest. */
-struct msg_screened {
-    struct msg_result *result; /* owned; of all messages, without slot, log index and term */
-    struct blob *rest; /* owned; the command to propose. NULL: nothing would be stored, and result is complete */
-    uint32_t *sources; /* private: for each message, the one of the rest that has its result or its last seq */
-};
-/* NULL: the command has no such message, or that cannot be told without waiting for a table (see msg_look_ahead). If it
- * has one, this may wait for the rows of its channels. */
-struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes encoded);
-void msg_screened_add(struct msg_screened *screened, const struct msg_result *of_rest); /* completes the result */
-void msg_screened_free(struct msg_screened *screened);                                  /* NULL is fine */
 /* Finds the messages of one user in a slot. If *ret has `more`, call it again with its next and next_seq. */
 MUST_USE enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struct arena *arena,
                                struct msg_user *ret, struct why *why);

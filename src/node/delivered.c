@@ -77,11 +77,6 @@ static void command_applied(struct node *node, struct node_call *call, struct di
         member_change_applied(node, call, result);
         return;
     }
-    if (call->priv.screened != NULL && result != NULL) {
-        msg_screened_add(call->priv.screened, result);
-        route_answer_screened(node, call, (struct raft_pos){.index = entry->index, .term = entry->term});
-        return;
-    }
     if (call->kind == NODE_CALL_COMMAND) {
         call->result = result;
         entry->result = NULL;

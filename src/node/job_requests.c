@@ -64,8 +64,6 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
 /* Whether the rows for a certificate are in memory. Otherwise the call is started again when they are. */
 static bool can_attest(struct group *group, struct node_call *call, struct bytes job)
 {
-    if (call->priv.asked == NULL)
-        call->priv.asked = purge_ask(group->node, 0, group->node->groups_count);
     return MUTANT(job_certificate_waits) || checked_has_rows(group, call, purge_read_for_job, purge_hash_job(job));
 }
 
@@ -83,7 +81,7 @@ static void answer(struct group *group, struct node_call *call)
     else if (kind == NODE_JOB_ASK_ATTEST && !can_attest(group, call, text))
         return;
     else if (kind == NODE_JOB_ASK_ATTEST)
-        err = purge_attest_job(node, text, call->priv.asked, &out, &why);
+        err = purge_attest_job(node, text, &out, &why);
     else if (kind < NODE_JOB_ASKS)
         err = carry_out(node, kind, text, &out, &why);
     if (err == OK)

@@ -200,9 +200,9 @@ struct node_admin_item {
     /* REPLICAS: the member has purged all deletes up to this log index; 0: unknown */
     raft_index purged;
     uint64_t purged_ms;            /* when it purged that of delete_index, if it has */
-    bool is_bound;                 /* or earlier */
     struct node_attested attested; /* REPLICAS with attests */
     bool unheard;                  /* it never replied to this leader: applied is unknown, and 0 */
+    bool is_silent;                /* REPLICAS: it has not answered now, so purged is unknown */
     uint8_t checked;               /* CHECK: enum node_checked */
     struct hash128 digest;         /* CHECK: of the rows; if they are damaged, the stored digest */
     /* Why the member has not done everything; "": it has. COMPACT: node_down, no_answer, transfer,
@@ -245,9 +245,6 @@ struct node_call_private {
     bool is_probed;         /* MEMBER: the new node was checked */
     node_id avoided;        /* READ: the node that could not read last; 0: none */
     uint64_t asked_ms;      /* READ: when it was sent to another node; CHECK: to this replica */
-
-    struct msg_screened *screened; /* owned; COMMAND: only a part of it was proposed */
-    struct purge_asked *asked;     /* owned; REPLICAS: of its slot. JOB, for a certificate: an array, by slot */
 };
 
 /* The caller sets the fields before `err`. All others must be 0. Of each union, use only the member of the kind. */

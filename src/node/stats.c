@@ -260,10 +260,7 @@ void stats_slot_call(struct group *group, struct node_call *call)
 /* What is applied here is also in the log on disk, so a crash does not undo it. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
-    const char *reason;
-    if (call->priv.asked == NULL)
-        call->priv.asked = purge_ask(group->node, group->slot, 1);
-    if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.attests ? call->replicas.delete_index : 0))
+    if (!checked_has_rows(group, call, purge_read_for_status, call->replicas.delete_index))
         return;
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -271,23 +268,9 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
     *item = (struct node_admin_item){.node = group->node->options.id, .applied = group->applied};
-    raft_index purged = purge_get(group, &reason);
-    item->purged = MIN(purged, call->priv.asked->purged);
-    struct purge_time time = purge_get_time(group, call->replicas.delete_index);
-    item->purged_ms = time.time_ms;
-    item->is_bound = time.is_bound;
-    enum purge_unstored unstored = purge_find_unstored(group, call->priv.asked->log_end);
-    /* A refused payload does not hasten the purge of the delete itself. */
-    bool is_purged = call->replicas.delete_index != 0 && item->purged >= call->replicas.delete_index;
-    if (is_purged && unstored == PURGE_REFUSED)
-        purge_want_refused(group);
-    if (is_purged && unstored == PURGE_CLEAN && call->replicas.attests)
-        purge_end_excuse(group);
-    if (unstored == PURGE_RETRY || (is_purged && unstored == PURGE_REFUSED)) { /* it is not known of which delete */
-        item->purged = 0;
-        reason = "retry";
-    }
-    reason = status.installing ? "installing" : reason;
+    item->purged = purge_get(group);
+    item->purged_ms = purge_get_time(group, call->replicas.delete_index);
+    const char *reason = status.installing ? "installing" : purge_blocked_by(group);
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
     if (call->replicas.attests)
         purge_attest(group, call->replicas.delete_index, item);
@@ -317,6 +300,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     for (uint32_t i = 0; i < admin->items_count; i++) {
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
+        item->is_silent = item->unheard;
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
             item->applied = peer->applied;

@@ -70,6 +70,13 @@ void key_peer(struct store_key *ret, uint64_t node_id)
     add_be16(ret, (uint32_t)node_id);
 }
 
+void key_purge_time(struct store_key *ret, uint32_t slot, uint64_t index)
+{
+    add_text(ret, "purge");
+    add_be16(ret, slot);
+    add_be64(ret, index);
+}
+
 void key_applied(struct store_key *ret, uint32_t slot)
 {
     ret->len = 0;

@@ -25,6 +25,7 @@ static inline struct bytes key_bytes(const struct store_key *key)
 void key_identity(struct store_key *ret);
 void key_boot(struct store_key *ret);
 void key_peer(struct store_key *ret, uint64_t node_id);
+void key_purge_time(struct store_key *ret, uint32_t slot, uint64_t index);
 
 /* slots */
 /* The applied positions are the last rows of the family, next to the messages, because an install replaces both. So a

@@ -1,18 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What is to be purged: the marks of a slot, and the keys of a purge. */
+/* What is to be purged: the marks of a slot, and the keys of a purge. Also what is purged, and since when. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/alloc.h"
 #include "store/internal.h"
 
+static struct bytes encode_mark(struct row_mark mark, struct buf *buf)
+{
+    buf_put_le64(buf, mark.log_index);
+    buf_put_le64(buf, mark.time_ms);
+    return buf_bytes(buf);
+}
+
+static enum err decode_mark(struct bytes bytes, struct row_mark *ret)
+{
+    struct reader reader = reader_of(bytes);
+    ret->log_index = reader_le64(&reader);
+    ret->time_ms = reader_le64(&reader);
+    return reader_is_done(&reader) ? OK : ERR_CORRUPT;
+}
+
 void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark)
 {
     struct buf buf = BUF_INIT;
-    buf_put_le64(&buf, mark.log_index);
-    buf_put_le64(&buf, mark.time_ms);
-    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, buf_bytes(&buf));
-    store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
+    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, encode_mark(mark, &buf));
+    if (kind != STORE_SLOT_REMAINS)
+        store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
     buf_done(&buf);
 }
 
@@ -23,14 +37,50 @@ enum err store_get_mark(struct store *store, uint32_t slot, enum store_slot_key 
     *ret = (struct row_mark){0};
     store_value_init(&value);
     enum err err = store_get_slot_value(store, NULL, slot, kind, &value, &bytes);
-    if (err == OK) {
-        struct reader reader = reader_of(bytes);
-        ret->log_index = reader_le64(&reader);
-        ret->time_ms = reader_le64(&reader);
-        err = reader_is_done(&reader) ? OK : ERR_CORRUPT;
-    }
+    if (err == OK)
+        err = decode_mark(bytes, ret);
     store_value_done(&value);
     return err == ERR_NOT_FOUND ? OK : err;
+}
+
+void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_mark purged)
+{
+    struct buf buf = BUF_INIT;
+    struct store_key key;
+    store_put_slot_value(batch, slot, STORE_SLOT_PURGED, encode_mark(purged, &buf));
+    if (purged.log_index != 0) {
+        key_purge_time(&key, slot, purged.log_index);
+        record_opaque_encode(&batch->value, STORE_DEFAULT, key_bytes(&key), buf_bytes(&buf));
+        store_batch_put(batch, STORE_DEFAULT, &key);
+    }
+    buf_done(&buf);
+}
+
+void store_remove_purge_times(struct store_batch *batch, uint32_t slot, uint64_t through_index)
+{
+    struct store_key start, end;
+    key_purge_time(&start, slot, 0);
+    key_purge_time(&end, slot, through_index);
+    key_step(&end);
+    store_batch_remove_range(batch, STORE_DEFAULT, &start, &end);
+}
+
+enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index, struct row_mark *ret)
+{
+    const struct engine_ops *ops = store->engine->ops;
+    struct store_key start, end;
+    struct bytes bytes;
+    key_purge_time(&start, slot, index);
+    key_purge_time(&end, slot, UINT64_MAX);
+    key_step(&end);
+    struct engine_iter *iter =
+        ops->iter_new(store->engine, NULL, STORE_DEFAULT, key_bytes(&start), key_bytes(&end), false);
+    ops->iter_first(iter);
+    enum err err = iter->valid ? record_opaque_decode(STORE_DEFAULT, iter->key, iter->value, &bytes) : ERR_NOT_FOUND;
+    if (err == OK)
+        err = decode_mark(bytes, ret);
+    enum err closed = ops->iter_close(iter);
+    return closed == OK ? err : closed;
 }
 
 static struct bytes copy_key(enum store_family family, const struct store_key *key)

@@ -391,10 +391,11 @@ enum err record_user_channel_decode(struct bytes key, struct bytes value, struct
 static void user_deletion_fields(struct codec *codec, void *row)
 {
     struct row_user_deletion *deletion = row;
-    CODEC_NUMBERS(codec, &deletion->changed_index);
+    CODEC_NUMBERS(codec, &deletion->changed_index, &deletion->ended_index);
     codec_u8(codec, &deletion->state, USER_DELETION_CANCELLED);
     codec_block(codec, &deletion->job, SIZE_MAX);
     codec_bool(codec, &deletion->blocks);
+    codec_bool(codec, &deletion->has_blocked);
     codec_bool(codec, &deletion->erases);
     fields_codec(codec, selection_fields(&deletion->selection));
     fields_codec(codec, delete_origin_fields(&deletion->origin));

@@ -207,10 +207,12 @@ struct hash128 row_user_deletion_hash(uint32_t slot, const struct row_user_delet
     begin(&run, slot, (struct channel){0});
     add_number(&run, row->log_index);
     add_number(&run, row->changed_index);
+    add_number(&run, row->ended_index);
     add_slice(&run, row->job);
     add_fields(&run, selection_fields(&row->selection));
     add_fields(&run, delete_origin_fields(&row->origin));
-    add_number(&run, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16);
+    add_number(&run, (uint64_t)row->state | (uint64_t)row->blocks << 8 | (uint64_t)row->erases << 16 |
+                         (uint64_t)row->has_blocked << 24);
     add_number(&run, row->began_ms);
     add_number(&run, row->ended_ms);
     add_number(&run, row->deletes);

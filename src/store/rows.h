@@ -84,10 +84,12 @@ enum user_deletion_state { USER_DELETION_RUNNING, USER_DELETION_DONE, USER_DELET
 struct row_user_deletion {
     uint64_t log_index;         /* of the command that began it */
     uint64_t changed_index;     /* of the last write of this row */
+    uint64_t ended_index;       /* of the command that ended it; 0: it runs */
     uint8_t state;              /* enum user_deletion_state */
     struct bytes job;           /* the job's id, the same in all slots */
     struct selection selection; /* when it has ended: after selection_withhold, but with a blocked user */
     bool blocks;                /* messages of its only user are refused */
+    bool has_blocked;           /* it began with a block, which may have ended */
     bool erases;                /* every node purges its files of the messages now */
     struct delete_origin origin;
     uint64_t began_ms, ended_ms;

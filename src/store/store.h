@@ -20,7 +20,7 @@ struct store_snapshot;
 struct store_iter;
 
 enum store_family {
-    STORE_DEFAULT, /* identity, number of starts, starts of other nodes */
+    STORE_DEFAULT, /* identity, number of starts, starts of other nodes, times of purges */
     STORE_SLOTS,   /* applied positions, Raft configurations, values of enum store_slot_key */
     STORE_MESSAGES,
     STORE_CHANNELS,
@@ -156,24 +156,28 @@ enum store_slot_key {
     STORE_SLOT_ERASE,         /* deletes up to this log index are to be purged now */
     STORE_SLOT_SEQ_BASE,      /* the first message of a channel gets the seq after this one */
     STORE_SLOT_FORGOTTEN,     /* log index of the last command that removed the name of a channel from rows */
-    STORE_SLOT_REMAINS,       /* the last mark of any kind; see store_put_mark */
-    STORE_SLOT_RETRIED,       /* mark: the Raft log may have a deleted message once more */
+    STORE_SLOT_REMAINS,       /* the last mark; see store_put_mark */
     STORE_SLOT_EXPIRED,       /* mark: dedup rows were removed */
     STORE_SLOT_REPLACED,      /* mark: rows of any family were removed */
-    STORE_SLOT_PURGED,        /* deletes that are purged on this node; see node/erasure/purge.c */
+    STORE_SLOT_PURGED,        /* see store_put_purged */
     STORE_SLOT_SUSPECT,       /* the log may have lost promises that the promise file lacks, too */
     STORE_SLOT_PREDECESSOR,   /* slot 0: the cluster that a restore has replaced, as STORE_SLOT_CLUSTER */
     STORE_SLOT_ANCESTORS,     /* the histories before the restores of the slot */
     STORE_SLOT_CONSUMERS,     /* the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
     STORE_SLOT_RESTORED,      /* this restored replica has not yet deleted what is due, and serves no reads */
-    STORE_SLOT_REFUSED        /* mark: the Raft log has any other payload that was not stored */
 };
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
 /* A mark says that files of this node have bytes that must be purged, and that no delete record leads to. They are gone
- * when the slot is purged up to the log index. Marks are not replicated. Each one replaces the last of its kind, and
- * STORE_SLOT_REMAINS. */
+ * when the slot is purged up to the log index. Marks are not replicated. kind is STORE_SLOT_REMAINS for bytes in the
+ * Raft log. STORE_SLOT_EXPIRED and STORE_SLOT_REPLACED are for bytes in tables, and write STORE_SLOT_REMAINS as well. */
 void store_put_mark(struct store_batch *batch, uint32_t slot, enum store_slot_key kind, struct row_mark mark);
+/* Stores that this node had purged the slot up to a log index at a time. store_get_mark reads the last one with
+ * STORE_SLOT_PURGED. Each one with an index also stays until store_remove_purge_times. Not replicated. */
+void store_put_purged(struct store_batch *batch, uint32_t slot, struct row_mark purged);
+void store_remove_purge_times(struct store_batch *batch, uint32_t slot, uint64_t through_index);
+/* Finds the first purge that has reached the log index. Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_DISK_FAILED */
+MUST_USE enum err store_find_purge_time(struct store *store, uint32_t slot, uint64_t index, struct row_mark *ret);
 
 /* ---- other nodes ---------------------------------------------------------------------------- */
 /* Changes the id of this data directory, in store_identity at once. Only before it has voted or stored an entry. */

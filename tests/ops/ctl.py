@@ -313,7 +313,7 @@ def test_certificate(cluster):
             file.write(text)
     check(len(json.loads(good(cluster, "certificate", "keys", "-o", "json"))["keys"]) == 3, "keys")
     shown = json.loads(good(cluster, "certificate", "verify", path, "--keys", keys, "-o", "json"))
-    check(shown["signatures_valid"] and shown["keys_saved"] and shown["certificate"]["removed_nodes"] == [], str(shown))
+    check(shown["signatures_valid"] and shown["keys_saved"] and shown["certificate"]["remains"]["removed_nodes"] == [], str(shown))
     code, out, _ = ctl(cluster, "certificate", "verify", path, "-o", "json")
     check(code == 8 and json.loads(out)["keys_saved"] is None, f"{code} {out}")
 
@@ -375,7 +375,7 @@ def test_new_nodes(cluster):
         become(1, 2, 3, 5)
         changed("remove", "5")
         become(1, 2, 3)
-        check(json.loads(certificate(cluster))["removed_nodes"] == [4, 5], "removed nodes")
+        check(json.loads(certificate(cluster))["remains"]["removed_nodes"] == [4, 5], "removed nodes")
         out = good(cluster, "check")
         check("64 slots: 64 equal on all replicas, 0 diverged, 0 not compared" in out, out)
         jobs = json.loads(good(cluster, "job", "list", "-o", "json"))["jobs"]

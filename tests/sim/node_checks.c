@@ -452,6 +452,7 @@ static void check_restarted_slot(struct machine *machine, slot_id slot)
                                 .term = status.term,
                                 .commit = status.commit,
                                 .led_term = at->led_term,
+                                .reported = at->reported,
                                 .amnesia = status.amnesia};
     read_durable(machine, slot);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deleted messages in the files of a node (I29, I30). */
+/* Deleted messages in the files of a node (I28, I29, I30). */
+#include "node/erasure/purge_state.h"
 #include "raftlog/internal.h"
 #include "node_expect.h"
 #include "node_witness.h"
@@ -115,6 +116,33 @@ static void search_log(const struct search *search, const struct memlog *log)
     }
 }
 
+/* ---- I28: what is purged stays purged, since the same time ------------------------------------ */
+static void check_report(struct machine *machine, slot_id slot, struct purge_report *last)
+{
+    struct group *group = &machine->node->groups[slot];
+    const struct history *history = machine->history;
+    if (!purge_slot_of(group)->is_loaded) /* to ask would load it */
+        return;
+    raft_index purged = purge_get(group);
+    if (history->was_damaged || history->is_rolled_back || history->was_wiped || group->state == REPLICA_REMOVING ||
+        group->state == REPLICA_REMOVED) { /* it has not kept its files */
+        *last = (struct purge_report){0};
+        return;
+    }
+    if (purged < last->purged)
+        world_fail(machine->world, "I28: node %llu had purged slot %u up to %llu, and now says %llu", LLU(machine->id),
+                   slot, LLU(last->purged), LLU(purged));
+    if (purged <= last->purged)
+        return;
+    last->purged = purged;
+    if (last->earlier.log_index <= purge_slot_of(group)->times_floor ||
+        last->earlier.log_index <= read_index(machine, slot, STORE_SLOT_FLOOR))
+        last->earlier = (struct row_mark){purged, purge_get_time(group, purged)};
+    else if (purge_get_time(group, last->earlier.log_index) != last->earlier.time_ms)
+        world_fail(machine->world, "I28: node %llu has changed the time at which it purged slot %u up to %llu",
+                   LLU(machine->id), slot, LLU(last->earlier.log_index));
+}
+
 void check_purged(struct machine *machine, slot_id slot)
 {
     struct slot_history *at = &machine->history->slots[slot];
@@ -126,6 +154,7 @@ void check_purged(struct machine *machine, slot_id slot)
         tally_add(&machine->world->sim->events, "PURGED", 1);
     }
     at->purged = search.purged;
+    check_report(machine, slot, &at->reported);
 }
 
 /* ---- I30: everything that is due is purged ------------------------------------------------------------ */

@@ -31,6 +31,10 @@ struct slot_history {
     raft_term term;      /* from the core */
     raft_index commit;
     uint64_t purged; /* deletes up to this log index are purged */
+    struct purge_report {
+        raft_index purged;
+        struct row_mark earlier; /* one of the purges so far */
+    } reported;                  /* what the node would answer to a client */
     bool amnesia, installing, quarantined;
 };
 
@@ -124,7 +128,7 @@ enum step verb_keep_disk(struct world *world, const struct words *words);
 enum step verb_cut_log(struct world *world, const struct words *words);
 enum step verb_roll_back(struct world *world, const struct words *words);
 /* ---- node_purge.c ----------------------------------------------------------------------------- */
-void check_purged(struct machine *machine, slot_id slot); /* I29 */
+void check_purged(struct machine *machine, slot_id slot); /* I28, I29 */
 /* Whether the node has purged every delete that it has applied in the slot, and what its marks name. */
 bool has_purged_all(struct machine *machine, slot_id slot);
 bool has_late_purge(struct machine *machine, slot_id slot); /* I30 */

@@ -323,7 +323,7 @@ static void print_members(const struct certificate *certificate, const struct sa
         certificate_key_format(part->public_key, key);
         clock_format(part->statement.purged_ms, time);
         ctl_add_number(table, part->statement.node);
-        client_table_addf(table, "%s%s", time, part->statement.is_bound ? " or earlier" : "");
+        client_table_addf(table, "%s", time);
         client_table_addf(table, "%s", part->statement.build);
         client_table_addf(table, "%s", key);
         client_table_addf(table, "%s", is_saved ? "yes" : "no");

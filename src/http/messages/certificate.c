@@ -46,7 +46,6 @@ static struct certificate_part *parts_of(struct request *req, const struct msg_d
                                            .incarnation = attested->incarnation,
                                            .build = arena_string(&req->arena, bytes_of_string(attested->build)),
                                            .purged_ms = item->purged_ms,
-                                           .is_bound = item->is_bound,
                                            .record = record,
                                            .slots = slot,
                                            .slots_count = 1};

@@ -76,19 +76,23 @@ static void write_everywhere(struct buf *out, const char *name, enum delete_stat
 /* Writes the state of all replicas. Returns whether this is what the client waits for. Frees members. */
 static bool write_replicas(struct request *req, const struct status_state *state, struct node_admin *members)
 {
-    uint32_t counts[PURGED + 1] = {0};
+    uint32_t counts[PURGED + 1] = {0}, silent = 0;
     jwrite_key(&req->out, "replicas");
     buf_put_u8(&req->out, '[');
     for (uint32_t i = 0; i < members->items_count; i++) {
         enum delete_state reached = state_of(&members->items[i], state->log_index);
         write_replica(&req->out, &members->items[i], reached);
         counts[reached]++;
+        silent += reached == APPLIED && members->items[i].is_silent;
     }
     buf_put_u8(&req->out, ']');
     free(members);
     write_everywhere(&req->out, "applied_everywhere", APPLIED, counts);
+    counts[APPLIED] -= silent; /* only a replica itself knows whether it has purged */
+    counts[UNKNOWN] += silent;
     write_everywhere(&req->out, "purged_everywhere", PURGED, counts);
-    return counts[UNKNOWN] == 0 && counts[PENDING] == 0 && (counts[APPLIED] == 0 || state->wait != WAIT_PURGED);
+    return state->wait == WAIT_PURGED ? counts[UNKNOWN] + counts[PENDING] + counts[APPLIED] == 0
+                                      : counts[UNKNOWN] - silent + counts[PENDING] == 0;
 }
 
 static void status_look(struct request *req);

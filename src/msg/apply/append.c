@@ -116,7 +116,7 @@ static uint64_t timestamp_for(const struct head *head, uint64_t last_ms, const s
     return time_ms >= last_ms ? time_ms : last_ms + 1;
 }
 
-void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit)
+static void set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit)
 {
     const struct row_dedup *row = &hit->row;
     result->seq = row->seq;
@@ -251,7 +251,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
             result->err = ERR_CLIENT_MSG_NO_REUSED;
             return;
         } else if (hit->found) {
-            append_set_duplicate(result, slot->id, hit);
+            set_duplicate(result, slot->id, hit);
             return;
         }
     }
@@ -277,7 +277,7 @@ static void settle_message(struct msg *msg, struct slot *slot, const struct entr
     }
 }
 
-bool append_is_mismatch(const struct command_part *part, const struct head *head)
+static bool is_mismatch(const struct command_part *part, const struct head *head)
 {
     return (part->has_expected_last_seq && part->expected_last_seq != head->last_seq) ||
            (part->has_expected_delete_version && part->expected_delete_version != head->row.delete_version);
@@ -290,7 +290,7 @@ static void settle(struct msg *msg, struct slot *slot, const struct entry *entry
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct plan_part *planned = &plan->parts[p];
-        planned->mismatch = append_is_mismatch(part, planned->head);
+        planned->mismatch = is_mismatch(part, planned->head);
         for (uint32_t m = 0; m < part->messages_count; m++, position++)
             settle_message(msg, slot, entry, plan, planned, &part->messages[m], original_of(part, m), position);
     }
@@ -317,7 +317,7 @@ static bool judge_atomic(const struct slot *slot, const struct entry *entry, con
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         const struct head *head = plan->parts[p].head;
-        bool mismatch = append_is_mismatch(part, head);
+        bool mismatch = is_mismatch(part, head);
         uint64_t last_ms = head->last_timestamp_ms;
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct message_body *message = &part->messages[m];
@@ -349,7 +349,7 @@ static void fail_atomic(uint32_t slot, const struct plan *plan)
             continue;
         if (plan->hits != NULL && plan->hits[i].found) {
             const struct dedup_hit *hit = &plan->hits[i];
-            append_set_duplicate(result, slot, hit);
+            set_duplicate(result, slot, hit);
         } else {
             result->err = ERR_BATCH_FAILED;
         }
@@ -364,22 +364,14 @@ static void set_last_seqs(const struct command_append *append, const struct plan
             plan->results[position++].last_seq = plan->parts[p].head->last_seq;
 }
 
-bool append_is_retry(const struct msg_append_result *result)
-{
-    return result->deleted || (result->edited && !MUTANT(retry_of_edited_stays)) || result->err == ERR_USER_BLOCKED;
-}
-
-/* The Raft log has payloads that no delete will find. A duplicate of a stored message is purged with that message. */
+/* Marks payloads in the Raft log to which no delete will lead. A duplicate of a stored text is purged with that text. */
 static void mark_unstored(struct msg *msg, uint32_t slot, const struct entry *entry, const struct plan *plan)
 {
-    bool has_refused = false, has_deleted = false;
-    for (uint32_t i = 0; i < plan->messages_count; i++) {
-        has_refused |= plan->results[i].err != OK;
-        has_deleted |= append_is_retry(&plan->results[i]);
-    }
-    if ((has_refused || has_deleted) && !MUTANT(unstored_stays))
-        store_put_mark(msg->batch, slot, has_deleted ? STORE_SLOT_RETRIED : STORE_SLOT_REFUSED,
-                       (struct row_mark){entry->index, entry->command->time_ms});
+    bool has_unstored = false;
+    for (const struct msg_append_result *one = plan->results; one < plan->results + plan->messages_count; one++)
+        has_unstored |= one->err != OK || one->deleted || (one->edited && !MUTANT(retry_of_edited_stays));
+    if (has_unstored && !MUTANT(unstored_stays))
+        store_put_mark(msg->batch, slot, STORE_SLOT_REMAINS, (struct row_mark){entry->index, entry->command->time_ms});
 }
 
 enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)

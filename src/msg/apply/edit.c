@@ -72,13 +72,6 @@ static void judge(struct msg_edit_result *result, const struct command_edit *edi
         result->err = ERR_VERSION_MISMATCH;
 }
 
-/* Whether the payload of a refused edit may have been stored once. If the version that it would have made is the present
- * one or a later one, it was not. */
-static bool is_retry(const struct msg_edit_result *result, const struct command_edit *edit)
-{
-    return result->err != OK && (result->err != ERR_VERSION_MISMATCH || result->version > edit->expected_version + 1);
-}
-
 static void replace(struct msg *msg, struct slot *slot, const struct entry *entry, struct target *target)
 {
     const struct command_edit *edit = &entry->command->edit;
@@ -144,7 +137,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     }
     /* No delete record leads to the payload of a refused edit. That of a duplicate is purged with its message. */
     if (result->err != OK && !MUTANT(refused_edit_stays))
-        store_put_mark(msg->batch, slot->id, is_retry(result, edit) ? STORE_SLOT_RETRIED : STORE_SLOT_REFUSED,
+        store_put_mark(msg->batch, slot->id, STORE_SLOT_REMAINS,
                        (struct row_mark){entry->index, entry->command->time_ms});
     if ((entry->command->flags & COMMAND_ERASE) != 0 && result->delete_index > slot->state.erase)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, result->delete_index);
@@ -153,17 +146,14 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
     return OK;
 }
 
-enum err edit_foresee(const struct msg *msg, struct msg *reader, struct slot *slot, const struct command_edit *edit,
-                      struct msg_edit_result *ret, bool *ret_is_retry, struct why *why)
+enum err edit_check(struct msg *reader, struct slot *slot, const struct command_edit *edit, struct bytes *ret_sender,
+                    struct why *why)
 {
     struct target target;
     enum err err = look_up(reader, slot, edit, &target, why);
-    if (err != OK)
-        return err;
-    judge(&target.result, edit, msg != NULL && user_is_known_blocked(msg, slot->id, target.row.body.from_uid));
-    *ret = target.result;
-    *ret_is_retry = is_retry(&target.result, edit);
-    return OK;
+    bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
+    *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
+    return err;
 }
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */

@@ -2,7 +2,6 @@
 /* Reads the rows that a command needs, on any thread. It reads as the functions that apply commands do, but in a
  * state machine of its own that never writes. All rows are from one snapshot, because entries are applied meanwhile: rows
  * of different states could seem to be damaged. */
-#include "base/alloc.h"
 #include "msg/apply/consumers.h"
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
@@ -59,7 +58,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_CONSUMER:
         return consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
     case COMMAND_EDIT:
-        return edit_foresee(NULL, reader, &slot, &command->edit, &(struct msg_edit_result){0}, &(bool){false}, why);
+        return edit_check(reader, &slot, &command->edit, &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, id, command->raise_floor.floor, why);
     case COMMAND_DEDUP_GENERATION:
@@ -178,141 +177,31 @@ static bool is_blocked(struct msg *msg, uint32_t slot, const struct command_appe
     return ret;
 }
 
-static enum err foresee_edit(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_edit_result *ret,
-                             bool *ret_is_retry)
+static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command_edit *edit)
 {
     struct msg reader;
-    struct command command;
-    struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
+    struct bytes sender;
     reader_open(&reader, msg->store);
-    enum err err = command_decode(encoded, &reader.arena, &command, NULL);
-    if (err == OK)
-        err = edit_foresee(msg, &reader, &state, &command.edit, ret, ret_is_retry, NULL);
+    enum err err =
+        edit_check(&reader, &(struct slot){.id = slot, .applied = {.index = UINT64_MAX}}, edit, &sender, NULL);
+    bool ret = err == OK && !store_would_have_waited() && user_is_known_blocked(msg, slot, sender);
     reader_close(&reader);
-    return err;
-}
-
-/* Its error is OK if the result cannot be told without waiting for a table. */
-static struct msg_edit_result foresee_edit_now(struct msg *msg, uint32_t slot, struct bytes encoded)
-{
-    struct msg_edit_result verdict;
-    bool was_forbidden = store_forbid_waiting(true);
-    bool is_known = foresee_edit(msg, slot, encoded, &verdict, &(bool){false}) == OK && !store_would_have_waited();
-    store_forbid_waiting(was_forbidden);
-    return is_known ? verdict : (struct msg_edit_result){.err = OK};
+    return ret;
 }
 
 bool msg_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded)
 {
-    if (users_have_blocks(msg) && command_kind_of(encoded) == COMMAND_EDIT)
-        return foresee_edit_now(msg, slot, encoded).err == ERR_USER_BLOCKED;
-    if (!users_have_blocks(msg) || command_kind_of(encoded) != COMMAND_APPEND)
+    uint8_t kind = command_kind_of(encoded);
+    if (!users_have_blocks(msg) || (kind != COMMAND_APPEND && kind != COMMAND_EDIT))
         return false;
     struct arena arena;
     struct command command;
     arena_init(&arena);
     bool was_forbidden = store_forbid_waiting(true);
-    bool ret = command_decode(encoded, &arena, &command, NULL) == OK && is_blocked(msg, slot, &command.append);
+    bool ret =
+        command_decode(encoded, &arena, &command, NULL) == OK &&
+        (kind == COMMAND_EDIT ? is_edit_blocked(msg, slot, &command.edit) : is_blocked(msg, slot, &command.append));
     store_forbid_waiting(was_forbidden);
     arena_done(&arena);
-    return ret;
-}
-
-static bool may_be_refused(const struct command_append *append, const struct msg_result *foreseen)
-{
-    for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++)
-        if (part->has_expected_last_seq || part->has_expected_delete_version || part->originals != NULL)
-            return true;
-    for (uint32_t i = 0; i < foreseen->appends_count; i++)
-        if (foreseen->appends[i].err != OK)
-            return true;
-    return false;
-}
-
-/* The rows show neither a block nor a client_msg_no that is not applied. `earlier` has this key, and their dedup ids. */
-static const char block_note[] = "block";
-
-static void note_block(struct bytes encoded, struct map *earlier)
-{
-    struct arena arena;
-    struct command command;
-    arena_init(&arena);
-    if (command_decode(encoded, &arena, &command, NULL) != OK || command.user_deletion.blocks)
-        map_put(earlier, bytes_of_string(block_note), earlier);
-    arena_done(&arena);
-}
-
-static bool meets_earlier(const struct command_append *append, struct map *earlier)
-{
-    bool ret = map_find(earlier, bytes_of_string(block_note)) != NULL;
-    for (const struct command_part *part = append->parts; part < append->parts + append->parts_count; part++) {
-        for (const struct message_body *one = part->messages; one < part->messages + part->messages_count; one++) {
-            if (one->client_msg_no.len == 0)
-                continue;
-            struct hash128 id = row_dedup_id(part->channel, one->from_uid, one->client_msg_no);
-            ret |= map_put(earlier, bytes_of(&id, sizeof(id)), earlier) != NULL;
-        }
-    }
-    return ret && !MUTANT(foresees_each_alone);
-}
-
-enum msg_unstored msg_foresee_unstored(struct msg *msg, uint32_t slot, struct bytes encoded, struct map *earlier)
-{
-    bool has_retry = false;
-    if (command_kind_of(encoded) == COMMAND_USER_DELETION)
-        note_block(encoded, earlier);
-    if (command_kind_of(encoded) == COMMAND_EDIT) {
-        enum err err = foresee_edit(msg, slot, encoded, &(struct msg_edit_result){0}, &has_retry);
-        return err != OK || has_retry ? MSG_UNSTORED_RETRY : MSG_UNSTORED_REFUSED;
-    }
-    if (command_kind_of(encoded) != COMMAND_APPEND)
-        return MSG_UNSTORED_NONE;
-    struct msg reader;
-    struct command command;
-    struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
-    struct msg_result *result = msg_result_new(COMMAND_APPEND);
-    reader_open(&reader, msg->store);
-    enum err err = command_decode(encoded, &reader.arena, &command, NULL);
-    if (err == OK)
-        err = screen_foresee(msg, &reader, &state, &command.append, result, &has_retry);
-    enum msg_unstored ret = MSG_UNSTORED_NONE;
-    if (err != OK || has_retry)
-        ret = MSG_UNSTORED_RETRY;
-    else if (meets_earlier(&command.append, earlier) || may_be_refused(&command.append, result))
-        ret = MSG_UNSTORED_REFUSED;
-    reader_close(&reader);
-    msg_result_free(result);
-    return ret;
-}
-
-/* An edit that is late stays late. One that is a version late may be a retry by the time that it is applied. */
-static struct msg_screened *screen_edit(struct msg *msg, uint32_t slot, struct bytes encoded,
-                                        const struct command_edit *edit)
-{
-    struct msg_edit_result verdict = foresee_edit_now(msg, slot, encoded);
-    bool is_late = verdict.err == ERR_SEQ_DELETED ||
-                   (verdict.err == ERR_VERSION_MISMATCH && verdict.version > edit->expected_version);
-    if (!is_late || MUTANT(late_edits_are_logged))
-        return NULL;
-    struct msg_screened *screened = alloc_zero(sizeof(*screened));
-    screened->result = msg_result_new(COMMAND_EDIT);
-    screened->result->edited = verdict;
-    return screened;
-}
-
-struct msg_screened *msg_screen(struct msg *msg, uint32_t slot, struct bytes encoded)
-{
-    uint8_t kind = command_kind_of(encoded);
-    if (kind != COMMAND_APPEND && kind != COMMAND_EDIT)
-        return NULL;
-    struct msg reader;
-    struct command command;
-    struct slot state = {.id = slot, .applied = {.index = UINT64_MAX}};
-    struct msg_screened *ret = NULL;
-    reader_open(&reader, msg->store);
-    if (command_decode(encoded, &reader.arena, &command, NULL) == OK)
-        ret = kind == COMMAND_EDIT ? screen_edit(msg, slot, encoded, &command.edit)
-                                   : screen_append(msg, &reader, &state, &command);
-    reader_close(&reader);
     return ret;
 }

@@ -240,15 +240,6 @@ MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const stru
                                struct why *why);
 /* Whether no message has a known client_msg_no. In doubt: false. */
 bool append_has_no_retry(struct msg *reader, struct slot *slot, const struct command_append *append);
-void append_set_duplicate(struct msg_append_result *result, uint32_t slot, const struct dedup_hit *hit);
-bool append_is_retry(const struct msg_append_result *result); /* its payload may be one that was deleted */
-bool append_is_mismatch(const struct command_part *part, const struct head *head); /* its conditions do not hold */
-/* Fills ret->appends for the messages that would not be stored now. *ret_has_retry: see append_is_retry */
-MUST_USE enum err screen_foresee(const struct msg *msg, struct msg *reader, struct slot *slot,
-                                 const struct command_append *append, struct msg_result *ret, bool *ret_has_retry);
-/* As msg_screen. */
-struct msg_screened *screen_append(const struct msg *msg, struct msg *reader, struct slot *slot,
-                                   const struct command *command);
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that delete_apply would read. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
@@ -260,11 +251,10 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
 /* edit.c */
 MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Reads the rows that edit_apply would read. *ret has the error that it would get; blocks are those that msg knows
- * without reading. msg NULL: none. *ret_is_retry: its payload may be one that was deleted. */
-MUST_USE enum err edit_foresee(const struct msg *msg, struct msg *reader, struct slot *slot,
-                               const struct command_edit *edit, struct msg_edit_result *ret, bool *ret_is_retry,
-                               struct why *why);
+/* Reads the rows that edit_apply would read. *ret_sender: of the message that it would change, else empty. It is valid until
+ * the reader's next read. */
+MUST_USE enum err edit_check(struct msg *reader, struct slot *slot, const struct command_edit *edit,
+                             struct bytes *ret_sender, struct why *why);
 /* The edited messages that a delete removes. */
 struct edits {
     struct edited {

@@ -414,6 +414,7 @@ static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
                                     .job = command->job,
                                     .selection = command->selection,
                                     .blocks = command->blocks,
+                                    .has_blocked = command->blocks,
                                     .erases = command->erases,
                                     .origin = command->origin,
                                     .began_ms = entry->command->time_ms};
@@ -479,7 +480,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
         slot_sub(slot, gone);
     }
     row->state = is_done ? USER_DELETION_DONE : USER_DELETION_CANCELLED;
-    row->changed_index = entry->index;
+    row->changed_index = row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;
     row->deletes = command->deletes;
     row->messages = command->messages;
@@ -489,6 +490,9 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     withhold_names(row);
     put_changed(msg, slot, &old, row);
     release_subjects(msg, slot, &old, row);
+    /* Also in a slot where it has deleted nothing: the users may have deleted their messages shortly before. */
+    if (row->erases)
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
     return OK;
 }
 
@@ -534,6 +538,10 @@ enum err user_deletion_apply(struct msg *msg, struct slot *slot, const struct en
         break;
     }
     if (err == OK) {
+        /* Each step leaves names in the Raft log or in old rows, and no delete record leads to them. */
+        if (!MUTANT(job_leaves_no_mark))
+            store_put_mark(msg->batch, slot->id, STORE_SLOT_REMAINS,
+                           (struct row_mark){entry->index, entry->command->time_ms});
         users_forget(msg);
         msg->users_removed_batch_no = msg->batch_no;
     }

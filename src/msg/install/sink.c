@@ -94,7 +94,6 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_FORGOTTEN:
     case STORE_SLOT_ANCESTORS:
     case STORE_SLOT_REMAINS:
-    case STORE_SLOT_RETRIED:
     case STORE_SLOT_EXPIRED:
     case STORE_SLOT_REPLACED:
     case STORE_SLOT_PURGED:
@@ -103,7 +102,6 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_CONSUMERS:
     case STORE_SLOT_RULES:
     case STORE_SLOT_RESTORED:
-    case STORE_SLOT_REFUSED:
         break;
     }
     return OK;

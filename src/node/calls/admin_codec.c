@@ -130,7 +130,7 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
 {
     CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged,
                   &item->purged_ms);
-    codec_bool(codec, &item->is_bound);
+    codec_bool(codec, &item->is_silent);
     codec_bool(codec, &item->unheard);
     codec_u8(codec, &item->checked, NODE_DIVERGED);
     codec_hash(codec, &item->digest);

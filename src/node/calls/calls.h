@@ -38,13 +38,7 @@ void route_again(struct group *group, struct node_call *call); /* nothing was do
 /* Sends a call that only the leader can carry out to that node. False: this node leads. True: it
  * was sent, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
-void route_command(struct group *group, struct node_call *call); /* NODE_CALL_COMMAND */
-/* While it leads the slot, this node keeps retries out of the log (msg_screen), until none has come for NODE_SCREEN_MS. It
- * does not always do so, because the loop then looks up each client_msg_no. */
-void route_screen_retries(struct group *group);
-bool route_screens(const struct group *group);
-/* Ends the call with the complete result in priv.screened. */
-void route_answer_screened(struct node *node, struct node_call *call, struct raft_pos pos);
+void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
 void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
 /* Proposes a command that this leader makes itself, such as a retention delete. *ret_pos is its
  * place in the log.

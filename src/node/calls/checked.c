@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The only voter of a slot refuses a command that needs a damaged row: once it is logged, it would stop the slot. So
  * the rows are looked up before the command is proposed; apply then finds the results in memory. While that takes
- * time, later commands of the slot wait behind it, and keep their order. A leader that keeps retries out of
- * the log does the same, to find them without waiting for a table.
+ * time, later commands of the slot wait behind it, and keep their order.
  *
  * Other calls for which the loop reads rows wait here until these are in memory. They have no order. */
 #include "node/calls/state.h"
@@ -26,8 +25,7 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
     bool is_first = list_is_empty(&calls->unchecked) || MUTANT(checked_overtakes);
-    bool needs_rows = group_is_only_voter(group) || route_screens(group);
-    if (call->priv.is_checked || (is_first && !needs_rows) || MUTANT(command_unchecked))
+    if (call->priv.is_checked || (is_first && !group_is_only_voter(group)) || MUTANT(command_unchecked))
         return true;
     struct why why = {0};
     enum err err;

@@ -30,38 +30,6 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     return err;
 }
 
-void route_screen_retries(struct group *group)
-{
-    group->calls->screens_until_ms = MUTANT(retries_are_logged) ? 0 : group->node->now_ms + NODE_SCREEN_MS;
-}
-
-bool route_screens(const struct group *group)
-{
-    return group->node->now_ms < group->calls->screens_until_ms;
-}
-
-/* Returns NULL if the whole command is to be proposed. A new leader may not have applied all entries yet. */
-static struct msg_screened *screen(struct group *group, const struct node_call *call)
-{
-    struct node *node = group->node;
-    if (!route_screens(group) || raft_term_at(group->raft, group->applied) != group->term)
-        return NULL;
-    struct msg_screened *screened = msg_screen(node->msg, group->slot, blob_bytes(call->command));
-    if (screened != NULL && !MUTANT(screening_ends))
-        route_screen_retries(group);
-    return screened;
-}
-
-void route_answer_screened(struct node *node, struct node_call *call, struct raft_pos pos)
-{
-    call->result = call->priv.screened->result;
-    call->priv.screened->result = NULL;
-    call->result->slot = call->slot;
-    call->result->log_index = pos.index;
-    call->result->term = pos.term;
-    waiter_finish(node, call, OK, NULL);
-}
-
 static void route_propose(struct group *group, struct node_call *call)
 {
     assert(group->role == RAFT_LEADER);
@@ -96,13 +64,7 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_USER_BLOCKED, NULL);
         return;
     }
-    msg_screened_free(call->priv.screened); /* of an attempt that the core refused */
-    call->priv.screened = screen(group, call);
-    struct blob *payload = call->priv.screened == NULL ? call->command : call->priv.screened->rest;
-    if (payload == NULL) {
-        route_answer_screened(node, call, (struct raft_pos){.index = group->applied, .term = group->term});
-        return;
-    }
+    struct blob *payload = call->command;
     if (!space_has_share(node)) {
         if (!leaderless_refused(group, call))
             waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");

@@ -66,7 +66,6 @@ struct group_calls {
     struct list reads_waiting; /* for an index to be applied (call->priv.index), ascending */
     struct list leaderless;    /* for the next leader */
     struct list transfers;     /* for another node to lead */
-    uint64_t screens_until_ms; /* see route_screen_retries */
 
     /* withheld.c */
     atomic_bool is_withholding_all;          /* the deletes in the log are not known yet. Thread: any reads */

@@ -63,10 +63,6 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         blob_unref(call->command);
         call->command = NULL;
     }
-    msg_screened_free(call->priv.screened);
-    call->priv.screened = NULL;
-    free(call->priv.asked);
-    call->priv.asked = NULL;
     admission_note(node, call);
     admission_release(node, call);
     const struct group *group = &node->groups[call->slot];

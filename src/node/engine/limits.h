@@ -92,13 +92,10 @@ enum {
     NODE_PURGE_PAUSE_MS = 60000,       /* after an error */
     NODE_PURGE_DROPPED_MS = 60000,     /* the messages of a removed replica are purged after this time */
     NODE_PURGE_RANGES_MAX = 100000,    /* ranges of keys in a pass; a slot with more than its share is purged whole */
-    NODE_SCREEN_MS = 600000, /* once a retry has delayed a certificate, none is logged until they pause so long */
-    NODE_EXCUSE_MS = 600000, /* after a purge for refused payloads, later ones are excused; certificates state it */
-    NODE_UNAPPLIED_MAX_BYTES = 1 << 20, /* of entries that are searched for retries before a node signs */
-    NODE_PURGE_COUNT_MAX = 5000,        /* delete records that are read per second after a start */
-    NODE_USER_FORGETS = 500,            /* channels that a job forgets in one step */
-    NODE_USER_DELETES = 1000,           /* messages of a user that are deleted in one step, and */
-    NODE_USER_ROWS = 20000              /* messages of all users that are read for it */
+    NODE_PURGE_COUNT_MAX = 5000,       /* delete records that are read per second after a start */
+    NODE_USER_FORGETS = 500,           /* channels that a job forgets in one step */
+    NODE_USER_DELETES = 1000,          /* messages of a user that are deleted in one step, and */
+    NODE_USER_ROWS = 20000             /* messages of all users that are read for it */
 };
 
 #endif

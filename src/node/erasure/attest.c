@@ -64,7 +64,6 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
     if (err == OK) {
         const struct certificate_slot slot = {.slot = group->slot, .replicas = replicas_of(group)};
         statement.purged_ms = item->purged_ms;
-        statement.is_bound = item->is_bound;
         statement.record = &record;
         statement.slots = &slot;
         statement.slots_count = 1;
@@ -78,19 +77,39 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
     arena_done(&arena);
 }
 
+void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_index)
+{
+    struct arena arena;
+    if (delete_index == 0)
+        return;
+    arena_init(&arena);
+    enum err err = store_find_purge_time(node->store, slot, delete_index, &(struct row_mark){0});
+    if (err == OK)
+        err = msg_get_delete(node->msg, slot, delete_index, &arena, &(struct msg_delete_record){0}, NULL);
+    if (err == OK)
+        err = msg_list_consumers(node->msg, slot, false, &arena, &(struct msg_consumers){0}, NULL);
+    (void)err; /* the loop meets it again */
+    arena_done(&arena);
+}
+
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
 struct job_view {
     struct node *node;
     struct arena *arena;
-    const struct purge_asked *asked; /* by slot */
-    struct certificate_job job;      /* from the first slot that knows it */
+    struct certificate_job job; /* from the first slot that knows it */
     struct certificate_slot *slots;
     struct certificate_statement statement;
-    enum purge_unstored unstored; /* the highest of the slots */
-    uint32_t unknown;             /* slots here that do not know the job */
-    const char *leftover;         /* why rows of removed replicas may still be in the files; NULL: there are none */
+    uint32_t unknown;     /* slots here that do not know the job */
+    const char *leftover; /* why rows of removed replicas may still be in the files; NULL: there are none */
 };
+
+/* The log index that a purge must reach. The end of a block changes the row later, and must not move this. A restore
+ * gives the row new indexes. */
+static raft_index end_of(const struct row_user_deletion *row)
+{
+    return MUTANT(unblock_takes_back_purge) ? row->changed_index : MIN(row->ended_index, row->changed_index);
+}
 
 static void add_slot(struct job_view *view, const struct group *group, const struct row_user_deletion *row)
 {
@@ -99,6 +118,7 @@ static void add_slot(struct job_view *view, const struct group *group, const str
         view->job = (struct certificate_job){.id = arena_copy(view->arena, row->job),
                                              .origin = row->origin,
                                              .selection = row->selection,
+                                             .has_blocked = row->has_blocked,
                                              .slots_count = view->node->groups_count};
         selection_withhold(&view->job.selection); /* also a blocked user */
         fields_keep(view->arena, delete_origin_fields(&view->job.origin));
@@ -109,7 +129,7 @@ static void add_slot(struct job_view *view, const struct group *group, const str
                                                                       .deletes = row->deletes,
                                                                       .messages = row->messages,
                                                                       .last_index = row->last_index,
-                                                                      .end_index = row->changed_index,
+                                                                      .end_index = end_of(row),
                                                                       .began_ms = row->began_ms,
                                                                       .ended_ms = row->ended_ms};
 }
@@ -117,23 +137,14 @@ static void add_slot(struct job_view *view, const struct group *group, const str
 /* Returns why this node cannot sign for the slot, or NULL. */
 static const char *judge(struct job_view *view, struct group *group, const struct row_user_deletion *row)
 {
-    const char *blocked_by;
-    const struct purge_asked *asked = &view->asked[group->slot];
-    raft_index purged = purge_get(group, &blocked_by);
-    purged = MUTANT(attest_job_later_purge) ? purged : MIN(purged, asked->purged);
     if (row->state == USER_DELETION_RUNNING)
         return "running";
     if (row->state == USER_DELETION_CANCELLED)
         return "cancelled";
-    if (purged < row->changed_index && !MUTANT(attest_job_early))
-        return blocked_by == NULL ? "not purged yet" : blocked_by;
-    enum purge_unstored unstored = purge_find_unstored(group, asked->log_end);
-    view->unstored = MAX(view->unstored, unstored);
-    struct purge_time time = purge_get_time(group, row->changed_index);
-    if (time.time_ms > view->statement.purged_ms) {
-        view->statement.purged_ms = time.time_ms;
-        view->statement.is_bound = time.is_bound;
-    }
+    uint64_t purged_ms = purge_get_time(group, end_of(row));
+    if (purged_ms == 0 && !MUTANT(attest_job_early))
+        return purge_blocked_by(group) == NULL ? "not purged yet" : purge_blocked_by(group);
+    view->statement.purged_ms = MAX(view->statement.purged_ms, purged_ms);
     add_slot(view, group, row);
     return NULL;
 }
@@ -170,19 +181,6 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
     return err == OK ? done : err;
 }
 
-/* All slots are purged and excused together. One by one, there might always be a slot with a new refusal. */
-static const char *judge_unstored(const struct job_view *view)
-{
-    for (uint32_t i = 0; i < view->statement.slots_count; i++) {
-        struct group *group = &view->node->groups[view->slots[i].slot];
-        if (view->unstored == PURGE_CLEAN)
-            purge_end_excuse(group);
-        else if (view->unstored == PURGE_REFUSED)
-            purge_want_refused(group);
-    }
-    return view->unstored >= PURGE_REFUSED ? "retry" : NULL;
-}
-
 static enum err look_at_slots(struct job_view *view, struct bytes job, struct why *why)
 {
     struct node *node = view->node;
@@ -205,7 +203,6 @@ static enum err look_at_slots(struct job_view *view, struct bytes job, struct wh
     if (reason == NULL && view->statement.consumers.count > CONSUMERS_MAX)
         reason = "consumers are being created and removed";
     reason = reason == NULL ? view->leftover : reason;
-    reason = reason == NULL ? judge_unstored(view) : reason;
     return reason == NULL ? OK : why_set(why, ERR_CONFLICT, "%s", reason);
 }
 
@@ -237,25 +234,27 @@ void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
         arena_init(&arena);
         struct store_iter *iter = store_iter_user_deletions(node->store, NULL, i);
         store_iter_newest_first(iter);
-        while (store_iter_next(iter) && purge_hash_job(store_iter_user_deletion(iter)->job) != job_hash)
-            continue;
+        raft_index end = 0;
+        while (end == 0 && store_iter_next(iter))
+            if (purge_hash_job(store_iter_user_deletion(iter)->job) == job_hash)
+                end = MAX(end_of(store_iter_user_deletion(iter)), 1);
         enum err err = store_iter_done(iter); /* purge_attest_job meets it again */
         if (err == OK)
             err = msg_list_consumers(node->msg, i, false, &arena, &(struct msg_consumers){0}, NULL);
         if (err == OK)
-            purge_read_for_status(node, i, 0);
+            err = store_find_purge_time(node->store, i, end, &(struct row_mark){0});
+        (void)err;
         arena_done(&arena);
     }
 }
 
-enum err purge_attest_job(struct node *node, struct bytes job, const struct purge_asked *asked, struct buf *out,
-                          struct why *why)
+enum err purge_attest_job(struct node *node, struct bytes job, struct buf *out, struct why *why)
 {
     struct arena arena;
     if (node->world.key == NULL)
         return why_set(why, ERR_NOT_SUPPORTED, "this node has no key");
     arena_init(&arena);
-    struct job_view view = {.node = node, .arena = &arena, .asked = asked, .statement = begin_statement(node)};
+    struct job_view view = {.node = node, .arena = &arena, .statement = begin_statement(node)};
     view.slots = arena_alloc(&arena, node->groups_count * sizeof(*view.slots));
     enum err err = look_at_slots(&view, job, why);
     if (err == OK)

@@ -41,7 +41,7 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     fields_codec(codec, selection_fields(&job->selection));
     codec_u32(codec, &job->slots_count, SLOTS_MAX);
     CODEC_NUMBERS(codec, &statement->node, &statement->incarnation, &statement->purged_ms);
-    codec_bool(codec, &statement->is_bound);
+    codec_bool(codec, &job->has_blocked);
     codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));
     codec_fixed(codec, attested->part.signature, sizeof(attested->part.signature));
     CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields);

@@ -51,7 +51,7 @@ def run(context):
     def certificate():
         status, document = ask(second, "GET", f"/v1/deletes/{erased}/certificate")
         return document if status == 200 else None
-    expect(wait_until(certificate, PATIENCE, "the delete has a certificate")["removed_nodes"] == [1],
+    expect(wait_until(certificate, PATIENCE, "the delete has a certificate")["remains"]["removed_nodes"] == [1],
            "the certificate does not list the old data directory")
 
     first.kill()

@@ -24,7 +24,6 @@ START_TEST(a_written_certificate_can_be_read)
     struct certificate found;
     struct why why = {.text = ""};
     sample_init(&sample);
-    sample.parts[2].statement.is_bound = true;
     sample_write(&sample, &document);
     arena_init(&arena);
     enum err err = certificate_verify(buf_bytes(&document), &arena, &found, &why);
@@ -35,7 +34,6 @@ START_TEST(a_written_certificate_can_be_read)
     ck_assert_uint_eq(statement->node, 3);
     ck_assert_uint_eq(statement->incarnation, 0xfedcba9876543212u);
     ck_assert_uint_eq(statement->purged_ms, 1750000060002);
-    ck_assert(statement->is_bound && !found.parts[1].statement.is_bound);
     ck_assert_uint_eq(statement->record->ranges_count, 2);
     ck_assert_uint_eq(statement->record->ranges[1].start, 205);
     ck_assert(bytes_is_equal(statement->record->origin.reason, sample.record.origin.reason));

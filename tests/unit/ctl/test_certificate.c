@@ -97,13 +97,12 @@ START_TEST(verify_says_what_a_job_has_deleted)
 {
     struct probe probe = {.rows = {{NULL}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB), CTL_UNPROVEN);
-    ck_assert(probe_said(&probe,
-                         "job:       user-0123456789abcdef\n"
-                         "deleted:   2514 messages that the selected users had sent before "
-                         "2025-06-15T15:06:40.098Z\n"
-                         "channels:  type 0, ids that begin with room-\n"
-                         "forgotten: those of these channels that had no messages left, with their names\n"
-                         "ended:     2025-06-15T15:06:43.002Z\n"));
+    ck_assert(probe_said(&probe, "job:       user-0123456789abcdef\n"
+                                 "deleted:   2514 messages that the selected users had sent before "
+                                 "2025-06-15T15:06:40.098Z\n"
+                                 "channels:  type 0, ids that begin with room-\n"
+                                 "forgotten: those of these channels that had no messages left, with their names\n"
+                                 "ended:     2025-06-15T15:06:43.002Z\n"));
 }
 END_TEST
 

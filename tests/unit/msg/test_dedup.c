@@ -239,74 +239,6 @@ static void block(struct rig *rig, uint32_t slot, const char *user)
     msg_result_free(rig_apply(rig, slot, &command));
 }
 
-/* Applies a command as a leader does that screens it. */
-static struct msg_result *apply_screened(struct rig *rig, uint32_t slot, const struct command *command)
-{
-    struct blob *encoded = command_encode(command);
-    struct msg_screened *screened = msg_screen(rig->msg, slot, blob_bytes(encoded));
-    ck_assert_ptr_nonnull(screened);
-    if (screened->rest != NULL) {
-        struct command rest;
-        struct map *earlier = map_new();
-        ck_assert(msg_foresee_unstored(rig->msg, slot, blob_bytes(screened->rest), earlier) != MSG_UNSTORED_RETRY);
-        map_free(earlier, NULL);
-        ck_assert_ok(command_decode(blob_bytes(screened->rest), &rig->arena, &rest, why));
-        struct msg_result *of_rest = rig_apply(rig, slot, &rest);
-        msg_screened_add(screened, of_rest);
-        msg_result_free(of_rest);
-    }
-    struct msg_result *ret = screened->result;
-    screened->result = NULL;
-    msg_screened_free(screened);
-    blob_unref(encoded);
-    return ret;
-}
-
-/* Bits of `variant`: 1 atomic, else in three parts; 2 with a blocked user; 4 with a condition that fails. */
-static struct msg_result *apply_mixed(unsigned variant, bool screens)
-{
-    struct rig rig = {0};
-    struct channel room = channel_of("room");
-    uint32_t slot = rig_slot(room);
-    rig_open_memory(&rig);
-    (void)rig_append(&rig, "room", message_of("gone", "n1"));
-    (void)rig_append(&rig, "room", message_of("stays", "n2"));
-    (void)rig_delete(&rig, "room", 1, 1);
-    block(&rig, slot, "ann");
-    rig_flush(&rig);
-    const struct message_body messages[] = {
-        message_of("gone", "n1"),  message_of("new", "n3"), message_from("hi", variant & 2 ? "ann" : "bob", NULL),
-        message_of("stays", "n2"), message_of("new", "n3"), message_of("gone", "n1")};
-    struct command_part parts[] = {{.channel = room, .messages = messages, .messages_count = variant & 1 ? 6 : 1},
-                                   {.channel = room, .messages = messages + 1, .messages_count = 3},
-                                   {.channel = room, .messages = messages + 4, .messages_count = 2}};
-    parts[0].has_expected_last_seq = parts[1].has_expected_last_seq = true;
-    parts[0].expected_last_seq = parts[1].expected_last_seq = variant & 4 ? 1 : 2;
-    const struct command command = {
-        .kind = COMMAND_APPEND, .flags = variant & 1 ? COMMAND_ATOMIC : 0, .append = {parts, variant & 1 ? 1 : 3}};
-    struct msg_result *ret = screens ? apply_screened(&rig, slot, &command) : rig_apply(&rig, slot, &command);
-    rig_close(&rig);
-    return ret;
-}
-
-START_TEST(a_batch_has_the_same_results_without_its_retries)
-{
-    for (unsigned variant = 0; variant < 8; variant++) {
-        struct msg_result *whole = apply_mixed(variant, false), *divided = apply_mixed(variant, true);
-        ck_assert_uint_eq(divided->appends_count, whole->appends_count);
-        for (uint32_t i = 0; i < whole->appends_count; i++) {
-            const struct msg_append_result *want = &whole->appends[i], *got = &divided->appends[i];
-            ck_assert_msg(got->err == want->err && got->seq == want->seq && got->log_index == want->log_index &&
-                              got->duplicate == want->duplicate && got->deleted == want->deleted &&
-                              got->last_seq == want->last_seq,
-                          "variant %u, message %u", variant, i);
-        }
-        msg_result_free(whole);
-        msg_result_free(divided);
-    }
-}
-END_TEST
-
 /* With this number of users, some hashes have the same place in the table of blocks. */
 START_TEST(a_blocked_user_is_logged_once_at_most)
 {
@@ -337,5 +269,5 @@ Suite *suite_dedup(void)
     return UNIT_SUITE("dedup", 20, a_retry_gives_the_first_result, twins_in_one_batch,
                       a_retry_never_revives_a_deleted_message, generations_expire_as_a_whole, found_by_client_msg_no,
                       retries_are_found_with_and_without_ids_in_memory, generations_share_too_little_memory,
-                      a_batch_has_the_same_results_without_its_retries, a_blocked_user_is_logged_once_at_most);
+                      a_blocked_user_is_logged_once_at_most);
 }

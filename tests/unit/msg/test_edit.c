@@ -77,47 +77,13 @@ START_TEST(payloads_of_refused_edits_are_marked)
     (void)edit(&rig, 1, 1, "second");
     ck_assert(!is_marked(&rig, STORE_SLOT_REMAINS));
     (void)edit(&rig, 1, 1, "a rival");
-    ck_assert(is_marked(&rig, STORE_SLOT_REFUSED) && !is_marked(&rig, STORE_SLOT_RETRIED));
+    ck_assert(is_marked(&rig, STORE_SLOT_REMAINS));
     (void)edit(&rig, 1, 2, "third");
     (void)edit(&rig, 1, 1, "second");
-    ck_assert(is_marked(&rig, STORE_SLOT_RETRIED));
+    ck_assert(is_marked(&rig, STORE_SLOT_REMAINS));
     (void)rig_delete(&rig, name, 1, 1);
     (void)edit(&rig, 1, 2, "third");
-    ck_assert(is_marked(&rig, STORE_SLOT_RETRIED));
-    rig_close(&rig);
-}
-END_TEST
-
-/* What the leader answers without the log. OK: it proposes the edit. */
-static struct msg_edit_result screen(struct rig *rig, uint64_t seq, uint64_t version, const char *payload)
-{
-    struct command command = edit_of(seq, version, payload);
-    struct blob *encoded = command_encode(&command);
-    rig_flush(rig);
-    struct msg_screened *screened = msg_screen(rig->msg, slot(), blob_bytes(encoded));
-    ck_assert(screened == NULL || (screened->rest == NULL && screened->result->edited.err != OK));
-    struct msg_edit_result ret = screened == NULL ? (struct msg_edit_result){.err = OK} : screened->result->edited;
-    msg_screened_free(screened);
-    blob_unref(encoded);
-    return ret;
-}
-
-START_TEST(late_edits_stay_out_of_the_log)
-{
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    rig_fill(&rig, name, 1);
-    (void)edit(&rig, 1, 1, "second");
-    ck_assert_int_eq(screen(&rig, 1, 1, "a rival").err, ERR_VERSION_MISMATCH);
-    ck_assert_int_eq(screen(&rig, 1, 1, "second").err, OK); /* a duplicate can ask for a purge */
-    ck_assert_int_eq(screen(&rig, 1, 2, "third").err, OK);
-    ck_assert_int_eq(screen(&rig, 1, 3, "fourth").err, OK); /* entries that are not applied can let these succeed */
-    ck_assert_int_eq(screen(&rig, 2, 1, "other").err, OK);
-    (void)edit(&rig, 1, 2, "third");
-    struct msg_edit_result late = screen(&rig, 1, 1, "second");
-    ck_assert(late.err == ERR_VERSION_MISMATCH && late.version == 3);
-    (void)rig_delete(&rig, name, 1, 1);
-    ck_assert_int_eq(screen(&rig, 1, 3, "fourth").err, ERR_SEQ_DELETED);
+    ck_assert(is_marked(&rig, STORE_SLOT_REMAINS));
     rig_close(&rig);
 }
 END_TEST
@@ -127,10 +93,10 @@ START_TEST(a_send_that_is_repeated_after_an_edit_is_marked)
     struct rig rig = {0};
     rig_open_memory(&rig);
     (void)rig_append(&rig, name, message_of("first", "no"));
-    ck_assert(rig_append(&rig, name, message_of("first", "no")).duplicate && !is_marked(&rig, STORE_SLOT_RETRIED));
+    ck_assert(rig_append(&rig, name, message_of("first", "no")).duplicate && !is_marked(&rig, STORE_SLOT_REMAINS));
     (void)edit(&rig, 1, 1, "second");
     struct msg_append_result again = rig_append(&rig, name, message_of("first", "no"));
-    ck_assert(again.err == OK && again.duplicate && !again.deleted && is_marked(&rig, STORE_SLOT_RETRIED));
+    ck_assert(again.err == OK && again.duplicate && !again.deleted && is_marked(&rig, STORE_SLOT_REMAINS));
     check_text(&rig, 1, 2, "second");
     rig_close(&rig);
 }
@@ -229,5 +195,5 @@ Suite *suite_edit(void)
     return UNIT_SUITE("edit", 120, a_late_edit_does_not_bring_its_text_back, payloads_of_refused_edits_are_marked,
                       a_send_that_is_repeated_after_an_edit_is_marked, a_delete_counts_the_bytes_of_the_last_versions,
                       many_edited_messages_are_deleted_in_steps, a_message_can_begin_with_a_later_version,
-                      installs_bring_edits, late_edits_stay_out_of_the_log);
+                      installs_bring_edits);
 }

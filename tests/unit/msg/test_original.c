@@ -82,22 +82,11 @@ static struct msg_channel room_of(struct rig *rig)
     return ret;
 }
 
-static bool has_retry(struct rig *rig, const struct line *lines, uint32_t count)
-{
-    struct blob *encoded = command_encode(command_of(lines, count));
-    rig_flush(rig);
-    struct map *earlier = map_new();
-    bool ret = msg_foresee_unstored(rig->msg, the_slot(), blob_bytes(encoded), earlier) == MSG_UNSTORED_RETRY;
-    map_free(earlier, NULL);
-    blob_unref(encoded);
-    return ret;
-}
-
-static uint64_t retried_index(struct rig *rig)
+static uint64_t marked_index(struct rig *rig)
 {
     struct row_mark mark;
     rig_flush(rig);
-    ck_assert_int_eq(store_get_mark(rig->store, the_slot(), STORE_SLOT_RETRIED, &mark), OK);
+    ck_assert_int_eq(store_get_mark(rig->store, the_slot(), STORE_SLOT_REMAINS, &mark), OK);
     return mark.log_index;
 }
 
@@ -113,23 +102,20 @@ START_TEST(an_original_time_neither_falls_nor_is_in_the_future)
     atomic.flags = COMMAND_ATOMIC;
     assert_words(rig_apply(&rig, the_slot(), &atomic), "batch_failed batch_failed timestamp_too_early");
     ck_assert_uint_eq(room_of(&rig).last_timestamp_ms, 50);
-    ck_assert_uint_eq(retried_index(&rig), 0);
     (void)rig_delete(&rig, "room", 1, 2);
-    ck_assert(has_retry(&rig, LINES(TEXT("a", 0, 49))));
     assert_import(&rig, "timestamp_too_early", LINES(TEXT("a", 0, 49)));
-    ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
+    ck_assert_uint_eq(marked_index(&rig), rig.index[the_slot()]);
     rig_close(&rig);
 }
 END_TEST
 
 static void assert_retry(struct rig *rig, const char *wanted, const struct line *lines, uint32_t count)
 {
-    ck_assert(has_retry(rig, lines, count));
     assert_import(rig, wanted, lines, count);
-    ck_assert_uint_eq(retried_index(rig), rig->index[the_slot()]);
+    ck_assert_uint_eq(marked_index(rig), rig->index[the_slot()]);
 }
 
-/* No node signs a certificate while its log has a retry. */
+/* The purge finds a retry in the log by its mark. */
 START_TEST(a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry)
 {
     struct rig rig = {0};
@@ -160,24 +146,20 @@ START_TEST(a_repeated_import_revives_nothing)
     rig_open_memory(&rig);
     assert_import(&rig, "stored stored stored stored stored", HISTORY);
     assert_import(&rig, "known known known known known", HISTORY);
-    ck_assert(!has_retry(&rig, HISTORY));
     const struct command edit = {.kind = COMMAND_EDIT,
                                  .edit = {channel_of("room"), .seq = 4, .expected_version = 1, bytes_of_string("new")}};
     msg_result_free(rig_apply(&rig, the_slot(), &edit));
-    ck_assert(has_retry(&rig, HISTORY));
     assert_import(&rig, "known known known known known", HISTORY);
-    ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
+    ck_assert_uint_eq(marked_index(&rig), rig.index[the_slot()]);
     (void)rig_delete(&rig, "room", 4, 4);
-    ck_assert(has_retry(&rig, HISTORY));
     assert_import(&rig, "known known deleted known known", HISTORY);
-    ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
-    ck_assert(has_retry(&rig, LINES(TEXT("b", 4, 900)))); /* the deleted text, with a corrected time */
+    ck_assert_uint_eq(marked_index(&rig), rig.index[the_slot()]);
     assert_import(&rig, "seq_taken", LINES(TEXT("b", 4, 900)));
-    ck_assert_uint_eq(retried_index(&rig), rig.index[the_slot()]);
+    ck_assert_uint_eq(marked_index(&rig), rig.index[the_slot()]);
     assert_import(&rig, "seq_mismatch", LINES(TEXT("b", 20, 50))); /* and with another seq */
     struct row_mark refused;
     rig_flush(&rig);
-    ck_assert_int_eq(store_get_mark(rig.store, the_slot(), STORE_SLOT_REFUSED, &refused), OK);
+    ck_assert_int_eq(store_get_mark(rig.store, the_slot(), STORE_SLOT_REMAINS, &refused), OK);
     ck_assert_uint_eq(refused.log_index, rig.index[the_slot()]);
     (void)rig_delete(&rig, "room", 3, 3);
     const struct bytes user = message_of("a", NULL).from_uid;
@@ -215,31 +197,6 @@ START_TEST(an_import_does_not_join_other_messages)
 }
 END_TEST
 
-START_TEST(a_leader_leaves_out_deleted_lines)
-{
-    struct rig rig = {0};
-    struct command rest;
-    rig_open_memory(&rig);
-    assert_import(&rig, "stored stored", LINES(TEXT("gone", 1, 50), TEXT("stays", 2, 51)));
-    (void)rig_delete(&rig, "room", 1, 1);
-    rig_flush(&rig);
-    struct blob *encoded =
-        command_encode(command_of(LINES(TEXT("gone", 1, 50), TEXT("stays", 2, 51), TEXT("c", 3, 52))));
-    struct msg_screened *screened = msg_screen(rig.msg, the_slot(), blob_bytes(encoded));
-    ck_assert_ok(command_decode(blob_bytes(screened->rest), &rig.arena, &rest, why));
-    ck_assert_uint_eq(rest.append.parts[0].messages_count, 2);
-    struct msg_result *of_rest = rig_apply(&rig, the_slot(), &rest);
-    msg_screened_add(screened, of_rest);
-    assert_words(screened->result, "deleted known stored");
-    screened->result = NULL;
-    ck_assert_uint_eq(retried_index(&rig), 0);
-    msg_result_free(of_rest);
-    msg_screened_free(screened);
-    blob_unref(encoded);
-    rig_close(&rig);
-}
-END_TEST
-
 /* The history also has a client_msg_no twice, and only the first message has a dedup row. */
 START_TEST(a_delta_has_the_holes_of_an_import)
 {
@@ -265,6 +222,5 @@ Suite *suite_original(void)
 {
     return UNIT_SUITE("original", 60, an_original_time_neither_falls_nor_is_in_the_future,
                       a_refused_line_with_a_replaced_or_forgotten_text_is_a_retry, a_repeated_import_revives_nothing,
-                      an_import_does_not_join_other_messages, a_leader_leaves_out_deleted_lines,
-                      a_delta_has_the_holes_of_an_import);
+                      an_import_does_not_join_other_messages, a_delta_has_the_holes_of_an_import);
 }

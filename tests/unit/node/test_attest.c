@@ -8,7 +8,6 @@
 #include "node/engine/engine.h"
 #include "node/engine/limits.h"
 #include "node/erasure/erasure.h"
-#include "node/erasure/purge_times.h"
 
 Suite *suite_attest(void);
 
@@ -19,6 +18,7 @@ struct rig {
     struct certificate_key *key;
     char *folder;
     const char *job;
+    bool blocks;    /* the job does */
     node_id leader; /* of slot 0 */
 };
 
@@ -64,6 +64,10 @@ static void step_in(struct rig *rig, slot_id slot, enum user_deletion_step step,
         command.user_deletion.selection.from_uid = bytes_of_string("u1");
         command.user_deletion.origin.reason = bytes_of_string("request 17");
         command.user_deletion.erases = erases;
+        command.user_deletion.blocks = rig->blocks;
+    } else if (step == USER_DELETION_UNBLOCK) {
+        command.user_deletion.job = BYTES_NONE;
+        command.user_deletion.selection.from_uid = bytes_of_string("u1");
     }
     struct test_call call;
     ck_assert_int_eq(test_call_command(rig->world, rig->leader, &call, slot, command_encode(&command), 9000), OK);
@@ -157,35 +161,6 @@ START_TEST(nodes_sign_a_job_when_it_has_ended_in_all_slots)
 }
 END_TEST
 
-/* The retry has put the message into the Raft logs again. Asking for the certificate begins their purge. */
-START_TEST(nodes_do_not_sign_while_they_have_a_retry)
-{
-    struct rig rig = rig_new();
-    struct certificate found;
-    struct test_call call;
-    struct arena arena;
-    arena_init(&arena);
-    for (int try = 0; try < 2; try++) {
-        ck_assert_int_eq(test_call_command(rig.world, rig.leader, &call, 0, test_append("c", "text", "n1"), 9000), OK);
-        test_wait(rig.world, &call, 9000);
-        ck_assert(call.call.result->appends[0].deleted == (try == 1));
-        test_call_done(&call);
-        if (try == 0) {
-            step_everywhere(&rig, USER_DELETION_BEGIN, true);
-            world_run(rig.world, PURGE_MS);
-            ck_assert_int_eq(certify(&rig, &arena, &found), OK);
-        }
-    }
-    world_run(rig.world, 1000);
-    for (node_id node = 1; node <= NODES; node++)
-        expect_refusal(&rig, node, ERR_CONFLICT, "retry");
-    world_run(rig.world, PURGE_MS);
-    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
-    arena_done(&arena);
-    rig_free(&rig);
-}
-END_TEST
-
 static void send_named(struct rig *rig, bool is_retry)
 {
     struct test_call call;
@@ -207,82 +182,6 @@ static struct rig rig_with_erased_message(void)
     rig.leader = world_elect(rig.world, 0);
     return rig;
 }
-
-/* Asks for the status of deletes. A follower logs a send after it has read the rows for that, and before it answers. */
-static void ask_during_send(bool is_retry_before)
-{
-    struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
-    struct machine *machine = &rig.world->machines[follower];
-    struct test_call status, send;
-    machine_slow_reads(machine, 0, UINT32_MAX);
-    machine->are_reads_stalled = true;
-    if (is_retry_before)
-        send_named(&rig, true);
-    ck_assert_int_eq(test_call_admin(rig.world, rig.leader, &status, 0, NODE_CALL_REPLICAS, 0, false, 9000), OK);
-    world_run(rig.world, 1);
-    machine->read_ms = 100; /* the reads are made now, and end later */
-    machine->are_reads_stalled = false;
-    while (machine_background(machine))
-        continue;
-    machine->are_reads_stalled = true;
-    ck_assert_int_eq(test_call_command(rig.world, rig.leader, &send, 0, test_append("d", "text", "n2"), 9000), OK);
-    test_wait(rig.world, &send, 9000);
-    for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++)
-        machine->read_due_us[lane] = machine->has_read[lane] ? 0 : rig.world->now_us + 100000;
-    uint64_t bypassed = memdisk_bypassed(machine->disk);
-    machine->are_reads_stalled = false;
-    test_wait(rig.world, &status, 9000);
-    ck_assert_int_eq(status.call.err, OK);
-    ck_assert_uint_eq(memdisk_bypassed(machine->disk), bypassed);
-    const struct node_admin_item *item = status.call.admin->items;
-    while (item->node != follower)
-        item++;
-    ck_assert(!item->unheard && (item->purged == 0) == is_retry_before);
-    test_call_done(&status);
-    test_call_done(&send);
-    rig_free(&rig);
-}
-
-START_TEST(the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends)
-{
-    ask_during_send(false);
-    ask_during_send(true);
-}
-END_TEST
-
-/* A retry that is logged while the call waits for its rows is not searched for, and can come before the purge ends. */
-START_TEST(the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came)
-{
-    struct rig rig = rig_new();
-    node_id follower = rig.leader % NODES + 1;
-    struct machine *machine = &rig.world->machines[follower];
-    const struct group *group = &machine->node->groups[0];
-    const char *blocked_by;
-    raft_index before = 0;
-    send_named(&rig, false);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
-    for (int i = 0; i < 1000 && before == 0; i++) {
-        struct test_call status;
-        before = purge_get(group, &blocked_by);
-        machine_slow_reads(machine, 0, UINT32_MAX);
-        machine->are_reads_stalled = true;
-        ck_assert_int_eq(test_call_admin(rig.world, rig.leader, &status, 0, NODE_CALL_REPLICAS, 0, false, 9000), OK);
-        world_run(rig.world, NODE_REPLICAS_WAIT_MS / 2);
-        machine->are_reads_stalled = false;
-        test_wait(rig.world, &status, 9000);
-        ck_assert_int_eq(status.call.err, OK);
-        const struct node_admin_item *item = status.call.admin->items;
-        while (item->node != follower)
-            item++;
-        ck_assert(!item->unheard);
-        ck_assert_uint_eq(item->purged, before);
-        test_call_done(&status);
-    }
-    ck_assert_uint_ne(before, 0);
-    rig_free(&rig);
-}
-END_TEST
 
 START_TEST(the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job)
 {
@@ -312,13 +211,12 @@ static unsigned count_reads_of_loop(struct rig *rig)
     struct bytes job = bytes_of_string(rig->job);
     step_everywhere(rig, USER_DELETION_BEGIN, true);
     world_run(rig->world, 20000);
-    struct purge_asked *asked = purge_ask(node, 0, SLOTS);
     struct buf out = BUF_INIT;
     struct why why = {0};
     atomic_uint reads = 0;
     store_count_reads(&reads);
     purge_read_for_job(node, 0, purge_hash_job(job));
-    ck_assert_msg(purge_attest_job(node, job, asked, &out, &why) == OK, "%s", why.text);
+    ck_assert_msg(purge_attest_job(node, job, &out, &why) == OK, "%s", why.text);
     for (slot_id slot = 0; slot < SLOTS; slot++)
         purge_look(&node->groups[slot]);
     node->now_ms += NODE_SECOND_MS;
@@ -326,7 +224,6 @@ static unsigned count_reads_of_loop(struct rig *rig)
     node->now_ms -= NODE_SECOND_MS;
     store_count_reads(NULL);
     buf_done(&out);
-    free(asked);
     return reads;
 }
 
@@ -395,53 +292,6 @@ START_TEST(a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache)
 }
 END_TEST
 
-/* As for the status of a delete. */
-START_TEST(the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came)
-{
-    struct rig rig = rig_new();
-    node_id follower = rig.leader % NODES + 1;
-    struct machine *machine = &rig.world->machines[follower];
-    const char *blocked_by;
-    bool was_purged = false;
-    send_named(&rig, false);
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
-    for (int i = 0; i < 1000 && !was_purged; i++) {
-        struct test_call call;
-        was_purged = true;
-        for (slot_id slot = 0; slot < SLOTS; slot++) {
-            const struct group *group = &machine->node->groups[slot];
-            was_purged &= purge_get(group, &blocked_by) == group->applied;
-        }
-        machine_slow_reads(machine, 0, UINT32_MAX);
-        machine->are_reads_stalled = true;
-        ck_assert_int_eq(test_call_job(rig.world, rig.leader, &call, follower, NODE_JOB_ASK_ATTEST, rig.job, 9000), OK);
-        world_run(rig.world, 500);
-        machine->are_reads_stalled = false;
-        test_wait(rig.world, &call, 9000);
-        ck_assert_int_eq(call.call.err, was_purged ? OK : ERR_CONFLICT);
-        test_call_done(&call);
-    }
-    ck_assert(was_purged);
-    rig_free(&rig);
-}
-END_TEST
-
-/* The leader stops before it has told the followers that the retry is committed. */
-START_TEST(a_follower_does_not_sign_while_it_has_logged_a_retry)
-{
-    struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
-    uint64_t applied = test_state(rig.world, follower).applied_index;
-    send_named(&rig, true);
-    world_crash(rig.world, rig.leader, MEMDISK_KEEP_ALL);
-    ck_assert_uint_eq(test_state(rig.world, follower).applied_index, applied);
-    ck_assert_uint_gt(store_log_end(rig.world->machines[follower].store, 0), applied);
-    rig.leader = follower;
-    expect_refusal(&rig, follower, ERR_CONFLICT, "retry");
-    rig_free(&rig);
-}
-END_TEST
-
 /* The erased text without its client_msg_no, and with a condition that fails. */
 static void send_refused(struct rig *rig, slot_id slot)
 {
@@ -464,71 +314,6 @@ static void send_refused(struct rig *rig, slot_id slot)
     ck_assert_int_eq(call.call.result->appends[0].err, ERR_SEQ_MISMATCH);
     test_call_done(&call);
 }
-
-/* The second round shows that nothing stays excused once the refusals have ended. */
-START_TEST(nodes_do_not_sign_while_they_have_a_refused_payload)
-{
-    struct rig rig = rig_with_erased_message();
-    struct certificate found;
-    struct arena arena;
-    arena_init(&arena);
-    for (int round = 0; round < 2; round++) {
-        send_refused(&rig, 0);
-        world_run(rig.world, 1000);
-        for (node_id node = 1; node <= NODES; node++)
-            expect_refusal(&rig, node, ERR_CONFLICT, "retry");
-        world_run(rig.world, PURGE_MS);
-        ck_assert_int_eq(certify(&rig, &arena, &found), OK);
-    }
-    arena_done(&arena);
-    rig_free(&rig);
-}
-END_TEST
-
-START_TEST(a_follower_does_not_sign_while_it_has_logged_a_refused_payload)
-{
-    struct rig rig = rig_with_erased_message();
-    node_id follower = rig.leader % NODES + 1;
-    uint64_t applied = test_state(rig.world, follower).applied_index;
-    send_refused(&rig, 0);
-    world_crash(rig.world, rig.leader, MEMDISK_KEEP_ALL);
-    ck_assert_uint_eq(test_state(rig.world, follower).applied_index, applied);
-    rig.leader = follower;
-    expect_refusal(&rig, follower, ERR_CONFLICT, "retry");
-    rig_free(&rig);
-}
-END_TEST
-
-/* The first entry takes the client_msg_no of the second, or blocks its user. The follower applies neither. */
-START_TEST(a_follower_does_not_sign_while_it_has_logged_what_makes_a_send_fail)
-{
-    const struct command block = {.kind = COMMAND_USER_DELETION,
-                                  .user_deletion = {.step = USER_DELETION_BEGIN,
-                                                    .job = bytes_of_string("user-2"),
-                                                    .selection.from_uid = bytes_of_string("u1"),
-                                                    .blocks = true}};
-    for (int blocks = 0; blocks < 2; blocks++) {
-        struct rig rig = rig_with_erased_message();
-        node_id follower = rig.leader % NODES + 1;
-        uint64_t applied = test_state(rig.world, follower).applied_index;
-        struct blob *commands[] = {blocks ? command_encode(&block) : test_append("c", "other", "n2"),
-                                   test_append("c", "text", "n2")};
-        struct test_call calls[2];
-        for (int i = 0; i < 2; i++)
-            ck_assert_int_eq(test_call_command(rig.world, rig.leader, &calls[i], 0, commands[i], 9000), OK);
-        test_wait(rig.world, &calls[1], 9000);
-        ck_assert_int_eq(calls[1].call.result->appends[0].err, blocks ? ERR_USER_BLOCKED : ERR_CLIENT_MSG_NO_REUSED);
-        for (int i = 0; i < 2; i++)
-            test_call_done(&calls[i]);
-        world_crash(rig.world, rig.leader, MEMDISK_KEEP_ALL);
-        ck_assert_uint_eq(test_state(rig.world, follower).applied_index, applied);
-        ck_assert_uint_eq(store_log_end(rig.world->machines[follower].store, 0), applied + 2);
-        rig.leader = follower;
-        expect_refusal(&rig, follower, ERR_CONFLICT, "retry");
-        rig_free(&rig);
-    }
-}
-END_TEST
 
 static void change_members(struct rig *rig, struct node_member_change change)
 {
@@ -603,7 +388,7 @@ START_TEST(a_replica_is_purged_after_its_rows_are_removed)
     while (id == rig.leader || !world_node(rig.world, id)->groups[0].holds)
         id++;
     struct machine *machine = &rig.world->machines[id];
-    const struct group *group = &machine->node->groups[0];
+    struct group *group = &machine->node->groups[0];
     (void)test_send(rig.world, rig.leader, "text");
     for (slot_id slot = 1; slot < SLOTS; slot++)
         step_in(&rig, slot, USER_DELETION_BEGIN, false);
@@ -633,92 +418,53 @@ static uint64_t count_purges(const struct rig *rig)
     return metrics.purges_total;
 }
 
-/* They come in one slot after the other. A retry is never excused, and a refusal only for some time. */
-START_TEST(constant_refusals_do_not_prevent_a_certificate)
+static void expect_same_times(struct rig *rig, const struct certificate *first, struct arena *arena)
 {
-    struct rig rig = rig_with_erased_message();
-    struct certificate found;
-    struct certificate_part part;
-    struct why why;
+    struct certificate again;
+    ck_assert_int_eq(certify(rig, arena, &again), OK);
+    for (int i = 0; i < NODES; i++)
+        ck_assert_mem_eq(again.parts[i].signature, first->parts[i].signature, CERTIFICATE_SIGNATURE_BYTES);
+}
+
+START_TEST(retries_and_refusals_neither_delay_nor_change_a_certificate)
+{
+    struct rig rig = rig_new();
+    struct certificate first;
     struct arena arena;
     arena_init(&arena);
-    uint64_t purges = count_purges(&rig);
-    for (slot_id i = 0; i < 60; i++) {
+    send_named(&rig, false);
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    for (slot_id i = 0; i < 50; i++) {
         send_refused(&rig, i % SLOTS);
-        world_run(rig.world, 500);
-        for (node_id node = 1; node <= NODES; node++)
-            (void)ask(&rig, node, &arena, &part, &why);
+        world_run(rig.world, 200);
     }
-    send_refused(&rig, 0);
-    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
-    ck_assert_uint_le(count_purges(&rig), purges + 2); /* the second: slots that had nothing to purge at first */
-    send_named(&rig, true);
-    expect_refusal(&rig, rig.leader, ERR_CONFLICT, "retry");
-    world_run(rig.world, NODE_EXCUSE_MS);
-    send_refused(&rig, 0);
-    expect_refusal(&rig, rig.leader, ERR_CONFLICT, "retry");
-    arena_done(&arena);
-    rig_free(&rig);
-}
-END_TEST
-
-START_TEST(constant_retries_do_not_prevent_a_certificate)
-{
-    struct rig rig = rig_with_erased_message();
-    struct certificate found;
-    struct certificate_part part;
-    struct why why;
-    struct arena arena;
-    arena_init(&arena);
-    for (int i = 0; i < 30; i++) {
+    ck_assert_int_eq(certify(&rig, &arena, &first), OK);
+    uint64_t purges = count_purges(&rig);
+    for (slot_id i = 0; i < 10; i++) {
+        send_refused(&rig, i % SLOTS);
         send_named(&rig, true);
-        world_run(rig.world, 1000);
-        for (node_id node = 1; node <= NODES; node++)
-            (void)ask(&rig, node, &arena, &part, &why);
+        expect_same_times(&rig, &first, &arena);
+        world_run(rig.world, 5000);
     }
-    send_named(&rig, true);
-    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    ck_assert_uint_eq(count_purges(&rig), purges); /* reading starts no work */
     arena_done(&arena);
     rig_free(&rig);
 }
 END_TEST
 
-/* The erased message, and a new one that gets this seq. */
-static void send_mixed(struct rig *rig, uint64_t seq)
+START_TEST(the_end_of_a_block_does_not_change_a_certificate)
 {
-    const struct message_body messages[] = {
-        {.from_uid = bytes_of_string("u1"), .client_msg_no = bytes_of_string("n1"), .payload = bytes_of_string("text")},
-        {.from_uid = bytes_of_string("u2"), .payload = bytes_of_string("new")}};
-    const struct command_part part = {.channel = test_channel("c"), .messages = messages, .messages_count = 2};
-    struct blob *command = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
-    struct test_call call;
-    ck_assert_int_eq(test_call_command(rig->world, rig->leader % NODES + 1, &call, 0, command, 9000), OK);
-    test_wait(rig->world, &call, 9000);
-    ck_assert_int_eq(call.call.err, OK);
-    const struct msg_append_result *results = call.call.result->appends;
-    ck_assert_uint_eq(call.call.result->appends_count, 2);
-    ck_assert(results[0].seq == 1 && results[0].deleted && results[0].last_seq == seq);
-    ck_assert(results[1].seq == seq && results[1].log_index == call.call.result->log_index);
-    test_call_done(&call);
-}
-
-/* The second request comes after more than NODE_SCREEN_MS. */
-START_TEST(retries_among_new_messages_do_not_prevent_a_certificate)
-{
-    struct rig rig = rig_with_erased_message();
-    struct certificate found;
+    struct rig rig = rig_new();
+    struct certificate first;
     struct arena arena;
-    uint64_t seq = 2;
     arena_init(&arena);
-    send_mixed(&rig, seq++);
-    world_run(rig.world, 1000);
-    for (node_id node = 1; node <= NODES; node++)
-        expect_refusal(&rig, node, ERR_CONFLICT, "retry");
-    for (int i = 0; i < 3; i++) {
-        world_run(rig.world, NODE_SCREEN_MS * 2 / 5);
-        send_mixed(&rig, seq++);
-    }
-    ck_assert_int_eq(certify(&rig, &arena, &found), OK);
+    rig.blocks = true;
+    step_everywhere(&rig, USER_DELETION_BEGIN, true);
+    world_run(rig.world, PURGE_MS);
+    ck_assert_int_eq(certify(&rig, &arena, &first), OK);
+    ck_assert(first.parts[0].statement.job->has_blocked);
+    step_everywhere(&rig, USER_DELETION_UNBLOCK, false);
+    expect_same_times(&rig, &first, &arena);
     arena_done(&arena);
     rig_free(&rig);
 }
@@ -768,9 +514,13 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
     step_everywhere(&rig, USER_DELETION_BEGIN, true);
     world_run(rig.world, PURGE_MS);
     ck_assert_int_eq(certify(&rig, &arena, &first), OK);
-    rig.job = "user-2";
-    step_everywhere(&rig, USER_DELETION_BEGIN, true);
-    world_run(rig.world, PURGE_MS);
+    char name[32];
+    rig.job = name;
+    for (int i = 0; i < 100; i++) {
+        snprintf(name, sizeof(name), "user-later-%d", i);
+        step_everywhere(&rig, USER_DELETION_BEGIN, true);
+        world_run(rig.world, 5000);
+    }
     ck_assert_int_eq(certify(&rig, &arena, &second), OK);
     ck_assert_uint_gt(second.parts[0].statement.purged_ms, first.parts[0].statement.purged_ms);
     node_id restarted = rig.leader % NODES + 1;
@@ -778,32 +528,9 @@ START_TEST(the_time_of_a_purge_survives_later_ones_and_a_restart)
     test_start(rig.world, restarted);
     world_run(rig.world, PURGE_MS);
     rig.job = "user-1";
-    ck_assert_int_eq(certify(&rig, &arena, &second), OK);
-    for (int i = 0; i < NODES; i++) {
-        ck_assert_uint_eq(second.parts[i].statement.purged_ms, first.parts[i].statement.purged_ms);
-        ck_assert(!second.parts[i].statement.is_bound);
-    }
+    expect_same_times(&rig, &first, &arena);
     arena_done(&arena);
     rig_free(&rig);
-}
-END_TEST
-
-/* Purge i reaches the log index 10 * i, at the time 1000 * i. */
-START_TEST(old_purge_times_become_bounds)
-{
-    enum { PURGES = 10000 };
-    struct purge_times times = {.count = 0};
-    for (uint64_t i = 1; i <= PURGES; i++) {
-        purge_times_add(&times, 10 * i, 1000 * i);
-        purge_times_add(&times, 10 * i, 1000 * i + 1); /* it found nothing new */
-    }
-    for (uint64_t i = 1; i <= PURGES; i++) {
-        struct purge_time time = purge_times_find(&times, 10 * i - i % 10);
-        ck_assert(time.is_bound ? time.time_ms >= 1000 * i : time.time_ms == 1000 * i);
-        ck_assert(!time.is_bound || i < PURGES - PURGE_TIMES_LATEST);
-        ck_assert_uint_le(time.time_ms - 1000 * i, 1000 * (PURGES - i) / 2); /* half of its age */
-    }
-    ck_assert_uint_eq(purge_times_find(&times, 10 * PURGES + 1).time_ms, 0);
 }
 END_TEST
 
@@ -811,17 +538,10 @@ Suite *suite_attest(void)
 {
     return UNIT_SUITE(
         "attest", 60, nodes_sign_a_job_when_it_has_ended_in_all_slots, nodes_sign_a_job_when_they_have_purged_all_slots,
-        nodes_do_not_sign_while_they_have_a_retry, a_follower_does_not_sign_while_it_has_logged_a_retry,
-        the_status_of_a_delete_does_not_wait_for_the_rows_of_later_sends,
-        the_status_of_a_delete_leaves_out_a_purge_that_ends_after_the_call_came,
         the_loop_does_not_wait_for_the_rows_of_the_certificate_of_a_job,
         the_rows_of_the_certificate_of_a_job_are_read_again, ended_jobs_cost_the_loop_nothing,
         a_job_gets_its_certificate_if_the_rows_never_stay_in_the_cache,
-        the_certificate_of_a_job_leaves_out_a_purge_that_ends_after_the_call_came,
-        constant_retries_do_not_prevent_a_certificate, nodes_do_not_sign_while_they_have_a_refused_payload,
-        a_follower_does_not_sign_while_it_has_logged_a_refused_payload, constant_refusals_do_not_prevent_a_certificate,
-        a_follower_does_not_sign_while_it_has_logged_what_makes_a_send_fail,
         a_node_does_not_sign_while_it_has_a_cancelled_copy, a_replica_is_purged_after_its_rows_are_removed,
-        retries_among_new_messages_do_not_prevent_a_certificate, a_cancelled_job_is_not_signed,
-        the_time_of_a_purge_survives_later_ones_and_a_restart, old_purge_times_become_bounds);
+        a_cancelled_job_is_not_signed, retries_and_refusals_neither_delay_nor_change_a_certificate,
+        the_end_of_a_block_does_not_change_a_certificate, the_time_of_a_purge_survives_later_ones_and_a_restart);
 }

@@ -353,12 +353,8 @@ START_TEST(a_replica_with_older_rows_purges_them_again)
     world_stop(world, peer);
     ck_assert_int_eq(machine_open_store(machine, false, NULL), OK);
     struct store_batch *batch = store_batch_new(machine->store);
-    struct buf purged = BUF_INIT;
-    buf_put_le64(&purged, LATER_INDEX);
-    buf_put_u8(&purged, 0); /* no times */
-    store_put_slot_value(batch, 0, STORE_SLOT_PURGED, buf_bytes(&purged));
+    store_put_purged(batch, 0, (struct row_mark){LATER_INDEX, 1});
     ck_assert_int_eq(store_write(machine->store, batch, true, NULL), OK);
-    buf_done(&purged);
     store_batch_free(batch);
     store_close(machine->store);
     machine->store = NULL;

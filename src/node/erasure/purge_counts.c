@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Counts the deletes that are not purged yet. Only the metrics use these numbers. */
+#include "node/engine/limits.h"
+#include "node/erasure/purge_state.h"
+
+static void add(struct purge_count *sum, struct purge_count part)
+{
+    sum->deletes += part.deletes;
+    sum->messages += part.messages;
+    sum->bytes += part.bytes;
+}
+
+void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
+{
+    struct purge_counts *counts = &purge_slot_of(group)->counts;
+    purge_look(group);
+    if (counts->is_counting)
+        add(&counts->left, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
+}
+
+static void read_ahead(struct node *node, slot_id slot, uint64_t counted)
+{
+    enum err err =
+        msg_sum_deletes(node->msg, slot, counted, UINT64_MAX, NODE_PURGE_COUNT_MAX, &(struct msg_deletes_sum){0}, NULL);
+    (void)err; /* purge_counts_read meets it again */
+}
+
+enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max)
+{
+    struct purge_counts *counts = &slot->counts;
+    struct msg_deletes_sum sum = {0};
+    if (!counts->is_counting)
+        *counts =
+            (struct purge_counts){.is_counting = true, .counted = slot->purged.log_index, .old_end = group->applied};
+    if (counts->counted >= counts->old_end || *max == 0 ||
+        !reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
+        return OK;
+    enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
+    if (err == OK) {
+        add(&counts->left, (struct purge_count){sum.count, sum.messages, 0});
+        counts->has_old |= sum.messages > 0;
+        counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
+        *max -= sum.count;
+    }
+    return err;
+}
+
+void purge_counts_begin_pass(struct purge_counts *counts)
+{
+    counts->taken = counts->left;
+    counts->left = (struct purge_count){0};
+}
+
+void purge_counts_end_pass(struct purge_counts *counts, bool is_purged)
+{
+    if (is_purged) {
+        counts->counted = counts->old_end;
+        counts->has_old = false;
+    } else {
+        add(&counts->left, counts->taken);
+    }
+    counts->taken = (struct purge_count){0};
+}
+
+void purge_get_metrics(const struct node *node, struct node_metrics *ret)
+{
+    struct purge_count sum = {0};
+    bool is_loaded = true, is_counted = true, has_old = false;
+    ret->unpurged_since_s = 0;
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
+        uint64_t since_s = slot->due.since_ms / 1000;
+        add(&sum, slot->counts.taken);
+        add(&sum, slot->counts.left);
+        is_loaded &= slot->is_loaded;
+        is_counted &= slot->is_loaded && slot->counts.counted >= slot->counts.old_end;
+        has_old |= slot->counts.has_old;
+        purge_offer_overdue(&node->groups[i], ret);
+        if (since_s != 0 && (ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s))
+            ret->unpurged_since_s = since_s;
+    }
+    if (!is_loaded && ret->unpurged_since_s == 0)
+        ret->unpurged_since_s = NODE_UNKNOWN;
+    ret->unpurged_deletes = is_counted ? sum.deletes : NODE_UNKNOWN;
+    ret->unpurged_messages = is_counted ? sum.messages : NODE_UNKNOWN;
+    ret->unpurged_bytes = is_counted && !has_old ? sum.bytes : NODE_UNKNOWN;
+}
