@@ -2763,7 +2763,8 @@ paths:
       - admin
       summary: Lists the alarms of this node.
       description: >-
-        `nospace`, `slow_disk` and `clock_wrong` end when their cause is gone. `diverged`, `corrupt`, `other_cluster` and
+        `nospace`, `slow_disk`, `clock_wrong`, `clock_unconfirmed` and `clock_jumped` end when their cause is gone. Clearing
+        `clock_jumped` confirms the new time for all nodes, and expiry continues. `diverged`, `corrupt`, `other_cluster` and
         `node_replaced` remain until they are cleared, also after a restart.
         `overdue` has the oldest item of each kind of background work that is late.
       parameters:
@@ -5681,6 +5682,8 @@ components:
           - diverged
           - slow_disk
           - clock_wrong
+          - clock_unconfirmed
+          - clock_jumped
           - other_cluster
           - node_replaced
         node:

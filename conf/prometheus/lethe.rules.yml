@@ -261,6 +261,14 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from those of the other nodes"
           description: "The node uses the time of the others."
           runbook_url: file:///usr/share/doc/lethe/operations.md#clocks
+      - alert: LetheWaitsForClocks
+        expr: lethe_alarms{kind=~"clock_unconfirmed|clock_jumped"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nothing expires on {{ $labels.instance }}: {{ $labels.kind }}"
+          description: "'lethectl alarm list' says why, and what to do."
+          runbook_url: file:///usr/share/doc/lethe/operations.md#clocks
       - alert: LetheCertificateEnds
         expr: lethe_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

@@ -99,18 +99,3 @@ struct retention retention_of(const struct retention_rules *rules, struct channe
     }
     return own;
 }
-
-uint64_t ages_ago_ms(const struct ages *ages, uint64_t age_ms)
-{
-    uint64_t ago_ms = ages->now_ms > age_ms ? ages->now_ms - age_ms : 0;
-    if (ago_ms >= ages->step_ms)
-        return ago_ms;
-    return ago_ms > ages->skipped_ms ? ago_ms - ages->skipped_ms : 0;
-}
-
-uint64_t ages_due_ms(const struct ages *ages, uint64_t timestamp_ms, uint64_t age_ms)
-{
-    if (timestamp_ms < ages->step_ms)
-        timestamp_ms = MIN(timestamp_ms + ages->skipped_ms, ages->step_ms - 1);
-    return MIN(timestamp_ms, UINT64_MAX / 4) + MIN(age_ms, UINT64_MAX / 4); /* far from an overflow */
-}

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Retention limits, the rules that give them to many channels, and how ages are measured. Thread: any. */
+/* Retention limits, and the rules that give them to many channels. Thread: any. */
 #ifndef BASE_RETENTION_H
 #define BASE_RETENTION_H
 
@@ -33,6 +33,13 @@ static inline uint64_t retention_grace_ms(uint64_t age_ms)
     return MIN(age_ms / 64, 2000);
 }
 
+/* The first time at which what has this timestamp is older than age_ms, and has had its grace. */
+static inline uint64_t retention_ripe_ms(uint64_t timestamp_ms, uint64_t age_ms)
+{
+    uint64_t due_ms = MIN(timestamp_ms, UINT64_MAX / 4) + MIN(age_ms, UINT64_MAX / 4); /* far from an overflow */
+    return due_ms + retention_grace_ms(age_ms) + 1;
+}
+
 /* Strings are borrowed. */
 struct retention_rule {
     struct bytes name;
@@ -63,16 +70,5 @@ bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct re
 struct selection retention_filter(const struct retention_rule *rule);
 /* The limits in force: of each kind the lowest of the channel's own one and those of the rules that match it. */
 struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct retention own);
-
-/* The time for all that expires. A step of the clocks makes nothing older (node/engine/cluster_time.c). */
-struct ages {
-    uint64_t now_ms;              /* it is certainly this late; 0: the time is unknown */
-    uint64_t step_ms, skipped_ms; /* the last step, and by how much steps have moved the time ahead in total */
-};
-
-/* Everything with an earlier timestamp is older than age_ms. 0: nothing is. */
-uint64_t ages_ago_ms(const struct ages *ages, uint64_t age_ms);
-/* The inverse: what has this timestamp is older than age_ms when now_ms is above the result. */
-uint64_t ages_due_ms(const struct ages *ages, uint64_t timestamp_ms, uint64_t age_ms);
 
 #endif

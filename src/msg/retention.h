@@ -18,7 +18,7 @@ enum {
     MSG_IMPORT_MS = 86400000 /* a channel is not idle for this long after an import, or for max_idle: more may follow */
 };
 
-/* A channel, and when to look at it. Times are those of struct ages. */
+/* A channel, and when to look at it. Times are cluster times. */
 struct msg_due {
     struct channel channel;
     uint64_t due_ms;      /* nothing in it needs a command before this time; may be MSG_NEVER */
@@ -33,7 +33,7 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 
 struct msg_expired_query {
     uint32_t slot;
-    struct ages ages;
+    uint64_t now_ms;
     const struct msg_due *channels; /* to look at; due_ms is not used */
     uint32_t count;
     bool forgets;         /* plan FORGET for those that are idle and empty. This reads all rows of users in the slot */

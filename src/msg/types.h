@@ -212,7 +212,7 @@ struct msg_rules_query {
     bool counts;                /* a dry run: also count what this rule alone would delete now, in some channels */
     struct retention_rule rule; /* with counts, as the next ones */
     struct channel after;       /* `next` of the previous answer; no id: from the beginning */
-    struct ages ages;           /* the node that answers sets it */
+    uint64_t now_ms;            /* the node that answers sets it */
 };
 
 struct msg_rules {

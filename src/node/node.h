@@ -428,11 +428,9 @@ const struct certificate_key *node_key(const struct node *node);
 /* Returns the cluster time in milliseconds since 1970. It is computed from the clocks of all members, so one wrong clock
  * does not change it (engine/cluster_time.c). node, msg and http use only this time, not the wall clock. Thread: any */
 uint64_t node_time_ms(const struct node *node);
-/* Returns the time of age_ms ago: everything with an earlier timestamp is older than age_ms. 0: nothing is. Use it for
- * everything that expires: if a clock jumps, nothing becomes older. Thread: any */
+/* Returns the time of age_ms ago, for everything that expires. 0: nothing may expire now, because no majority confirms the
+ * time or because it has jumped. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
-/* Returns by how much jumps of the clocks have moved the time ahead in total. Thread: any */
-uint64_t node_skipped_ms(const struct node *node);
 uint32_t node_feature_level(const struct node *node); /* of this build */
 /* False: there is no such slot. digest and digest_index belong together. It can wait for a table. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);

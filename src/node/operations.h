@@ -131,6 +131,8 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     X(DIVERGED, "diverged", true)                                                                                      \
     X(SLOW_DISK, "slow_disk", false)                                                                                   \
     X(CLOCK_WRONG, "clock_wrong", false)                                                                               \
+    X(CLOCK_UNCONFIRMED, "clock_unconfirmed", false)                                                                   \
+    X(CLOCK_JUMPED, "clock_jumped", false)                                                                             \
     X(OTHER_CLUSTER, "other_cluster", true)                                                                            \
     X(NODE_REPLACED, "node_replaced", true)
 

@@ -502,9 +502,9 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->feature_level = node->level_shown;
     ret->replica_count = node->replica_count_shown;
     memcpy(ret->notice, node->notice, sizeof(ret->notice));
-    if (ret->notice[0] == 0 && node->peers_count > 1 && time_awaits_majority(node)) {
+    if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node)) {
         (void)snprintf(ret->notice, sizeof(ret->notice),
-                       "the time is unknown until the clocks of a majority agree within 5 s");
+                       "the time is unknown until the clocks of a majority agree: see the alarm clock_unconfirmed");
     }
     cluster_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));

@@ -32,7 +32,6 @@ struct node_world {
     void *arg; /* borrowed; the first argument of all functions */
 
     const struct certificate_key *key; /* signs what this node states; borrowed; NULL: it signs nothing */
-    uint64_t boot_id;                  /* random, of the start of this machine; 0: unknown */
     uint64_t (*mono_us)(void *arg);    /* monotonic. Thread: any */
     uint64_t (*boot_ms)(void *arg);    /* likewise, and counts time in suspend. Thread: any */
     uint64_t (*wall_ms)(void *arg);    /* Unix time; may jump, may be wrong. Thread: any */

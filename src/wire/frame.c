@@ -96,10 +96,7 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->asked_ms);
     buf_put_le64(body, clock->answered_ms);
     buf_put_le64(body, clock->wall_ms);
-    buf_put_le64(body, clock->time_ms);
-    buf_put_le64(body, clock->steps);
-    buf_put_le64(body, clock->step_ms);
-    buf_put_le64(body, clock->skipped_ms);
+    buf_put_le64(body, clock->trusted_ms);
 }
 
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
@@ -108,12 +105,9 @@ enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct w
     ret->asked_ms = reader_le64(&reader);
     ret->answered_ms = reader_le64(&reader);
     ret->wall_ms = reader_le64(&reader);
-    ret->time_ms = reader_le64(&reader);
-    ret->steps = reader_le64(&reader);
-    ret->step_ms = reader_le64(&reader);
-    ret->skipped_ms = reader_le64(&reader);
+    ret->trusted_ms = reader_le64(&reader);
     if (!reader_is_done(&reader))
-        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 56", body.len);
+        return why_set(why, ERR_BAD_FORMAT, "a clock has %zu bytes: must be 32", body.len);
     return OK;
 }
 

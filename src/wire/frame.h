@@ -59,9 +59,7 @@ struct frame_clock {
     uint64_t asked_ms;    /* chosen by the sender, which wants an answer; 0: it wants none */
     uint64_t answered_ms; /* asked_ms of the question that this frame answers; 0: none */
     uint64_t wall_ms;     /* of the sender */
-    uint64_t time_ms;     /* cluster time; 0: the sender does not know it */
-    /* The number of steps that cluster time has made, the time after the last one, and the sum of all steps ahead */
-    uint64_t steps, step_ms, skipped_ms;
+    uint64_t trusted_ms;  /* the last time at which things could expire, as far as the sender knows; 0: none */
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);

@@ -196,11 +196,6 @@ enum err machine_open_store(struct machine *machine, bool accept_short_log, stru
     return err;
 }
 
-bool world_restarts_machines(const struct world *world)
-{
-    return world->options.seed % 4 == 0;
-}
-
 /* Opens a node like the daemon. */
 static enum err open_node(struct machine *machine, struct why *why)
 {
@@ -213,6 +208,7 @@ static enum err open_node(struct machine *machine, struct why *why)
     machine->start = world->starts;
     machine->boots++;
     machine->probe = 0;
+    memset(machine->clock_heard_us, 0, sizeof(machine->clock_heard_us));
     struct node_options options = world->options.node;
     struct node_member members[WORLD_NODES_MAX];
     struct node_world face = machine_face;
@@ -223,7 +219,6 @@ static enum err open_node(struct machine *machine, struct why *why)
     machine_options(machine, &options, members);
     face.arg = machine;
     face.key = world->options.key;
-    face.boot_id = world_restarts_machines(world) ? machine->boots : 1;
     err = node_new(&options, &face, machine->store, machine->msg, &boot, &machine->node, why);
     if (err == OK && machine->alarms.len > 0)
         err = node_recall_alarms(machine->node, buf_bytes(&machine->alarms), why);

@@ -62,9 +62,10 @@ struct machine {
     bool is_woken, is_moved;
     bool is_dying; /* the process is ending: its packets are lost */
 
-    uint64_t mono_us;      /* without options.uptime_ms */
-    unsigned rate_percent; /* of its monotonic clock */
-    int64_t wall_shift_ms; /* error of its wall clock */
+    uint64_t mono_us;                             /* without options.uptime_ms */
+    unsigned rate_percent;                        /* of its monotonic clock */
+    int64_t wall_shift_ms;                        /* error of its wall clock */
+    uint64_t clock_heard_us[WORLD_NODES_MAX + 1]; /* mono_us + 1 of the last CLOCK frame to this process; 0: none */
 
     uint64_t ballast_bytes; /* 0: there is no ballast file */
     struct buf alarms;      /* owned; the file of alarms */
@@ -183,8 +184,6 @@ static inline struct node *world_node(struct world *world, node_id id) /* NULL: 
 
 bool machine_is_live(const struct machine *machine); /* up, not failed, not paused */
 uint64_t machine_now_ms(const struct machine *machine);
-/* A start is that of the whole machine, not only of its process. */
-bool world_restarts_machines(const struct world *world);
 void machine_store_options(const struct machine *machine, struct store_options *ret);
 /* Opens the store of a stopped node, like its next start. */
 enum err machine_open_store(struct machine *machine, bool accept_short_log, struct why *why);

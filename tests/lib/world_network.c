@@ -450,6 +450,8 @@ static void give_frame(struct machine *machine, node_id from, const struct frame
         assert(err == OK);
         node_receive_response(machine->node, from, &response);
     } else if (frame->kind == FRAME_INSTALL || frame->kind == FRAME_DIGESTS || frame->kind == FRAME_CLOCK) {
+        if (frame->kind == FRAME_CLOCK && from <= WORLD_NODES_MAX)
+            machine->clock_heard_us[from] = machine->mono_us + 1;
         if (node_receive_frame(machine->node, from, frame->kind, frame->body, &why) != OK)
             world_fail(world, "I25: node %llu does not understand a frame of node %llu: %s", LLU(machine->id),
                        LLU(from), why.text);

@@ -533,6 +533,7 @@ static const struct {
     {"run", do_run},
     {"skew", do_skew},
     {"wall", do_wall},
+    {"trust", verb_trust},
     {"settle", do_settle},
     {"campaign", do_campaign},
     {"elect", do_elect},

@@ -242,6 +242,7 @@ void check_turned(struct machine *machine)
     struct raft_status status;
     if (machine->fatal != OK)
         return; /* a slot may have no Raft group any more */
+    check_time(machine);
     for (slot_id slot = 0; slot < world->slots; slot++) {
         struct slot_history *at = &machine->history->slots[slot];
         node_group_status(machine->node, slot, &status);
@@ -460,6 +461,7 @@ static void check_restarted_slot(struct machine *machine, slot_id slot)
 void check_restarted(struct machine *machine)
 {
     struct peek peek = peek_begin(machine);
+    check_time_restarted(machine);
     if (store_has_damaged_log(machine->store) && !machine->history->was_damaged)
         world_fail(machine->world, "I32: node %llu takes its sound Raft log for damaged", LLU(machine->id));
     for (slot_id slot = 0; slot < machine->world->slots; slot++) {
@@ -564,11 +566,7 @@ static void watch_clocks(struct world *world)
     bool is_lost = (wrong > 0 || is_skewed) && right * 2 <= members;
     world->sim->has_wrong_stamps |= is_lost || is_skewed;
     world->sim->has_skewed_stamps |= is_skewed;
-    /* A machine does not know how long it was off, and a single node has no other clock. */
-    world->sim->has_wrong_ages |= is_lost && (members > 1 || is_skewed || world_restarts_machines(world));
-    /* Until it follows its corrected wall clock, a node has only its boot clock. */
-    world->sim->has_lost_time |= is_lost && wrong > 0;
-    world->sim->has_wrong_ages |= world->sim->has_lost_time && is_skewed && members == 1;
+    world->sim->has_wrong_ages |= is_lost;
 }
 
 void check_world(struct world *world)

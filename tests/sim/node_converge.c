@@ -85,20 +85,16 @@ static enum step why_not(struct world *world)
     return step_fail(world, "I39: not converged:%s", text);
 }
 
-/* A cluster that has stored no time accepts no command until a majority of its clocks agrees. Nor does one whose machines have
- * all started with different clocks. */
-static void heal_first_clocks(struct world *world, const bool in[WORLD_NODES_MAX + 1])
+/* The clocks of a majority must be right. A minority may stay wrong. */
+static void heal_clocks(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
     const struct members *table = world_table(world);
-    uint32_t members = 0, right = 0, channels = 0;
+    uint32_t members = 0, right = 0;
     for (node_id id = 1; id <= world->nodes; id++) {
         members += world_is_member(world, id) || (table != NULL && members_is_live(members_find(table, id)));
         right += world_is_member(world, id) && in[id] && world->machines[id].wall_shift_ms == 0;
     }
-    for (slot_id slot = 0; slot < world->slots; slot++)
-        channels += world->sim->witness->slots[slot].channels_count;
-    bool needs_majority = channels == 0 || world_restarts_machines(world);
-    for (node_id id = 1; needs_majority && right * 2 <= members && id <= world->nodes; id++)
+    for (node_id id = 1; right * 2 <= members && id <= world->nodes; id++)
         world->machines[id].wall_shift_ms = 0;
 }
 
@@ -106,7 +102,7 @@ static void heal_first_clocks(struct world *world, const bool in[WORLD_NODES_MAX
 static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
     world_return_needed(world);
-    heal_first_clocks(world, in);
+    heal_clocks(world, in);
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
         /* A leader whose disk is nearly full refuses appends, even if the others have enough
@@ -477,7 +473,9 @@ enum step verb_serve_full(struct world *world, const struct words *words)
 
 static enum step wait_idle(struct world *world, uint64_t within_ticks)
 {
-    enum step step = wait_all_equal(world, within_ticks);
+    enum step step = wait_time(world);
+    if (step == STEP_OK)
+        step = wait_all_equal(world, within_ticks);
     if (step == STEP_OK)
         step = wait_done(world);
     if (step == STEP_OK)

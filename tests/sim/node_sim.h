@@ -58,6 +58,8 @@ struct history {
     bool is_damaged, was_damaged, is_rolled_back, was_wiped;
     bool must_return, has_replaced; /* node_volumes.c: the cluster may need this lost disk; it has got its id */
     bool has_bad_block;             /* a block of a table went bad, and its slots are not healed yet */
+    bool has_trusted_time;          /* node_time.c: its brake has a time to compare with */
+    unsigned turns_without_alarm;
     struct fill fill;
     struct damage *damage;  /* owned; NULL: nothing that can be undone */
     struct disk_copy *copy; /* owned; NULL: none */
@@ -76,9 +78,9 @@ struct sim {
     /* Too many wall clocks were wrong to know the time: for stamps, and for deletes by age.
      * Stay set. */
     bool has_wrong_stamps, has_wrong_ages;
-    bool has_lost_time;                /* most members have had a wrong wall clock */
-    bool has_skewed_stamps;            /* the boot clock of a member has had the wrong speed */
-    uint64_t changed_us, wiped_us;     /* time of the last change of members, and of the last lost
+    uint64_t trusted_ms;           /* the latest time at which things could expire, or which the operator has trusted */
+    bool has_skewed_stamps;        /* the boot clock of a member has had the wrong speed */
+    uint64_t changed_us, wiped_us; /* time of the last change of members, and of the last lost
                                     * disk */
     bool is_slot_cut[WORLD_SLOTS_MAX]; /* its Raft packets are lost */
     /* After `quiet days=`: deletes up to these indexes are past every deadline. Meanwhile: so is the periodic check. */
@@ -184,6 +186,11 @@ bool machine_upgrade_old(struct machine *machine);
 bool world_may_finalize(struct world *world);
 enum step verb_build(struct world *world, const struct words *words);
 void check_level(struct world *world);
+/* ---- node_time.c ------------------------------------------------------------------------------ */
+void check_time(struct machine *machine); /* after each turn */
+void check_time_restarted(struct machine *machine);
+enum step verb_trust(struct world *world, const struct words *words);
+enum step wait_time(struct world *world);
 /* ---- node_checks.c: invariants ---------------------------------------------------------------- */
 void check_sent(struct machine *machine, const struct raft_packet *packet);
 void check_restarted(struct machine *machine); /* the node was just created */

@@ -396,7 +396,7 @@ static void apply_generation(struct witness *witness, slot_id id, uint64_t index
 
 static void apply_command(struct witness *witness, slot_id slot, uint64_t index, const struct command *command)
 {
-    if (command->kind != COMMAND_DEDUP_GENERATION) /* that one has the settled time */
+    if (command->kind != COMMAND_MEMBERS) /* that one does not wait for a time */
         check_stamp(witness, slot, index, command->time_ms);
     if (command->kind == COMMAND_APPEND)
         apply_append(witness, slot, index, command);

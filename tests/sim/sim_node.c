@@ -759,7 +759,12 @@ static void draw_clock(struct rng *rng, struct buf *line, void *state)
     /* Most of the time only a minority has wrong clocks: the last ones of the founders. */
     unsigned few = d->founders > 2 && !one_in(rng, 30) ? (d->founders - 1) / 2 : d->founders;
     unsigned wrong = d->founders - (unsigned)rng_below(rng, few);
-    if (one_in(rng, 4))
+    if (one_in(rng, 25)) { /* all clocks jump, and the operator may trust them */
+        uint64_t jump_ms = rng_between(rng, 1, 30) * 86400000;
+        for (unsigned id = 1; id <= d->founders; id++)
+            buf_printf(line, "wall %u %llu\n", id, LLU(jump_ms));
+        buf_printf(line, "run 15000\ntrust %u\n", node);
+    } else if (one_in(rng, 4))
         buf_printf(line, "wall %u right\n", wrong);
     else if (one_in(rng, 2))
         buf_printf(line, "wall %u %s%llu\n", wrong, one_in(rng, 2) ? "-" : "",

@@ -132,8 +132,13 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
     const struct node *node = http_node(req->http);
     uint64_t now_ms = node_time_ms(node);
     if (times_parse(text, now_ms, ret_ms)) {
+        uint64_t trusted_ms = node_ago_ms(node, 0);
+        if (text.data[0] == '-' && trusted_ms == 0)
+            return why_set(
+                why, ERR_UNREADY,
+                "a duration in 'before' needs a confirmed time: see the alarms of this node, or give a time");
         if (text.data[0] == '-')
-            *ret_ms = node_ago_ms(node, now_ms - *ret_ms);
+            *ret_ms = trusted_ms - MIN(now_ms - *ret_ms, trusted_ms);
         else if (*ret_ms > now_ms + BEFORE_AHEAD_MAX_MS)
             return why_set(why, ERR_BAD_PARAMETER,
                            "'before' is more than a day in the future; a number must be "

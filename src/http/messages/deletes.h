@@ -5,8 +5,8 @@
 
 #include "http/request/request.h"
 
-/* Reads `before`: a time, or a duration before now. A duration is measured as retention measures ages: a wrong clock
- * deletes nothing. Errors: ERR_BAD_PARAMETER */
+/* Reads `before`: a time, or a duration before now. 
+ * Errors: ERR_BAD_PARAMETER; ERR_UNREADY  a duration, while nothing may expire */
 MUST_USE enum err deletes_read_before(const struct request *req, struct bytes text, uint64_t *ret_ms, struct why *why);
 
 #endif

@@ -83,11 +83,9 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
     return retention_of(&slot->rules, head->channel, own_limits(&head->row));
 }
 
-/* A step of the clocks can only make it later. */
 static uint64_t look_ms(uint64_t timestamp_ms, uint64_t age_ms)
 {
-    return age_ms == 0 ? MSG_NEVER
-                       : ages_due_ms(&(struct ages){0}, timestamp_ms, age_ms) + retention_grace_ms(age_ms) + 1;
+    return age_ms == 0 ? MSG_NEVER : retention_ripe_ms(timestamp_ms, age_ms);
 }
 
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,

@@ -22,7 +22,7 @@ enum {
 /* ---- limits ------------------------------------------------------------------------------------ */
 struct plan {
     struct view *view; /* with its bounds */
-    const struct ages *ages;
+    uint64_t now_ms;
     struct retention limits;
     uint64_t restored_ms;
     bool spares_imports;
@@ -45,12 +45,12 @@ static uint64_t bytes_in(const struct view *view)
 }
 
 /* Whether what has this timestamp is older than age_ms, and has had its grace. If not, lowers *due_ms to that time. */
-static bool is_ripe(const struct ages *ages, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
+static bool is_ripe(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
 {
-    uint64_t ripe_ms = ages_due_ms(ages, timestamp_ms, age_ms) + retention_grace_ms(age_ms) + 1;
-    if (ripe_ms > ages->now_ms)
+    uint64_t ripe_ms = retention_ripe_ms(timestamp_ms, age_ms);
+    if (ripe_ms > now_ms)
         *due_ms = MIN(*due_ms, ripe_ms);
-    return ripe_ms <= ages->now_ms;
+    return ripe_ms <= now_ms;
 }
 
 /* Other deletes can make a channel small enough, but they change no age. */
@@ -85,11 +85,12 @@ static enum err by_age(struct plan *plan, struct why *why)
     struct row_message first;
     enum err read = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
                                       &view->scrap, &first);
-    if (read == OK && !is_ripe(plan->ages, first.timestamp_ms, age_ms, &plan->due_ms))
+    if (read == OK && !is_ripe(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
     enum err err = OK;
     if (read == OK || read == ERR_CORRUPT)
-        err = view_last_before(view, view->first_seq, view->last_seq, ages_ago_ms(plan->ages, age_ms), &end, why);
+        err = view_last_before(view, view->first_seq, view->last_seq, plan->now_ms - MIN(age_ms, plan->now_ms), &end,
+                               why);
     if (err == OK && end == 0) /* the first message cannot be read, or the search has not found it */
         err = view_fault(view, read == OK ? ERR_CORRUPT : read, "a message", view->first_seq, why);
     want(plan, end, "max_age", false);
@@ -226,10 +227,10 @@ static enum err make_plan(struct plan *plan, struct why *why)
                                                 .max_bytes = limits->max_bytes,
                                                 .max_idle_ms = limits->max_idle_ms};
     plan->is_idle =
-        limits->max_idle_ms != 0 && is_ripe(plan->ages, idle_since_ms(plan), limits->max_idle_ms, &plan->due_ms);
+        limits->max_idle_ms != 0 && is_ripe(plan->now_ms, idle_since_ms(plan), limits->max_idle_ms, &plan->due_ms);
     if (plan->is_idle && plan->spares_imports)
         plan->is_idle =
-            is_ripe(plan->ages, view->row.created_ms, MIN(limits->max_idle_ms, MSG_IMPORT_MS), &plan->due_ms);
+            is_ripe(plan->now_ms, view->row.created_ms, MIN(limits->max_idle_ms, MSG_IMPORT_MS), &plan->due_ms);
     if (view->first_seq == 0)
         return OK;
     if (plan->is_idle) {
@@ -287,7 +288,7 @@ static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *
 {
     struct view *view = &looks->view;
     struct plan plan = {.view = view,
-                        .ages = &looks->query->ages,
+                        .now_ms = looks->query->now_ms,
                         .limits = limits,
                         .restored_ms = looks->ret->rules.restored_ms,
                         .spares_imports = !MUTANT(import_is_idle)};
@@ -344,16 +345,12 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
     struct ttl_walk *walk = arg;
     struct looks *looks = walk->looks;
     struct msg_due *due = walk->due;
-    const struct ages *ages = &looks->query->ages;
+    uint64_t now_ms = looks->query->now_ms;
     uint64_t ttl_ms = row->ttl_s * UINT64_C(1000), timestamp_ms = row->expires_ms - ttl_ms;
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
-    if (row->expires_ms >= ages->now_ms) { /* and so are all later ones */
+    if (row->expires_ms >= now_ms) { /* and so are all later ones */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
         return false;
-    }
-    if (timestamp_ms >= ages_ago_ms(ages, ttl_ms) && !MUTANT(steps_end_ttls)) { /* it is from before a step */
-        due->due_ms = MIN(due->due_ms, ages_due_ms(ages, timestamp_ms, ttl_ms) + retention_grace_ms(ttl_ms) + 1);
-        return true;
     }
     if (walk->taken == TTLS_OF_CHANNEL || looks->ttls >= looks->ttls_max) {
         walk->is_ripe = true;
@@ -369,7 +366,7 @@ static bool take_ttl(void *arg, const struct row_ttl *row)
         drop_ttl(walk, row);
     } else if (walk->err == OK) {
         ranges_add(&walk->seqs, row->seq, row->seq);
-        walk->is_ripe |= is_ripe(ages, timestamp_ms, ttl_ms, &due->due_ms) || MUTANT(steps_end_ttls);
+        walk->is_ripe |= is_ripe(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
     }
     return walk->err == OK;
 }
@@ -412,8 +409,8 @@ static enum err look(struct looks *looks, struct msg_expired_channel *item, stru
     bool is_forgotten = item->commands_count > 0 && item->commands[0].kind == COMMAND_FORGET; /* with its ttls */
     if (err == OK && !is_forgotten && !item->awaits_forget)
         err = note_damage(item, look_at_ttls(looks, item, why));
-    if (item->commands_count > 0 && item->due.due_ms > looks->query->ages.now_ms)
-        item->due.due_ms = looks->query->ages.now_ms + MSG_AGAIN_MS;
+    if (item->commands_count > 0 && item->due.due_ms > looks->query->now_ms)
+        item->due.due_ms = looks->query->now_ms + MSG_AGAIN_MS;
     return err;
 }
 
@@ -501,7 +498,7 @@ static enum err count_channel(struct view *view, const struct msg_rules_query *q
                               struct why *why)
 {
     struct plan plan = {
-        .view = view, .ages = &query->ages, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
+        .view = view, .now_ms = query->now_ms, .limits = query->rule.limits, .restored_ms = ret->rules.restored_ms};
     enum err err = make_plan(&plan, why);
     ret->idle_channels += plan.is_idle;
     if (err != OK || view->first_seq == 0 || plan.through_seq < view->first_seq)

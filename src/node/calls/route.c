@@ -14,7 +14,9 @@
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos)
 {
     const struct node *node = group->node;
-    if (!time_is_known(node) || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
+    /* A change of the members needs no time, so that nodes whose clocks are missing can be removed. */
+    bool has_time = time_is_known(node) || (command->kind == COMMAND_MEMBERS && !MUTANT(members_wait_for_time));
+    if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
     struct blob *payload = command_encode(command);
     /* The start of a generation decides when names are forgotten. */
@@ -100,7 +102,7 @@ void route_command(struct group *group, struct node_call *call)
             route_propose(group, call);
         else if (!leaderless_refused(group, call))
             waiter_finish(node, call, ERR_NO_LEADER,
-                          "the time is not known yet after a start: a majority of the clocks must agree");
+                          "the leader does not know the time: see its alarm clock_unconfirmed");
         return;
     }
     node_id to = group_route(group);

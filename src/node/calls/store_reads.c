@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads of this node's own store. Thread: any. */
 #include "node/calls/state.h"
-#include "node/engine/cluster_time.h"
 
 /* Returns why the replica here may not be read, or NULL. */
 static const char *unready_reason(const struct group *group)
@@ -98,7 +97,7 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     else if (query->kind == MSG_QUERY_FEED)
         own_query.feed.history = node_history(node);
     else if (query->kind == MSG_QUERY_RULES)
-        own_query.rules.ages = time_ages(node);
+        own_query.rules.now_ms = node_time_ms(node);
     enum err err = msg_ask(node->msg, &own_query, arena, ret, why);
     if (store_would_have_waited()) { /* the query has seen only a part of the rows, which is no damage */
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Alarms of this node, one per kind, for an operator to look at.
  *
- * nospace, slow_disk and clock_wrong report a condition, and end with it. The others report an event:
+ * Some kinds report a condition, and end with it. The kept ones report an event:
  * they stay until an operator clears them, over restarts too. So a disk or memory fault stays
  * visible after the node has repaired its data.
  *
@@ -65,22 +65,43 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
             *at = ' ';
 }
 
-void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...)
+static void raise_with(struct node *node, enum node_alarm_kind kind, bool counts, const char *format, va_list args)
 {
     uint64_t now_ms = node_time_ms(node);
     struct node_alarm *alarm = &node->alarms->list[kind];
-    va_list args;
-    va_start(args, format);
     mutex_lock(&node->alarms->lock);
     if (alarm->count == 0)
         alarm->since_ms = now_ms;
-    alarm->count++;
+    alarm->count += counts || alarm->count == 0;
     alarm->last_ms = now_ms;
     alarm->active = true;
     set_detail(alarm, format, args);
     node->alarms->has_changed |= kinds[kind].is_kept;
     mutex_unlock(&node->alarms->lock);
+}
+
+void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    raise_with(node, kind, true, format, args);
     va_end(args);
+}
+
+void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    raise_with(node, kind, false, format, args);
+    va_end(args);
+}
+
+bool alarm_is_raised(struct node *node, enum node_alarm_kind kind)
+{
+    mutex_lock(&node->alarms->lock);
+    bool ret = node->alarms->list[kind].count > 0;
+    mutex_unlock(&node->alarms->lock);
+    return ret;
 }
 
 static void alarm_clear(struct node_alarm *alarm)
@@ -140,7 +161,7 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
             found = &all[i];
     if (found == NULL)
         return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
-    if (found->active) {
+    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) { /* clearing that one ends its cause */
         return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
                        found->detail);
     }

@@ -12,6 +12,9 @@ void alarm_new(struct node *node);
 void alarm_free(struct node *node);
 /* If the alarm is raised already, counts once more and replaces the detail. */
 void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
+/* Likewise, for a condition that is looked at again and again: it counts once. */
+void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
+bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
 /* Only a kind that ends with its condition */
 void alarm_end(struct node *node, enum node_alarm_kind kind);
 /* Saves the alarms if they have changed. Thread: disk, or loop when the node fails */

@@ -18,9 +18,7 @@ struct peer {
     /* cluster_time.c: its wall clock less this node's boot clock, and when it told it; 0: never */
     int64_t clock_ms;
     uint64_t clock_heard_ms;
-    bool knows_time; /* cluster time, which it told as well: */
-    int64_t time_ms;
-    uint64_t time_steps;
+    uint64_t trusted_ms; /* its trusted time then */
 
     /* by the member table */
     uint8_t state; /* enum members_state */

@@ -411,7 +411,6 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         struct node_world world = real_world;
         world.arg = real;
         world.key = real->key;
-        world.boot_id = clock_boot_id();
         err = node_new(options, &world, real->store, real->msg, &boot, &real->node, &own);
     }
     if (err == OK) {

@@ -26,14 +26,13 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     struct slot_upkeep *upkeep = upkeep_of(group);
     uint64_t window_ms = node->options.dedup_window_ms, quarter_ms = window_ms / 4;
     uint64_t look_ms = quarter_ms / 8 < LOOK_MAX_MS ? quarter_ms / 8 : LOOK_MAX_MS;
-    if (group->role != RAFT_LEADER || !time_is_steady(node))
+    if (group->role != RAFT_LEADER || !time_is_trusted(node))
         upkeep->future_ms = 0;
     if (quarter_ms == 0 || group->role != RAFT_LEADER || replica_is_halted(group) ||
         node->now_ms - upkeep->generation_ms < look_ms) {
         return;
     }
-    /* A clock that jumps for a moment starts no generation in the future. */
-    if (!time_is_steady(node) || !reads_pass(&upkeep->generation_gate, group, read_state, 0))
+    if (!time_is_trusted(node) || !reads_pass(&upkeep->generation_gate, group, read_state, 0))
         return;
     upkeep->generation_ms = node->now_ms;
     struct msg_slot_state state;
@@ -52,8 +51,7 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     bool is_future =
         upkeep->future_ms != 0 && (node->now_ms - upkeep->future_ms >= FUTURE_MS || MUTANT(future_at_once));
     if (state.dedup_rows > 0 && (now_ms >= state.dedup_started_ms + quarter_ms || is_future)) {
-        struct command command = {.kind = COMMAND_DEDUP_GENERATION,
-                                  .dedup_generation = {.window_ms = now_ms - node_ago_ms(node, window_ms)}};
+        struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};
         struct raft_pos pos;
         (void)route_propose_own(group, &command, &pos); /* refused: the next look tries again */
     }

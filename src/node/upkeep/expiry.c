@@ -6,7 +6,7 @@
  * The leader has a schedule in memory: the channels that are due within AHEAD_MS, by time. A *look* at a channel, on a
  * background thread, finds its commands and its next time. Apply reports the changes that make a channel due earlier
  * (msg_take_due). A *scan* looks at all channels of the slot, in steps. It fills the schedule of a new leader, after a
- * change of the rules or a step of the clocks, and shortly before a channel is due that was too far ahead to be kept.
+ * change of the rules or a step back of the time, and shortly before a channel is due that was too far ahead to be kept.
  * Otherwise nothing is read.
  *
  * The slots take turns. A slot continues when its commands are applied, so the speed of the cluster sets the pace. One
@@ -52,7 +52,7 @@ struct item {
     uint8_t key[]; /* type and id */
 };
 
-/* Times are those of struct ages, unless they are marked as monotonic. */
+/* Times are cluster times, unless they are marked as monotonic. */
 struct schedule {
     raft_term term;    /* of the leadership that it is for; 0: none, and the schedule is empty */
     struct map *items; /* owned */
@@ -74,7 +74,7 @@ struct schedule {
 
 struct expiry {
     struct schedule *slots; /* owned */
-    struct ages ages;       /* of this turn */
+    uint64_t now_ms;        /* of this turn */
     slot_id slot;           /* whose turn it is */
     bool is_active;         /* a slot may have something to do now */
     uint32_t unawaited;     /* commands that were proposed since the last wait */
@@ -175,7 +175,7 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
 {
     struct expiry *expiry = arg;
     struct schedule *schedule = &expiry->slots[slot];
-    uint64_t now_ms = expiry->ages.now_ms;
+    uint64_t now_ms = expiry->now_ms;
     if (schedule->term == 0)
         return;
     if (due->channel.id.len > 0)
@@ -290,7 +290,7 @@ static void take_found(struct group *group)
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
     const struct msg_expired *found = &expiry->found;
-    uint64_t now_ms = expiry->ages.now_ms;
+    uint64_t now_ms = expiry->now_ms;
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
     bool has_dropped = found->drops.count == 0 ||
@@ -349,7 +349,7 @@ static bool is_late(const struct group *group)
     const struct node *node = group->node;
     if (is_waiting(group) && node->now_ms - schedule->proposed_ms > LATE_MS)
         return true;
-    return schedule->term != 0 && first_due_ms(schedule) < node->upkeep->expiry->ages.now_ms - LATE_MS;
+    return schedule->term != 0 && first_due_ms(schedule) < node->upkeep->expiry->now_ms - LATE_MS;
 }
 
 static bool has_member_behind(const struct group *group)
@@ -365,7 +365,7 @@ static bool has_member_behind(const struct group *group)
 static bool may_forget(const struct group *group, const struct expiry *expiry)
 {
     const struct schedule *schedule = schedule_of(group);
-    uint64_t since_ms = first_ms(&schedule->idle), now_ms = expiry->ages.now_ms;
+    uint64_t since_ms = first_ms(&schedule->idle), now_ms = expiry->now_ms;
     return since_ms <= now_ms && group->node->now_ms >= MAX(schedule->forget_ms, expiry->forget_ms) &&
            (now_ms - since_ms >= FORGET_WAIT_MS || !(expiry->is_late || has_member_behind(group)));
 }
@@ -387,7 +387,7 @@ static void ask_for(struct expiry *expiry, struct heap *heap)
     struct msg_expired_query *query = &expiry->query;
     struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, STEP_CHANNELS) + 1) * sizeof(*channels));
     query->channels = channels;
-    while (query->count < STEP_CHANNELS && first_ms(heap) <= query->ages.now_ms) {
+    while (query->count < STEP_CHANNELS && first_ms(heap) <= query->now_ms) {
         struct item *item = CONTAINER_OF(heap_peek(heap), struct item, node);
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
@@ -402,7 +402,7 @@ static bool begin_step(struct group *group)
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
-    uint64_t now_ms = expiry->ages.now_ms;
+    uint64_t now_ms = expiry->now_ms;
     if (!may_work(group) || node->now_ms < schedule->rest_ms || is_waiting(group))
         return false;
     if (schedule->term != group->term) {
@@ -424,7 +424,7 @@ static bool begin_step(struct group *group)
     if (!scans && !forgets && first_ms(&schedule->due) > now_ms)
         return false;
     expiry->query = (struct msg_expired_query){
-        .slot = group->slot, .ages = expiry->ages, .forgets = forgets, .scans = scans && !forgets};
+        .slot = group->slot, .now_ms = now_ms, .forgets = forgets, .scans = scans && !forgets};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
     ask_for(expiry, forgets ? &schedule->idle : &schedule->due);
     expiry->is_busy = true;
@@ -439,16 +439,14 @@ static void end_slot(struct expiry *expiry, slot_id slot)
     expiry->is_void |= expiry->is_busy && expiry->query.slot == slot;
 }
 
-/* The times in the schedules depend on the last step of the clocks. */
+/* After a step back, the schedules have times that lie too far ahead. */
 static void take_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
-    struct ages ages = time_ages(node);
-    bool has_stepped = ages.step_ms != expiry->ages.step_ms || ages.skipped_ms != expiry->ages.skipped_ms ||
-                       ages.now_ms + DAMAGED_MS < expiry->ages.now_ms;
-    for (uint32_t i = 0; has_stepped && i < node->groups_count; i++)
+    uint64_t now_ms = node_time_ms(node);
+    for (uint32_t i = 0; now_ms + LATE_MS < expiry->now_ms && i < node->groups_count; i++)
         end_slot(expiry, i);
-    expiry->ages = ages;
+    expiry->now_ms = now_ms;
 }
 
 void expiry_turn(struct node *node)
@@ -456,7 +454,7 @@ void expiry_turn(struct node *node)
     struct expiry *expiry = node->upkeep->expiry;
     take_time(node);
     msg_take_due(node->msg, take_due, expiry);
-    if (!expiry->is_active || expiry->is_busy || node->is_failed || node->was_drained || !time_is_known(node))
+    if (!expiry->is_active || expiry->is_busy || node->is_failed || node->was_drained || !time_is_trusted(node))
         return;
     if (expiry->unawaited >= STEP_CHANNELS && is_waiting(&node->groups[expiry->slot]) &&
         node->now_ms - expiry->slots[expiry->slot].proposed_ms < NODE_SECOND_MS)
@@ -503,22 +501,21 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct node *node = group->node;
     int32_t slot = (int32_t)group->slot;
     const struct expiry *expiry = node->upkeep->expiry;
-    /* The time of ages stands still while the clocks of a majority are unknown. */
     uint64_t now_ms = node_time_ms(node), idle_ms = first_ms(&schedule->idle);
     uint64_t due_ms = first_due_ms(schedule);
     if (expiry->is_busy && !expiry->query.forgets && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
+    if (!time_is_trusted(node)) /* an alarm says so */
+        return;
     if (schedule->term != group->term) { /* it has not begun, because another step does not end */
         if (expiry->is_busy && may_work(group))
-            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.ages.now_ms, NULL);
+            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);
         return;
     }
     if (due_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
-                      is_waiting(group)              ? "not_applied"
-                      : due_ms > expiry->ages.now_ms ? "clocks_missing"
-                                                     : NULL);
+                      is_waiting(group) ? "not_applied" : NULL);
     if (idle_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - idle_ms) - FORGET_WAIT_MS, NULL);
 }

@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rules change after a backup, and messages expire while the cluster is gone. The restored node has the rules of the
-journal in every slot, and its first read shows no message that is due. A jump of the clock after a backup makes
-nothing due."""
+journal in every slot, and its first read shows no message that is due."""
 import os
 import time
 
 from lib import equal, retry, wait_until
 from lib.members import ask
-from lib.preload import Preload
 from lib.programs import free_port
 from lib.rescue import back_up, lethed, new_node, write_journal
 
@@ -17,29 +15,7 @@ SECONDS = 3
 CHANNELS = 20
 
 
-def restore_after_a_jump(context):
-    address = f"127.0.0.1:{free_port()}"
-    node = new_node(context, "jumping", 1, os.path.join(context.directory, "jumping-data"), address, "test", 1)
-    clock = Preload(node)
-    clock.clock(-365 * 86400)
-    node.start(clock.wrapper).wait_ready(60)
-    ask(node, "PUT", "/v1/retention/month", {"all": True, "max_age": "30d"}, 200)
-    ask(node, "POST", "/v1/channels/2/c/messages:batch", {"messages": [{"payload": "x"}] * 3})
-    backup = back_up(node, "slow")
-    clock.clock(0)
-    wait_until(lambda: "the clock has jumped" in node.log_text(), 60, "the node takes the right time")
-    ask(node, "DELETE", "/v1/channels/2/c/messages/1", None, 200)
-    journal, into = (os.path.join(context.directory, name) for name in ("jumped-journal", "jumped"))
-    write_journal([node], journal)
-    node.stop()
-    lethed("restore", "--from", backup, "--data-dir", into, "--node-id", "1", "--address", address, "--journal", journal, code=0)
-    node = new_node(context, "jumped-node", 1, into, address, "test", 1).start().wait_ready(60)
-    equal(node.insist("GET", "/v1/channels/2/c", expect=200).json["message_count"], 2)
-    node.stop()
-
-
 def run(context):
-    restore_after_a_jump(context)
     address = f"127.0.0.1:{free_port()}"
     node = new_node(context, "old", 1, os.path.join(context.directory, "old-data"), address, "test", 4).start().wait_ready(60)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 2}, 200)

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""One node has a wrong wall clock: all the time, from its start, or for a moment. No message and no backup is
+"""One node has a wrong wall clock: all the time, from its start, or for a moment. No message is
 deleted because of it, and timestamps are right."""
 import time
 import uuid
 
 from lib.context import PATIENCE, expect, wait_until
 from lib.preload import Preload
-from lib.rescue import ask, back_up, served
+from lib.rescue import ask, served
 
-TITLE = "one wrong wall clock: deletes by age, timestamps, backups"
+TITLE = "one wrong wall clock: deletes by age, timestamps, the brake"
 CI_SECONDS = 1
 SECONDS = 1
 DAY = 86400
@@ -64,23 +64,24 @@ def one_of_three(context):
 
 
 def single(context):
-    """Nothing confirms the clock of a single node, so nothing gets older when it jumps."""
+    """A single node starts with a clock that is 31 days ahead. Nothing expires until the operator clears the alarm."""
     _, node = context.single()
     preload = Preload(node)
     node.start(wrapper=preload.wrapper).wait_ready()
+    served(node, "PUT", "/v1/channels/2/a/retention", {"max_age": "30d"})
     send(node, "a")
-    back_up(node, "monday")
-    node.stop()
+    node.kill()
     preload.clock(31 * DAY)
     node.start(wrapper=preload.wrapper).wait_ready()
-    time.sleep(3)
-    expect([one["id"] for one in ask(node, "GET", "/v1/admin/backups")[1]["backups"]] == ["monday"],
-           "the only backup was removed because the clock was wrong")
-    expect(send(node, "a") > 30 * DAY, "new messages follow the clock at once")
-    preload.clock(0)
-    wait_until(lambda: "step_ms=-" in node.log_text(starts=1), PATIENCE, "the node follows its clock back")
-    error = send(node, "b")
-    expect(abs(error) < 10, f"a clock that was wrong for a moment still stamps messages {error} s wrong")
+    wait_for_alarm(node, "clock_jumped", True)
+    expect(send(node, "a") > 30 * DAY, "new messages follow the clock")
+    status = node.ask("POST", "/v1/channels/2/a/deletes", {"before": "-30d"}).status
+    expect(status == 503, f"a delete by age returned {status}")
+    time.sleep(2)
+    expect(count(node, "a") == 2, "a message has expired after the jump")
+    served(node, "POST", f"/v1/alarms/{node.id}-clock_jumped:clear", {})
+    wait_until(lambda: count(node, "a") == 1, PATIENCE, "the old message expires")
+    expect(not alarms(node), "an alarm stays")
 
 
 def run(context):

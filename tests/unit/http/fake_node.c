@@ -867,12 +867,6 @@ uint64_t node_ago_ms(const struct node *node, uint64_t age_ms)
     return node_time_ms(node) - age_ms;
 }
 
-uint64_t node_skipped_ms(const struct node *node)
-{
-    (void)node;
-    return 0;
-}
-
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));

@@ -34,11 +34,11 @@ static bool set_rule(struct rig *rig, uint64_t revision, struct retention limits
     return ret;
 }
 
-static struct msg_expired look_with(struct rig *rig, struct ages ages, bool forgets)
+static struct msg_expired look_with(struct rig *rig, uint64_t now_ms, bool forgets)
 {
     const struct msg_due room = {.channel = channel_of("room")};
     const struct msg_expired_query query = {
-        .slot = room_slot(), .ages = ages, .channels = &room, .count = 1, .forgets = forgets};
+        .slot = room_slot(), .now_ms = now_ms, .channels = &room, .count = 1, .forgets = forgets};
     struct msg_expired found;
     rig_flush(rig);
     ck_assert_ok(msg_find_expired(rig->msg, &query, &rig->arena, &found, NULL));
@@ -47,7 +47,7 @@ static struct msg_expired look_with(struct rig *rig, struct ages ages, bool forg
 
 static struct msg_expired_channel look(struct rig *rig, uint64_t now_ms, bool forgets)
 {
-    return look_with(rig, (struct ages){.now_ms = now_ms}, forgets).channels[0];
+    return look_with(rig, now_ms, forgets).channels[0];
 }
 
 /* Returns whether its only command has had an effect. */
@@ -93,7 +93,7 @@ START_TEST(each_message_goes_at_its_own_ttl)
     ck_assert_uint_eq(early.commands_count, 0);
     ck_assert(early.due.due_ms > START_MS + 10000 && early.due.due_ms < START_MS + 11000);
     ck_assert(carry_out(&rig, look(&rig, START_MS + 20000, false)));
-    struct msg_expired next = look_with(&rig, (struct ages){.now_ms = START_MS + 20000}, false);
+    struct msg_expired next = look_with(&rig, START_MS + 20000, false);
     ck_assert_uint_eq(next.channels[0].commands_count, 0);
     ck_assert_uint_gt(next.channels[0].due.due_ms, START_MS + 500000);
     msg_result_free(
@@ -122,25 +122,6 @@ START_TEST(a_damaged_ttl_does_not_keep_later_messages)
     struct msg_expired_channel item = look(&rig, START_MS + 20000, false);
     ck_assert(item.is_damaged && carry_out(&rig, item));
     ck_assert_uint_eq(rig_page(&rig, "room", 0, 0, 10, false).messages_count, 0);
-    rig_close(&rig);
-}
-END_TEST
-
-/* The clocks jump a day ahead. The message from before must not hold up a later one either. */
-START_TEST(a_step_of_the_clocks_ends_no_ttl)
-{
-    struct rig rig;
-    begin(&rig);
-    send_with_ttl(&rig, 100);
-    struct ages ages = {START_MS + DAY_MS + 20000, START_MS + DAY_MS + 1000, DAY_MS};
-    rig.time_ms = ages.step_ms;
-    send_with_ttl(&rig, 10);
-    ck_assert(carry_out(&rig, look_with(&rig, ages, false).channels[0]));
-    rig_flush(&rig);
-    ck_assert_uint_eq(rig_page(&rig, "room", 0, 0, 10, false).messages_count, 1);
-    ages.now_ms = look_with(&rig, ages, false).channels[0].due.due_ms;
-    ck_assert_uint_lt(ages.now_ms, START_MS + DAY_MS + 103000);
-    ck_assert(carry_out(&rig, look_with(&rig, ages, false).channels[0]));
     rig_close(&rig);
 }
 END_TEST
@@ -324,7 +305,7 @@ START_TEST(a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others)
     for (size_t i = 0; i < ARRAY_LEN(channels); i++)
         channels[i] = (struct msg_due){.channel = channel_of("room")};
     const struct msg_expired_query query = {
-        .slot = room_slot(), .ages.now_ms = DAY_MS, .channels = channels, .count = ARRAY_LEN(channels)};
+        .slot = room_slot(), .now_ms = DAY_MS, .channels = channels, .count = ARRAY_LEN(channels)};
     ck_assert_ok(msg_find_expired(rig.msg, &query, &rig.arena, &found, NULL));
     for (size_t i = 0; i < ARRAY_LEN(channels); i++) {
         ck_assert_uint_eq(found.channels[i].commands_count, 1);
@@ -336,11 +317,10 @@ END_TEST
 
 Suite *suite_expiry(void)
 {
-    return UNIT_SUITE("expiry", 60, each_message_goes_at_its_own_ttl, a_step_of_the_clocks_ends_no_ttl,
-                      an_idle_channel_loses_against_a_send, a_rule_that_has_changed_does_nothing_by_an_old_plan,
-                      a_restored_channel_is_idle_from_the_restore_on, a_channel_is_not_idle_during_its_import,
-                      a_look_that_leaves_work_says_so, a_look_that_stops_at_many_edits_says_so,
-                      a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
-                      a_damaged_ttl_does_not_keep_later_messages,
-                      an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
+    return UNIT_SUITE(
+        "expiry", 60, each_message_goes_at_its_own_ttl, an_idle_channel_loses_against_a_send,
+        a_rule_that_has_changed_does_nothing_by_an_old_plan, a_restored_channel_is_idle_from_the_restore_on,
+        a_channel_is_not_idle_during_its_import, a_look_that_leaves_work_says_so,
+        a_look_that_stops_at_many_edits_says_so, a_backlog_of_ttls_tells_its_age_and_leaves_room_for_others,
+        a_damaged_ttl_does_not_keep_later_messages, an_old_timestamp_does_not_remove_the_limits_of_a_new_channel);
 }

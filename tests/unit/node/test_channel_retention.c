@@ -179,76 +179,6 @@ START_TEST(a_clock_that_jumps_deletes_nothing)
 }
 END_TEST
 
-/* A single node that starts with a wrong clock: ages are measured from the time at which it ran last. */
-START_TEST(a_start_with_a_wrong_clock_deletes_nothing)
-{
-    struct world *world = test_world(1, NULL);
-    set_limits(world, 1, 5 * MINUTE_MS, 0, 0);
-    for (int i = 0; i < 30; i++)
-        (void)test_send(world, 1, "x");
-    world_stop(world, 1);
-    world->machines[1].wall_shift_ms += (int64_t)365 * DAY_MS;
-    test_start(world, 1);
-    ck_assert_uint_eq(world_elect(world, 0), 1);
-    world_run(world, 2 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 30);
-    world_run(world, 5 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 0);
-    world_free(world);
-}
-END_TEST
-
-/* A single node's clock jumps a year ahead for a minute. */
-START_TEST(a_short_jump_changes_no_age)
-{
-    struct world *world = test_world(1, NULL);
-    set_limits(world, 1, 5 * MINUTE_MS, 0, 0);
-    (void)test_send(world, 1, "x");
-    world_run(world, 3 * MINUTE_MS);
-    world->machines[1].wall_shift_ms += (int64_t)365 * DAY_MS;
-    world_run(world, MINUTE_MS);
-    world->machines[1].wall_shift_ms -= (int64_t)365 * DAY_MS;
-    ck_assert_uint_eq(test_count(world, 1), 1);
-    world_run(world, 2 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 0);
-    world_free(world);
-}
-END_TEST
-
-/* All clocks are 60 days behind until they are corrected: the nodes run on one machine, or there is only one. The
- * messages look old then, but are not. */
-static void correct_clocks(uint32_t nodes)
-{
-    node_id leader = 1;
-    struct world *world = test_world(nodes, &leader);
-    set_limits(world, leader, 100 * MINUTE_MS, 0, 0);
-    for (int i = 0; i < 30; i++)
-        (void)test_send(world, leader, "x");
-    for (node_id id = 1; id <= nodes; id++)
-        world->machines[id].wall_shift_ms += (int64_t)60 * DAY_MS;
-    world_run(world, 30 * MINUTE_MS);
-    world_stop(world, leader);
-    test_start(world, leader);
-    ck_assert_uint_ne(leader = world_elect(world, 0), 0);
-    world_run(world, 65 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, leader), 30);
-    world_run(world, 10 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, leader), 0);
-    world_free(world);
-}
-
-START_TEST(a_corrected_clock_deletes_nothing)
-{
-    correct_clocks(1);
-}
-END_TEST
-
-START_TEST(three_corrected_clocks_delete_nothing)
-{
-    correct_clocks(3);
-}
-END_TEST
-
 START_TEST(many_channels_expire_within_seconds)
 {
     enum { CHANNELS = 1000 };
@@ -306,7 +236,7 @@ static uint32_t count_after_a_race(uint64_t age_ms, uint64_t messages, int sends
     set_limits(world, 1, age_ms, messages, 0);
     send_to(world, 1, "c", 5);
     world_run(world, 5000);
-    const struct msg_expired_query query = {.ages.now_ms = world_true_ms(world), .scans = true};
+    const struct msg_expired_query query = {.now_ms = world_true_ms(world), .scans = true};
     ck_assert_int_eq(msg_find_expired(node_msg(world_node(world, 1)), &query, &arena, &found, NULL), OK);
     ck_assert_uint_eq(found.count, 1);
     send_to(world, 1, "c", sends);
@@ -432,44 +362,6 @@ START_TEST(names_wait_while_messages_are_late)
     world_run(world, 10000);
     ck_assert_uint_eq(test_state(world, 1).channels_count, 0);
     world_free(world);
-}
-END_TEST
-
-/* The machine is started again with a better time, so the difference counts as time that has passed. The clock is
- * still rest_ms behind then, and is corrected later. */
-static void restore_with_slow_clock(int64_t rest_ms)
-{
-    const int64_t off_ms = 23 * 60 * MINUTE_MS, behind_ms = off_ms + rest_ms;
-    struct world_options options;
-    world_options_init(&options, 1, 8);
-    struct world *world = test_world_of(&options, NULL);
-    ck_assert(world_restarts_machines(world));
-    const struct retention_rule rule = {.name = bytes_of_string("all"), .limits.max_idle_ms = 10 * MINUTE_MS};
-    struct command command = {.kind = COMMAND_RULES, .rules.rules = {.revision = 1, .items = &rule, .count = 1}};
-    struct test_call call;
-    (void)test_send(world, 1, "x");
-    command.rules.rules.restored_ms = node_time_ms(world_node(world, 1)) + (uint64_t)behind_ms;
-    ck_assert_int_eq(test_call_command(world, 1, &call, 0, command_encode(&command), 1000), OK);
-    test_wait(world, &call, 1000);
-    ck_assert(call.call.err == OK && call.call.result->has_set_rules);
-    test_call_done(&call);
-    world_run(world, 10000);
-    world_stop(world, 1);
-    world->machines[1].wall_shift_ms += off_ms;
-    test_start(world, 1);
-    world_run(world, 10000);
-    world->machines[1].wall_shift_ms += behind_ms - off_ms;
-    world_run(world, 9 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 1);
-    world_run(world, 2 * MINUTE_MS);
-    ck_assert_uint_eq(test_count(world, 1), 0);
-    world_free(world);
-}
-
-START_TEST(a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early)
-{
-    restore_with_slow_clock(0);
-    restore_with_slow_clock(2 * 60 * MINUTE_MS);
 }
 END_TEST
 
@@ -619,32 +511,6 @@ START_TEST(a_backlog_in_one_channel_is_overdue)
 }
 END_TEST
 
-/* The slot has a majority, but the cluster has none. */
-START_TEST(expiry_without_the_clocks_of_a_majority_is_overdue)
-{
-    struct world_options options;
-    struct node_metrics metrics;
-    node_id leader;
-    world_options_init(&options, 5, 7);
-    options.node.replica_count = 3;
-    struct world *world = test_world_of(&options, &leader);
-    set_limits(world, leader, MINUTE_MS, 0, 0);
-    (void)test_send(world, leader, "x");
-    for (node_id id = 3; id <= 5; id++)
-        world_stop(world, id);
-    world_run(world, 3 * MINUTE_MS);
-    ck_assert_uint_ne(leader = world_elect(world, 0), 0);
-    ck_assert_uint_eq(test_count(world, leader), 1);
-    node_get_metrics(world_node(world, leader), &metrics);
-    ck_assert_uint_gt(metrics.overdue[NODE_WORK_EXPIRY].ms, 0);
-    ck_assert_str_eq(metrics.overdue[NODE_WORK_EXPIRY].blocked_by, "clocks_missing");
-    test_start(world, 4);
-    world_run(world, 10000);
-    ck_assert_uint_eq(test_count(world, leader), 0);
-    world_free(world);
-}
-END_TEST
-
 START_TEST(late_expiry_is_overdue)
 {
     struct world *world = test_world(1, NULL);
@@ -666,8 +532,6 @@ Suite *suite_retention(void)
 {
     return UNIT_SUITE("retention", 120, a_channel_keeps_its_newest_messages, a_channel_keeps_messages_up_to_a_size,
                       a_channel_keeps_messages_up_to_an_age, a_clock_that_jumps_deletes_nothing,
-                      a_start_with_a_wrong_clock_deletes_nothing, a_short_jump_changes_no_age,
-                      a_corrected_clock_deletes_nothing, three_corrected_clocks_delete_nothing,
                       many_channels_expire_within_seconds, damaged_channels_do_not_stop_the_expiry_of_others,
                       other_deletes_void_an_expiry_only_if_it_would_delete_too_much,
                       a_damaged_channel_row_does_not_stop_the_expiry_of_others,
@@ -675,7 +539,5 @@ Suite *suite_retention(void)
                       names_wait_while_messages_are_late, a_restored_slot_is_read_when_nothing_is_due,
                       late_expiry_is_overdue, sends_do_not_keep_a_restored_slot_from_being_read,
                       a_busy_channel_has_one_delete_a_second, a_backlog_in_one_channel_is_overdue,
-                      expiry_without_the_clocks_of_a_majority_is_overdue,
-                      a_clock_that_is_behind_after_a_restore_deletes_no_idle_channel_early,
                       the_next_plan_for_idle_channels_follows_its_pause);
 }

@@ -1276,56 +1276,26 @@ START_TEST(a_node_is_asked_who_it_is_before_it_is_added)
 }
 END_TEST
 
-/* The clocks were corrected by shift_ms since the time was then_ms, less than ten minutes ago. */
-static void expect_no_age(struct world *world, uint64_t then_ms, int64_t shift_ms)
-{
-    for (node_id id = 1; id <= 3; id++) {
-        ck_assert_uint_gt(node_time_ms(world_node(world, id)), then_ms + (uint64_t)shift_ms);
-        ck_assert_uint_lt(node_ago_ms(world_node(world, id), 600000), then_ms);
-    }
-}
-
-/* As after a restore: the cluster begins with one node. */
-START_TEST(new_nodes_that_outvote_a_slow_clock_make_nothing_old)
-{
-    const int64_t shift_ms = (_i == 0 ? 23 : 60 * 24) * INT64_C(3600000);
-    struct world *world = member_world(3, 1, 1);
-    uint64_t then_ms = node_time_ms(world_node(world, 1));
-    for (node_id id = 2; id <= 3; id++) {
-        world->machines[id].wall_shift_ms += shift_ms;
-        test_start(world, id);
-        (void)change(world, 1, adding(id, 0), NULL);
-        wait_through(world);
-    }
-    world_run(world, 30000);
-    expect_no_age(world, then_ms, shift_ms);
-    world_free(world);
-}
-END_TEST
-
 static bool is_clock_of_first(const struct parcel *parcel, void *arg)
 {
     (void)arg;
     return parcel->kind == PARCEL_CLOCK && parcel->from == 1;
 }
 
-/* They meet each other first, and get the member table before the time. 1: their clocks are right, but jump meanwhile. */
-START_TEST(nodes_bring_no_time_into_the_cluster_that_adds_them)
+/* All clocks are a month ahead. The new nodes meet each other first, and get the member table before the trusted time. */
+START_TEST(new_nodes_do_not_release_the_brake)
 {
-    const int64_t shift_ms = 23 * INT64_C(3600000);
     struct world *world = member_world(3, 1, 1);
-    uint64_t then_ms = node_time_ms(world_node(world, 1));
+    world_run(world, 2000);
+    for (node_id id = 1; id <= 3; id++)
+        world->machines[id].wall_shift_ms = 30 * INT64_C(86400000);
+    world_run(world, 15000);
     world_cut(world, 1, 0, true);
     world_cut(world, 0, 1, true);
-    for (node_id id = 2; id <= 3; id++)
-        add_learner(world, id);
     for (node_id id = 2; id <= 3; id++) {
-        world->machines[id].wall_shift_ms = _i == 0 ? shift_ms : -shift_ms;
+        add_learner(world, id);
         test_start(world, id);
     }
-    world_run(world, 15000);
-    if (_i == 1)
-        world->machines[2].wall_shift_ms = world->machines[3].wall_shift_ms = 0;
     world_run(world, 15000);
     world_cut(world, 1, 0, false);
     world_cut(world, 0, 1, false);
@@ -1333,27 +1303,38 @@ START_TEST(nodes_bring_no_time_into_the_cluster_that_adds_them)
     world_run(world, 5000);
     world_drop_if(world, NULL, NULL);
     world_run(world, 30000);
-    expect_no_age(world, then_ms, _i == 0 ? shift_ms : 0);
-    for (node_id id = 1; _i == 1 && id <= 3; id++)
-        ck_assert_uint_eq(node_skipped_ms(world_node(world, id)), 0);
+    for (node_id id = 1; id <= 3; id++)
+        ck_assert_uint_eq(node_ago_ms(world_node(world, id), 0), 0);
+    ck_assert_int_eq(node_clear_alarm(world_node(world, 3), NODE_ALARM_CLOCK_JUMPED, NULL), OK);
+    world_run(world, 5000);
+    for (node_id id = 1; id <= 3; id++)
+        ck_assert_uint_ne(node_ago_ms(world_node(world, id), 0), 0);
     world_free(world);
 }
 END_TEST
 
-/* The other members have run all the time, so they know that it was not off for that long. */
-START_TEST(a_machine_that_starts_with_a_corrected_clock_makes_nothing_old)
+START_TEST(the_time_needs_no_learner)
 {
-    const int64_t shift_ms = 23 * INT64_C(3600000);
-    struct world *world = member_world(3, 3, 4);
-    ck_assert(world_restarts_machines(world));
-    uint64_t then_ms = node_time_ms(world_node(world, 1));
-    world->machines[2].wall_shift_ms += shift_ms;
+    struct world *world = member_world(2, 1, 1);
+    add_learner(world, 2);
     world_run(world, 30000);
-    world_stop(world, 3);
-    world->machines[3].wall_shift_ms += shift_ms;
-    test_start(world, 3);
-    world_run(world, 30000);
-    expect_no_age(world, then_ms, shift_ms);
+    ck_assert_uint_ne(node_ago_ms(world_node(world, 1), 0), 0);
+    world_free(world);
+}
+END_TEST
+
+/* The node that was added never starts, so the first one finds no majority of clocks after its restart. */
+START_TEST(a_member_can_be_removed_without_a_time)
+{
+    struct world *world = member_world(2, 1, 1);
+    (void)change(world, 1, adding(2, 0), NULL);
+    world_stop(world, 1);
+    test_start(world, 1);
+    world_run(world, 15000);
+    ck_assert_uint_eq(node_ago_ms(world_node(world, 1), 0), 0);
+    (void)change(world, 1, doing(NODE_MEMBER_REMOVE, 2), NULL);
+    wait_through(world);
+    ck_assert_uint_ne(node_ago_ms(world_node(world, 1), 0), 0);
     world_free(world);
 }
 END_TEST
@@ -1392,9 +1373,9 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_busy_slot_gets_a_learner);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
-    tcase_add_loop_test(tcase, nodes_bring_no_time_into_the_cluster_that_adds_them, 0, 2);
-    tcase_add_loop_test(tcase, new_nodes_that_outvote_a_slow_clock_make_nothing_old, 0, 2);
-    tcase_add_test(tcase, a_machine_that_starts_with_a_corrected_clock_makes_nothing_old);
+    tcase_add_test(tcase, new_nodes_do_not_release_the_brake);
+    tcase_add_test(tcase, the_time_needs_no_learner);
+    tcase_add_test(tcase, a_member_can_be_removed_without_a_time);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);
     tcase_add_test(tcase, a_node_is_asked_who_it_is_before_it_is_added);
