@@ -10,7 +10,6 @@
 #include "sys/file.h"
 
 #include <stdio.h>
-#include <sys/stat.h>
 
 struct token_options {
     const char *name, *roles, *file;
@@ -58,10 +57,8 @@ static enum err add_line(const char *path, struct bytes line, struct why *why)
     buf_append(&text, line.data, line.len);
     if (err == OK)
         err = tokens_parse(path, buf_bytes(&text), &tokens, why);
-    struct stat before;
-    mode_t mode = stat(path, &before) == 0 ? before.st_mode & 0777 : 0644;
     if (err == OK)
-        err = file_write_atomic(path, buf_bytes(&text), mode, why);
+        err = file_write_atomic(path, buf_bytes(&text), 0600, why);
     tokens_free(tokens);
     buf_done(&text);
     return err;

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -146,41 +147,126 @@ static enum err sync_parent(const char *path, struct why *why)
     return err;
 }
 
-/* Creates and syncs the file; removes it on failure. */
-static enum err write_new(const char *path, struct bytes bytes, mode_t mode, struct why *why)
+/* ---- replacing a file ------------------------------------------------------------------------ */
+
+#define ACL_ATTRIBUTE "system.posix_acl_access"
+
+/* Gives the new content the rights of the file that it replaces. */
+static enum err copy_rights(const struct file_output *output, const struct stat *old, struct why *why)
 {
-    int fd;
-    enum err err = file_open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, mode, &fd, why);
+    char acl[4096];
+    struct stat own;
+    bool has_owner = fstat(output->fd, &own) == 0 && own.st_uid == old->st_uid && own.st_gid == old->st_gid;
+    if (!has_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
+        return fail(why, errno, "keep the owner and group of", output->path);
+    ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
+    int result = len >= 0           ? fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0)
+                 : errno == ENODATA ? fremovexattr(output->fd, ACL_ATTRIBUTE) /* inherited from the directory */
+                                    : -1;
+    if ((result != 0 && errno != ENODATA && errno != ENOTSUP) || fchmod(output->fd, old->st_mode & 07777) != 0)
+        return fail(why, errno, "keep the mode of", output->path);
+    return OK;
+}
+
+/* Prefers a file without a name, which disappears if the process is killed. Naming it needs /proc. */
+static enum err open_temporary(struct file_output *output, mode_t mode, struct why *why)
+{
+    struct buf name = BUF_INIT;
+    buf_printf(&name, "%s.%ld.tmp", output->path, (long)getpid());
+    output->temporary = alloc_string(buf_string(&name));
+    buf_done(&name);
+    (void)unlink(output->temporary); /* of an earlier process; if it stays, the name is refused below */
+    char *parent = parent_of(output->path);
+    if (access("/proc/self/fd", X_OK) == 0)
+        output->fd = open(parent, O_WRONLY | O_TMPFILE | O_CLOEXEC, mode);
+    free(parent);
+    if (output->fd < 0) {
+        output->fd = open(output->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+        output->has_name = output->fd >= 0;
+    }
+    return output->fd >= 0 ? OK : fail(why, errno, "write", output->path);
+}
+
+enum err file_output_open(const char *path, mode_t mode, struct file_output *ret, struct why *why)
+{
+    struct stat old;
+    char resolved[PATH_MAX];
+    *ret = (struct file_output){.fd = -1};
+    bool exists = stat(path, &old) == 0;
+    if (!exists && errno != ENOENT)
+        return fail(why, errno, "write", path);
+    if (exists && !S_ISREG(old.st_mode)) {
+        ret->fd = open(path, O_WRONLY | O_CLOEXEC);
+        return ret->fd >= 0 ? OK : fail(why, errno, "write", path);
+    }
+    if (exists && realpath(path, resolved) == NULL)
+        return fail(why, errno, "write", path);
+    ret->path = alloc_string(exists ? resolved : path);
+    enum err err = open_temporary(ret, exists ? 0600 : mode, why);
+    if (err == OK && exists)
+        err = copy_rights(ret, &old, why);
     if (err != OK)
-        return err;
-    int number = write_all(fd, bytes, 0);
-    if (number != 0)
-        err = fail(why, number, "write", path);
-    else
-        err = file_sync_data(fd, why);
-    if (close(fd) != 0 && err == OK)
-        err = fail(why, errno, "close", path);
-    if (err != OK)
-        unlink(path);
+        file_output_abort(ret);
     return err;
+}
+
+enum err file_output_write(struct file_output *output, struct bytes bytes, struct why *why)
+{
+    while (bytes.len > 0) {
+        ssize_t put = write(output->fd, bytes.data, bytes.len);
+        if (put < 0 && errno == EINTR)
+            continue;
+        if (put <= 0)
+            return fail(why, put < 0 ? errno : EIO, "write", output->path != NULL ? output->path : "the output");
+        bytes = bytes_of(bytes.data + put, bytes.len - (size_t)put);
+    }
+    return OK;
+}
+
+static enum err put_in_place(struct file_output *output, struct why *why)
+{
+    char link[32];
+    (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", output->fd);
+    if (fsync(output->fd) != 0)
+        return why_set(why, ERR_DISK_FAILED, "cannot sync '%s': %s", output->path, strerror(errno));
+    if (!output->has_name && linkat(AT_FDCWD, link, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
+        return fail(why, errno, "write", output->path);
+    enum err err = file_rename(output->temporary, output->path, why);
+    output->has_name = err != OK;
+    return err == OK ? sync_parent(output->path, why) : err;
+}
+
+enum err file_output_commit(struct file_output *output, struct why *why)
+{
+    enum err err = output->path != NULL ? put_in_place(output, why) : OK;
+    file_output_abort(output);
+    return err;
+}
+
+void file_output_abort(struct file_output *output)
+{
+    if (output->has_name)
+        unlink(output->temporary);
+    if (output->fd >= 0)
+        close(output->fd);
+    free(output->path);
+    free(output->temporary);
+    *output = (struct file_output){.fd = -1};
 }
 
 enum err file_write_atomic(const char *path, struct bytes bytes, mode_t mode, struct why *why)
 {
-    char temporary[PATH_MAX];
-    int len = snprintf(temporary, sizeof(temporary), "%s.tmp", path);
-    if (len < 0 || (size_t)len >= sizeof(temporary))
-        return fail(why, ENAMETOOLONG, "write", path);
-    enum err err = write_new(temporary, bytes, mode, why);
-    if (err != OK)
-        return err;
-    err = file_rename(temporary, path, why);
-    if (err != OK) {
-        unlink(temporary);
-        return err;
-    }
-    return sync_parent(path, why);
+    struct file_output output;
+    enum err err = file_output_open(path, mode, &output, why);
+    if (err == OK)
+        err = file_output_write(&output, bytes, why);
+    if (err == OK)
+        return file_output_commit(&output, why);
+    file_output_abort(&output);
+    return err;
 }
+
+/* ---- other functions ------------------------------------------------------------------------- */
 
 bool file_is_there(const char *path)
 {

@@ -19,9 +19,26 @@
 /* Appends the content of the file to buf. On failure buf does not change.
  * Errors: ERR_TOO_LARGE  the file has more than max_bytes */
 MUST_USE enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct why *why);
-/* Creates or replaces the file atomically: after a crash it has either the old or the new content. Writes and
- * syncs `path.tmp`, renames it and syncs the directory. After ERR_DISK_FAILED the file may be the old or the
- * new one; after other errors it is the old one. Only one thread at a time may write the same path. */
+
+/* A file that is being created or replaced. Its path has the old content, also after a crash, until file_output_commit has
+ * put the complete new one there. A replaced file keeps its owner, group, mode and ACL. A symbolic link stays, and its
+ * target is replaced. A device or a pipe, such as /dev/stdout, is written directly. */
+struct file_output {
+    int fd;          /* for the new content; -1: closed */
+    char *path;      /* owned; NULL: fd is written directly */
+    char *temporary; /* owned; the name of the new content until it is complete */
+    bool has_name;   /* it has that name already, because the file system has no unnamed files */
+};
+/* mode: of a file that did not exist, less the umask. Fails if this process may not give the new file the owner of the old
+ * one. After a failure, *ret is closed. */
+MUST_USE enum err file_output_open(const char *path, mode_t mode, struct file_output *ret, struct why *why);
+MUST_USE enum err file_output_write(struct file_output *output, struct bytes bytes, struct why *why); /* appends */
+/* Syncs the content, puts it in place, and closes output. After ERR_DISK_FAILED the path may have the old or the new
+ * content; after other errors it has the old one. */
+MUST_USE enum err file_output_commit(struct file_output *output, struct why *why);
+/* Discards the new content, and closes output. Does nothing if it is closed. */
+void file_output_abort(struct file_output *output);
+/* Opens, writes and commits a file_output. Only one thread at a time may write the same path. */
 MUST_USE enum err file_write_atomic(const char *path, struct bytes bytes, mode_t mode, struct why *why);
 
 bool file_is_there(const char *path);          /* also true for a dangling symbolic link */

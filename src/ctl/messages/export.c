@@ -7,18 +7,18 @@
 #include "ctl/common/show.h"
 #include "ctl/messages/settings.h"
 #include "sys/clock.h"
+#include "sys/file.h"
 #include "text/jwrite.h"
 
-#include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
-enum { PAGE_MESSAGES = 1000, RETRY_MS = 500 };
+enum { PAGE_MESSAGES = 1000, RETRY_MS = 500, WRITE_BYTES = 64 * 1024 };
 
 struct export
 {
-    struct ctl *ctl; /* borrowed */
-    FILE *out;       /* owned unless stdout */
+    struct ctl *ctl;         /* borrowed */
+    struct file_output file; /* closed: standard output is used */
+    struct buf pending;      /* not yet written */
     struct client_progress progress;
     struct buf path, line;
     uint64_t messages, damaged;
@@ -29,12 +29,22 @@ struct export
     int code;
 };
 
+static int write_pending(struct export *export)
+{
+    struct why why = {0};
+    int code = CTL_OK;
+    if (export->file.fd < 0)
+        code = ctl_write(buf_bytes(&export->pending));
+    else if (file_output_write(&export->file, buf_bytes(&export->pending), &why) != OK)
+        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+    buf_clear(&export->pending);
+    return code;
+}
+
 static int write_text(struct export *export)
 {
-    const struct buf *line = &export->line;
-    if (line->len > 0 && fwrite(line->data, 1, line->len, export->out) != line->len)
-        return ctl_fail(CTL_LOCAL, "cannot write: %s", strerror(errno));
-    return CTL_OK;
+    buf_append_bytes(&export->pending, buf_bytes(&export->line));
+    return export->pending.len >= WRITE_BYTES ? write_pending(export) : CTL_OK;
 }
 
 /* Ends the line of a message. */
@@ -171,25 +181,24 @@ static int export_all(struct export *export)
 /* Opens the output. close_out must follow. */
 static int open_out(struct export *export, struct ctl *ctl)
 {
-    *export = (struct export){.ctl = ctl, .out = stdout};
-    if (ctl->flags.file != NULL)
-        export->out = fopen(ctl->flags.file, "we");
-    if (export->out == NULL)
-        return ctl_fail(CTL_LOCAL, "cannot write '%s': %s", ctl->flags.file, strerror(errno));
+    struct why why = {0};
+    *export = (struct export){.ctl = ctl, .file.fd = -1};
+    if (ctl->flags.file != NULL && file_output_open(ctl->flags.file, 0600, &export->file, &why) != OK)
+        return ctl_fail(CTL_LOCAL, "%s", why.text);
     client_progress_start(&export->progress, "export", "messages", 0, ctl->flags.is_quiet);
     return CTL_OK;
 }
 
-/* Returns code, or the error of a write. */
+/* Keeps the file only if code is CTL_OK. Returns code, or the error of a write. */
 static int close_out(struct export *export, int code)
 {
-    if (export->out == NULL)
-        return code;
-    bool is_written = ferror(export->out) == 0 && fflush(export->out) == 0;
-    if (export->out != stdout)
-        is_written = fclose(export->out) == 0 && is_written;
-    if (code == CTL_OK && !is_written)
-        code = ctl_fail(CTL_LOCAL, "cannot write: %s", strerror(errno));
+    struct why why = {0};
+    int written = code == CTL_OK || export->file.fd < 0 ? write_pending(export) : CTL_OK;
+    code = code == CTL_OK ? written : code;
+    if (code == CTL_OK && export->file.fd >= 0 && file_output_commit(&export->file, &why) != OK)
+        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+    file_output_abort(&export->file);
+    buf_done(&export->pending);
     if (code == CTL_OK)
         client_progress_end(&export->progress, export->messages);
     buf_done(&export->path);

@@ -45,6 +45,14 @@ static void check_text(const char *path, const char *text)
     buf_done(&buf);
 }
 
+static void check_count(size_t count)
+{
+    struct file_names names;
+    ck_assert_int_eq(file_list(dir, &names, NULL), OK);
+    ck_assert_uint_eq(names.count, count);
+    file_names_done(&names);
+}
+
 START_TEST(write_and_read)
 {
     struct rng rng = rng_of(2);
@@ -72,7 +80,7 @@ START_TEST(write_and_read)
         buf_done(&buf);
         free(data);
     }
-    ck_assert(!file_is_there(in_dir("data.tmp")));
+    check_count(1);
     done();
 }
 END_TEST
@@ -125,11 +133,13 @@ END_TEST
 START_TEST(failed_replacement_keeps_the_old_file)
 {
     write_text(in_dir("config"), "old");
-    /* A directory with the name of the temporary file makes opening it fail. */
-    ck_assert_int_eq(mkdir(in_dir("config.tmp"), 0700), 0);
-    ck_assert_int_ne(file_write_atomic(in_dir("config"), bytes_of_string("new"), 0600, NULL), OK);
+    struct file_output output;
+    ck_assert_int_eq(file_output_open(in_dir("config"), 0600, &output, NULL), OK);
+    ck_assert_int_eq(file_output_write(&output, bytes_of_string("ne"), NULL), OK);
     check_text(in_dir("config"), "old");
-    ck_assert_int_eq(rmdir(in_dir("config.tmp")), 0);
+    file_output_abort(&output);
+    check_text(in_dir("config"), "old");
+    check_count(1);
     write_text(in_dir("config"), "new");
     check_text(in_dir("config"), "new");
     /* /dev/full is always full. */
@@ -140,18 +150,30 @@ START_TEST(failed_replacement_keeps_the_old_file)
         ck_assert_int_eq(file_pwrite(fd, bytes_of_string("x"), 0, &why), ERR_DISK_FAILED);
         ck_assert_ptr_nonnull(strstr(why.text, "No space left"));
         close(fd);
+        ck_assert_int_eq(file_write_atomic("/dev/full", bytes_of_string("x"), 0600, NULL), ERR_DISK_FULL);
     }
     done();
 }
 END_TEST
 
-START_TEST(mode_is_kept)
+START_TEST(owner_mode_and_link_are_kept)
 {
     struct stat status;
     umask(0);
     ck_assert_int_eq(file_write_atomic(in_dir("secret"), BYTES_NONE, 0600, NULL), OK);
     ck_assert_int_eq(stat(in_dir("secret"), &status), 0);
     ck_assert_uint_eq(status.st_mode & 0777, 0600);
+    uid_t user = geteuid() == 0 ? 1234 : geteuid();
+    gid_t group = geteuid() == 0 ? 4321 : getegid();
+    ck_assert_int_eq(chown(in_dir("secret"), user, group), 0);
+    ck_assert_int_eq(chmod(in_dir("secret"), 0640), 0);
+    ck_assert_int_eq(symlink("secret", in_dir("link")), 0);
+    umask(077);
+    write_text(in_dir("link"), "new");
+    check_text(in_dir("secret"), "new");
+    ck_assert_int_eq(stat(in_dir("secret"), &status), 0);
+    ck_assert(status.st_uid == user && status.st_gid == group && (status.st_mode & 0777) == 0640);
+    check_count(2);
     done();
 }
 END_TEST
@@ -243,6 +265,7 @@ END_TEST
 Suite *suite_file(void)
 {
     return UNIT_SUITE("file", 60, write_and_read, errors_have_codes_and_texts, only_regular_files_are_read,
-                      failed_replacement_keeps_the_old_file, mode_is_kept, directories_are_created_listed_and_removed,
-                      read_and_write_at_offsets, disk_space_is_reported_and_reserved);
+                      failed_replacement_keeps_the_old_file, owner_mode_and_link_are_kept,
+                      directories_are_created_listed_and_removed, read_and_write_at_offsets,
+                      disk_space_is_reported_and_reserved);
 }
