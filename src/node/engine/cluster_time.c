@@ -147,7 +147,12 @@ static int compare(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-/* A learner or a leaving member counts only while it answers, so that the cluster does not depend on it. */
+/* A member that is not a full one counts only while it answers, so that the time does not depend on it. */
+static bool is_full_member(const struct peer *peer)
+{
+    return !peer->learner && !peer->is_awaited && peer->state != MEMBERS_LEAVING;
+}
+
 static struct poll take_poll(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
@@ -160,7 +165,7 @@ static struct poll take_poll(const struct node *node)
             clocks[ret.heard++] = peer->clock_ms;
             ret.trusted_ms = MAX(ret.trusted_ms, MUTANT(brake_is_local) ? 0 : peer->trusted_ms);
             ret.members++;
-        } else if ((!peer->learner && peer->state != MEMBERS_LEAVING) || MUTANT(time_needs_learners)) {
+        } else if (is_full_member(peer) || MUTANT(time_needs_learners)) {
             ret.members++;
         }
     }

@@ -23,6 +23,7 @@ struct peer {
     /* by the member table */
     uint8_t state; /* enum members_state */
     bool learner;
+    bool is_awaited; /* it was added, and has not connected yet */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
     uint32_t slots; /* that it should hold */
 

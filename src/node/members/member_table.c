@@ -408,6 +408,7 @@ static void update_peers(struct node *node)
         copy_text(peer->zone, sizeof(peer->zone), row->zone);
         peer->state = row->state;
         peer->learner = row->learner;
+        peer->is_awaited = table->revision != 0 && row->incarnation == 0;
         peer->slots = 0;
         for (uint32_t k = 0; k < table->places_count; k++)
             peer->slots += (row->learner && row->state == MEMBERS_ACTIVE) || members_has(&table->places[k], row->id);

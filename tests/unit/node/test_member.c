@@ -1317,17 +1317,30 @@ START_TEST(the_time_needs_no_learner)
 {
     struct world *world = member_world(2, 1, 1);
     add_learner(world, 2);
+    test_start(world, 2);
+    world_run(world, 5000);
+    world_stop(world, 2);
     world_run(world, 30000);
     ck_assert_uint_ne(node_ago_ms(world_node(world, 1), 0), 0);
     world_free(world);
 }
 END_TEST
 
-/* The node that was added never starts, so the first one finds no majority of clocks after its restart. */
+static bool is_append(const struct parcel *parcel, void *arg)
+{
+    (void)arg;
+    return parcel->kind == RAFT_APPEND;
+}
+
+/* The node that was added dies before it has a vote, so the first one finds no majority of clocks after its restart. */
 START_TEST(a_member_can_be_removed_without_a_time)
 {
     struct world *world = member_world(2, 1, 1);
     (void)change(world, 1, adding(2, 0), NULL);
+    world_drop_if(world, is_append, NULL);
+    test_start(world, 2);
+    world_run(world, 3000);
+    world_stop(world, 2);
     world_stop(world, 1);
     test_start(world, 1);
     world_run(world, 15000);
