@@ -1134,7 +1134,7 @@ START_TEST(a_new_node_that_is_down_does_not_delay_another)
 {
     enum { MANY = 32 };
     struct world_options options;
-    world_options_init(&options, 5, 59);
+    world_options_init(&options, 5, 62);
     options.founders = 3;
     options.has_handshakes = true;
     options.node.slot_count = MANY;
