@@ -85,24 +85,11 @@ static enum step why_not(struct world *world)
     return step_fail(world, "I39: not converged:%s", text);
 }
 
-/* The clocks of a majority must be right. A minority may stay wrong. */
-static void heal_clocks(struct world *world, const bool in[WORLD_NODES_MAX + 1])
-{
-    const struct members *table = world_table(world);
-    uint32_t members = 0, right = 0;
-    for (node_id id = 1; id <= world->nodes; id++) {
-        members += world_is_member(world, id) || (table != NULL && members_is_live(members_find(table, id)));
-        right += world_is_member(world, id) && in[id] && world->machines[id].wall_shift_ms == 0;
-    }
-    for (node_id id = 1; right * 2 <= members && id <= world->nodes; id++)
-        world->machines[id].wall_shift_ms = 0;
-}
-
 /* Ends the faults of these nodes, except for damaged rows and stuck slots. */
 static void heal_machines(struct world *world, const bool in[WORLD_NODES_MAX + 1])
 {
     world_return_needed(world);
-    heal_clocks(world, in);
+    world_heal_clocks(world, in);
     for (node_id id = 1; id <= world->nodes; id++) {
         struct machine *machine = &world->machines[id];
         /* A leader whose disk is nearly full refuses appends, even if the others have enough

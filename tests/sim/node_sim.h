@@ -190,6 +190,8 @@ void check_level(struct world *world);
 void check_time(struct machine *machine); /* after each turn */
 void check_time_restarted(struct machine *machine);
 enum step verb_trust(struct world *world, const struct words *words);
+/* Corrects all clocks, unless those of a majority of the members are right. in: the nodes that count; NULL: all */
+void world_heal_clocks(struct world *world, const bool *in);
 enum step wait_time(struct world *world);
 /* ---- node_checks.c: invariants ---------------------------------------------------------------- */
 void check_sent(struct machine *machine, const struct raft_packet *packet);

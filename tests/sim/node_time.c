@@ -8,6 +8,7 @@
 
 #include "node/engine/cluster_time.h"
 #include "node_expect.h"
+#include "wire/members.h"
 
 enum {
     HEARD_MS = 11100, /* an answer counts for 10 s, and a node judges once a second */
@@ -87,12 +88,25 @@ enum step verb_trust(struct world *world, const struct words *words)
     return machine_is_live(machine) && trust(machine) ? STEP_OK : STEP_NOTHING;
 }
 
+void world_heal_clocks(struct world *world, const bool *in)
+{
+    const struct members *table = world_table(world);
+    uint32_t members = 0, right = 0;
+    for (node_id id = 1; id <= world->nodes; id++) {
+        members += world_is_member(world, id) || (table != NULL && members_is_live(members_find(table, id)));
+        right += world_is_member(world, id) && (in == NULL || in[id]) && world->machines[id].wall_shift_ms == 0;
+    }
+    for (node_id id = 1; right * 2 <= members && id <= world->nodes; id++)
+        world->machines[id].wall_shift_ms = 0;
+}
+
 /* The operator clears the alarm of one node, and that must release all. */
 enum step wait_time(struct world *world)
 {
     bool has_cleared = false;
     for (int second = 0;; second++) {
         node_id waiting = 0;
+        world_heal_clocks(world, NULL); /* members can still leave */
         for (node_id id = 1; id <= world->nodes; id++) {
             struct machine *machine = &world->machines[id];
             if (!world_is_member(world, id) || !machine_is_live(machine) || node_history(machine->node) == 0)
