@@ -59,7 +59,7 @@ say = @printf '%-6s %s\n'
 endif
 
 # ---- modules: each links only the modules in its NEED_ line --------------------------------------
-MODULES := base text sys raft wire raftlog store msg certificate net node http client ctl bench config
+MODULES := base text sys raft wire raftlog store msg snapshot certificate net node http client ctl bench config restore
 NEED_base :=
 NEED_text := base
 NEED_sys := base
@@ -68,19 +68,22 @@ NEED_wire := raft base
 NEED_raftlog := base sys
 NEED_store := raftlog base sys
 NEED_msg := store raftlog sys wire raft base
+NEED_snapshot := wire raft base
 NEED_certificate := text sys base
 NEED_net := wire sys raft base
 NEED_node := certificate text net msg store raftlog raft wire sys base
-NEED_http := text node certificate net msg store raftlog raft wire sys base
+NEED_http := snapshot text node certificate net msg store raftlog raft wire sys base
 NEED_client := text sys base
-NEED_ctl := certificate client text sys base
+NEED_ctl := snapshot wire raft certificate client text sys base
 NEED_bench := client text sys base
 NEED_config := text sys base
+NEED_restore := snapshot msg store raftlog wire raft sys base
 
 # Libraries, by their names for pkg-config.
 PACKAGES_base := zlib libxxhash
 PACKAGES_text := jansson
 PACKAGES_store := rocksdb libcrypto
+PACKAGES_snapshot := libzstd
 PACKAGES_certificate := libcrypto
 PACKAGES_net := libevent_core libevent_pthreads libevent_openssl libssl libcrypto
 PACKAGES_http := libmicrohttpd gnutls
@@ -91,7 +94,7 @@ PACKAGES_config := yaml-0.1
 PACKAGES_tests := check jansson
 
 PROGRAMS := lethed lethectl lethe-bench
-NEED_lethed := config http $(NEED_http)
+NEED_lethed := config restore http $(NEED_http)
 NEED_lethectl := ctl $(NEED_ctl)
 NEED_lethe-bench := bench $(NEED_bench)
 # Sanitizers have allocators of their own.

@@ -2264,6 +2264,49 @@ paths:
                 $ref: '#/components/schemas/JobAccepted'
         default:
           $ref: '#/components/responses/Error'
+  /v1/admin/snapshot:
+    get:
+      operationId: getSnapshot
+      tags:
+      - admin
+      summary: Returns a backup or a journal, for `lethed restore`.
+      description: >-
+        The token needs the role `admin`, and `read` for all channels. The snapshot has every write and delete that was
+        acknowledged before the request, and no deleted message. Without `slot`, the node must hold all slots (409 otherwise).
+        `lethectl backup` works with any cluster, and continues if a node fails. If a slot cannot be read after the reply has
+        begun, the connection is closed before the end of the body. `lethectl backup verify` checks a saved reply.
+      parameters:
+      - name: journal
+        in: query
+        description: Leaves out the messages. A restore uses a journal to repeat the deletes after a backup.
+        schema:
+          type: boolean
+          default: false
+        example: true
+      - name: slot
+        in: query
+        description: Only this slot; 503 if the node does not hold it. The replies for all slots, joined in order, are a snapshot.
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4095
+        example: 0
+      - $ref: '#/components/parameters/pretty'
+      responses:
+        '200':
+          description: The snapshot. It is not encrypted.
+          headers:
+            X-Request-Id:
+              $ref: '#/components/headers/RequestId'
+            Lethe-Node:
+              $ref: '#/components/headers/Node'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+                format: binary
+        default:
+          $ref: '#/components/responses/Error'
   /v1/admin/compactions:
     post:
       operationId: startCompaction

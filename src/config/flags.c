@@ -114,7 +114,7 @@ void config_print_help(struct buf *out)
     config_table_set_defaults(&config);
     command_line_init(&line, &config);
     buf_append_string(out, "usage: lethed [FLAG ...]\n"
-                           "       lethed dump|token|restore|recover --help\n"
+                           "       lethed dump|token|restore --help\n"
                            "\n"
                            "Runs a node of a Lethe cluster in the foreground. SIGTERM and SIGINT stop it. SIGHUP\n"
                            "reloads the configuration. Flags override LETHE_* variables, which override the file.\n"

@@ -110,6 +110,12 @@ const struct ctl_command ctl_commands[] = {
     {"upgrade finalize", "", 0, 0, " dry-run yes ",
      "enable the features of a new version; nodes of the old version can no longer join",
      ctl_run_upgrade_finalize, false},
+    {"backup", "", 0, 0, " file ", "write a snapshot of all slots to --file or to standard output, while the cluster serves",
+     ctl_run_backup, false},
+    {"backup verify", "FILE|-", 1, 1, " ", "check and describe a backup or a journal, without a server",
+     ctl_run_backup_verify, false},
+    {"journal", "", 0, 0, " file ", "write a snapshot without messages, with which a restore repeats later deletes",
+     ctl_run_journal, false},
     {"alarm list", "", 0, 0, " ", "list alarms; exit with 1 if there are any", ctl_run_alarm_list, false},
     {"alarm clear", "ALARM", 1, 1, " ", "clear an alarm after its cause is fixed",
      ctl_run_alarm_clear, false},
@@ -126,7 +132,7 @@ const size_t ctl_commands_count = ARRAY_LEN(ctl_commands);
 
 const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken)
 {
-    for (size_t i = 0; i < ctl_commands_count; i++) {
+    for (size_t i = ctl_commands_count; i-- > 0;) { /* backwards, to find "backup verify" before "backup" */
         const char *name = ctl_commands[i].name;
         size_t len = strcspn(name, " ");
         bool is_first = count > 0 && strlen(words[0]) == len && memcmp(name, words[0], len) == 0;

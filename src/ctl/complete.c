@@ -49,7 +49,7 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
         buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     else if (command != NULL && words[last][0] == '-')
         offer_flags(table, command, words[last], &out);
-    else if (command == NULL && last <= 1)
+    else if (last <= 1)
         offer_commands(last == 1 ? words[0] : "", words[last], &out);
     return ctl_write_take(&out);
 }

@@ -18,6 +18,7 @@ struct range skipped_at(struct bytes skipped, uint32_t i);
 uint64_t skipped_in(struct bytes skipped, struct range range);
 /* Returns a copy with one more range at the end. The caller frees ret.data. */
 struct bytes skipped_add(struct bytes skipped, struct range range);
+struct bytes skipped_encode(const struct ranges *ranges); /* the caller frees ret.data */
 
 /* ---- intervals.c ------------------------------------------------------------------------------- */
 struct intervals {

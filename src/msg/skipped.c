@@ -51,3 +51,11 @@ struct bytes skipped_add(struct bytes skipped, struct range range)
     put_range(&buf, range.start, range.end);
     return take(&buf);
 }
+
+struct bytes skipped_encode(const struct ranges *ranges)
+{
+    struct buf buf = BUF_INIT;
+    for (size_t i = 0; i < ranges->count; i++)
+        put_range(&buf, ranges->items[i].start, ranges->items[i].end);
+    return take(&buf);
+}

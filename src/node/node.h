@@ -342,6 +342,17 @@ void node_watch_reader(struct node *node, uint32_t number);
 MUST_USE enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
                               struct msg_answer *ret, struct why *why);
 
+struct msg_snapshot;
+struct snapshot_head;
+/* Opens the rows of head->slot in this node's store for a backup, or with head->is_journal for a journal. Call it after a
+ * linearizable READ. Sets all other members of head except known_ms. The caller closes *ret (msg/snapshot.h).
+ * Errors: as node_ask */
+MUST_USE enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret,
+                                     struct why *why);
+/* As msg_snapshot_next. The node learns of damage and of a failed disk. */
+MUST_USE enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot,
+                                     struct bytes *ret_rows, bool *ret_is_last, struct why *why);
+
 /* ---- waiting for new data -------------------------------------------------------------------- */
 /* The applied index of the slot, as reads of this node's store see it. 0: there is no such slot.
  * Takes no lock. */

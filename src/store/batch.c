@@ -81,6 +81,15 @@ void store_batch_remove_range(struct store_batch *batch, enum store_family famil
     batch->tombstones++;
 }
 
+void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row)
+{
+    struct buf value = BUF_INIT;
+    buf_put_le64(&value, row.log_index);
+    buf_put_le64(&value, row.time_ms);
+    store_put_slot_value(batch, slot, STORE_SLOT_CURRENT, buf_bytes(&value));
+    buf_done(&value);
+}
+
 void store_put_applied(struct store_batch *batch, uint32_t slot, const struct row_applied *row)
 {
     struct store_key key;

@@ -434,7 +434,7 @@ static enum err decode(struct store_iter *iter)
         break;
     case KIND_EDITS:
         err = record_edit_decode(key, value, &iter->row.edit);
-        parsed = key_edit_parse(key, &iter->seq);
+        parsed = key_edit_parse(key, &(struct channel){0}, &iter->seq);
         break;
     case KIND_DEDUP:
         err = record_dedup_decode(key, value, &iter->row.dedup);

@@ -200,9 +200,10 @@ void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint
     add_be64(ret, seq);
 }
 
-bool key_edit_parse(struct bytes key, uint64_t *ret_seq)
+bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq)
 {
-    return key_delete_index_parse(key, ret_seq); /* it has the same form */
+    uint32_t prefix; /* after its first byte, the key has the form of the key of a message */
+    return key.len > 0 && key_channel_seq_parse(bytes_of(key.data + 1, key.len - 1), &prefix, ret_channel, ret_seq);
 }
 
 void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel)

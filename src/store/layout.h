@@ -54,7 +54,7 @@ void key_delete_index(struct store_key *ret, uint32_t slot, struct channel chann
 bool key_delete_index_parse(struct bytes key, uint64_t *ret_log_index);
 void key_edits(struct store_key *ret, uint32_t slot); /* prefix of the index of edited messages */
 void key_edit(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t seq);
-bool key_edit_parse(struct bytes key, uint64_t *ret_seq);
+bool key_edit_parse(struct bytes key, struct channel *ret_channel, uint64_t *ret_seq);
 void key_ttl(struct store_key *ret, uint32_t slot, struct channel channel, uint64_t expires_ms, uint64_t seq);
 /* Prefix of the keys of all ttls of the channel. channel NULL: of all channels. */
 void key_ttls(struct store_key *ret, uint32_t slot, const struct channel *channel);

@@ -105,6 +105,15 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     return err;
 }
 
+enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, struct store_row *ret)
+{
+    *ret = (struct store_row){.family = STORE_MESSAGES, .slot = slot};
+    ret->message.body.edits = 1; /* a message without edits is encoded without the member `edit` */
+    if (!key_edit_parse(key, &ret->channel, &ret->number))
+        return ERR_CORRUPT;
+    return record_edit_decode(key, value, &ret->message.edit);
+}
+
 static void make_key(const struct store_row *row, struct store_key *ret)
 {
     switch (row->family) {
@@ -214,6 +223,11 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
     if (range->channel != NULL) {
         assert(range->family == STORE_DEDUP);
         key_dedup_channel(&raw->lower, range->slot, range->generation, *range->channel);
+        raw->upper = raw->lower;
+        key_end_of_prefix(&raw->upper);
+    } else if (range->of_edits) {
+        assert(range->family == STORE_DELETE_LOG);
+        key_edits(&raw->lower, range->slot);
         raw->upper = raw->lower;
         key_end_of_prefix(&raw->upper);
     } else if (range->family == STORE_DELETE_LOG) {

@@ -41,6 +41,8 @@ struct store_row {
  * Errors: ERR_CORRUPT (checksum, fields or key), ERR_WRONG_FORMAT */
 MUST_USE enum err store_row_decode(enum store_family family, struct bytes key, struct bytes value, struct buf *extra,
                                    struct store_row *ret);
+/* Decodes a row of the index of edited messages, as a message that has only its edit. Errors: as store_row_decode */
+MUST_USE enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, struct store_row *ret);
 /* Replaces the contents of key and value. */
 void store_row_encode(const struct store_row *row, struct buf *key, struct buf *value);
 /* The key of a message, which need not exist. Replaces the contents of ret. */
@@ -58,6 +60,7 @@ struct store_raw_range {
     uint32_t slot;
     const struct channel *channel; /* for dedup rows, not NULL: only of this channel and generation */
     uint64_t generation;
+    bool of_edits;      /* for the delete log: the index of edited messages, instead of the records */
     struct bytes after; /* exclusive; empty: from the beginning */
 };
 

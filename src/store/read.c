@@ -109,6 +109,21 @@ enum err store_get_slot_value(struct store *store, const struct store_snapshot *
     return record_opaque_decode(STORE_SLOTS, key_bytes(&key), buf_bytes(&value->raw), ret);
 }
 
+enum err store_get_current(struct store *store, uint32_t slot, struct row_current *ret)
+{
+    struct store_value value;
+    struct bytes bytes = BYTES_NONE;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_CURRENT, &value, &bytes);
+    struct reader reader = reader_of(bytes);
+    ret->log_index = reader_le64(&reader);
+    ret->time_ms = reader_le64(&reader);
+    if (err == OK && !reader_is_done(&reader))
+        err = ERR_CORRUPT;
+    store_value_done(&value);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
 enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                            struct row_applied *ret)
 {

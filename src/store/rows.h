@@ -101,6 +101,11 @@ struct row_mark {
     uint64_t log_index, time_ms;
 };
 
+/* Every write to a slot that was acknowledged before time_ms has a log index up to log_index. */
+struct row_current {
+    uint64_t log_index, time_ms;
+};
+
 /* The applied position of a slot. */
 struct row_applied {
     uint64_t index, term;

@@ -165,8 +165,10 @@ enum store_slot_key {
     STORE_SLOT_ANCESTORS,     /* the histories before the restores of the slot */
     STORE_SLOT_CONSUMERS,     /* the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
+    STORE_SLOT_CURRENT,       /* when this replica was last known to be up to date: struct row_current */
     STORE_SLOT_RESTORED,      /* this restored replica has not yet deleted what is due, and serves no reads */
 };
+void store_put_current(struct store_batch *batch, uint32_t slot, struct row_current row);
 void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_slot_key key, struct bytes value);
 /* A mark says that files of this node have bytes that must be purged, and that no delete record leads to. They are gone
  * when the slot is purged up to the log index. Marks are not replicated. kind is STORE_SLOT_REMAINS for bytes in the
@@ -257,7 +259,8 @@ MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t 
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        enum store_slot_key key, struct store_value *value, struct bytes *ret);
 MUST_USE enum err store_get_mark(struct store *store, uint32_t slot, enum store_slot_key kind,
-                                 struct row_mark *ret); /* zeros if none */
+                                 struct row_mark *ret);                                           /* zeros if none */
+MUST_USE enum err store_get_current(struct store *store, uint32_t slot, struct row_current *ret); /* zeros if none */
 MUST_USE enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct row_applied *ret); /* zeros if none */
 /* The applied position after the last write, from memory. */

@@ -26,5 +26,7 @@ void slots_check_stop(struct request *req, request_handler *on_safe);
 request_handler livez_run, readyz_run, version_run, openapi_run, metrics_run;
 /* status_page.c */
 request_handler ui_run, ui_file_run;
+/* snapshot.c */
+request_handler snapshot_run;
 
 #endif

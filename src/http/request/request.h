@@ -114,6 +114,7 @@ struct request {
     /* `http.request_timeout` counts from here: the end of the body or of a wait */
     uint64_t timed_from_ms;
     void *state, *stream_state;        /* defined by the handler, in arena; see request_stream */
+    request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
     struct request *together;          /* the next stream of this turn; see request_wait_together */
     char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */

@@ -110,7 +110,8 @@ enum stream_next response_write_part(struct exchange *ex)
     ex->streamed = 0;
     ex->waits = false;
     if (access_check_again(&ex->req, &why) != OK)
-        return STREAM_ENDS;
+        return ex->req.media == MEDIA_RAW ? STREAM_BREAKS
+                                          : STREAM_ENDS; /* curl must not take a cut file for complete */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
         ret = ex->stream_more(&ex->req);

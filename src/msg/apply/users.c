@@ -275,7 +275,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-static void keep_row(struct arena *arena, struct row_user_deletion *row)
+void user_deletion_keep(struct arena *arena, struct row_user_deletion *row)
 {
     row->job = arena_copy(arena, row->job);
     fields_keep(arena, delete_origin_fields(&row->origin));
@@ -289,7 +289,7 @@ enum err user_deletion_read(struct store *store, const struct store_snapshot *sn
     store_value_init(&value);
     enum err err = store_get_user_deletion(store, snapshot, slot, log_index, &value, ret);
     if (err == OK)
-        keep_row(arena, ret);
+        user_deletion_keep(arena, ret);
     store_value_done(&value);
     return err == OK ? OK : why_set(why, err, "cannot read a user deletion of slot %u", slot);
 }
@@ -305,7 +305,7 @@ enum err user_deletions_read(struct store *store, const struct store_snapshot *s
             ret->rows = arena_grow(arena, ret->rows, ret->count, &capacity, sizeof(*ret->rows));
         struct row_user_deletion *row = &ret->rows[ret->count++];
         *row = *store_iter_user_deletion(iter);
-        keep_row(arena, row);
+        user_deletion_keep(arena, row);
     }
     enum err err = store_iter_done(iter);
     return err == OK ? OK : why_set(why, err, "cannot read the user deletions of slot %u", slot);
@@ -422,8 +422,7 @@ static void begin(struct msg *msg, struct slot *slot, const struct entry *entry)
     enter_job(msg, slot, &row);
 }
 
-/* An ended job keeps no name but that of a blocked user. */
-static void withhold_names(struct row_user_deletion *row)
+void user_deletion_withhold(struct row_user_deletion *row)
 {
     struct bytes from_uid = row->selection.from_uid;
     selection_withhold(&row->selection);
@@ -451,7 +450,7 @@ static void end_block(struct msg *msg, struct slot *slot, const struct entry *en
     row->blocks = false;
     row->changed_index = entry->index;
     if (row->state != USER_DELETION_RUNNING)
-        withhold_names(row);
+        user_deletion_withhold(row);
     put_changed(msg, slot, &old, row);
     release_subjects(msg, slot, &old, row);
 }
@@ -487,7 +486,7 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->last_index = command->last_index;
     row->origin.first_index = command->origin.first_index;
     row->blocks = row->blocks && is_done;
-    withhold_names(row);
+    user_deletion_withhold(row);
     put_changed(msg, slot, &old, row);
     release_subjects(msg, slot, &old, row);
     /* Also in a slot where it has deleted nothing: the users may have deleted their messages shortly before. */

@@ -27,6 +27,9 @@ MUST_USE enum err user_deletion_apply(struct msg *msg, struct slot *slot, const 
 MUST_USE enum err user_deletion_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                      uint64_t log_index, struct arena *arena, struct row_user_deletion *ret,
                                      struct why *why);
+void user_deletion_keep(struct arena *arena, struct row_user_deletion *row); /* copies its strings to arena */
+/* Removes the names from the row of an ended job, except that of a blocked user. */
+void user_deletion_withhold(struct row_user_deletion *row);
 struct user_deletions {
     struct row_user_deletion *rows; /* in the order in which they began */
     uint32_t count;

@@ -75,6 +75,7 @@ struct msg_source {
     struct slot_state state;
     uint64_t first_base;        /* of a delta: the delete log and the user deletions reach back to here */
     enum msg_install_kind kind; /* 0: not started */
+    bool omits_messages;        /* for a journal: a full copy has only the edits of messages */
     uint64_t base;
     struct changes changes;
     struct store_value value; /* owned; the row that was read last */

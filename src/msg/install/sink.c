@@ -101,6 +101,7 @@ static enum err take_value(struct msg_sink *sink, const struct store_row *row, s
     case STORE_SLOT_PREDECESSOR:
     case STORE_SLOT_CONSUMERS:
     case STORE_SLOT_RULES:
+    case STORE_SLOT_CURRENT:
     case STORE_SLOT_RESTORED:
         break;
     }

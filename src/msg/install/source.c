@@ -213,13 +213,32 @@ static enum err feed_messages(struct feed *feed, struct why *why)
     return err == OK ? OK : source_fault(feed->source, err, "messages", why);
 }
 
+/* Adds each edited message as a row without a body. The cursor has keys of the index of edited messages. */
+static enum err feed_edits(struct feed *feed, struct why *why)
+{
+    struct msg_source *source = feed->source;
+    struct store_raw_range range = {STORE_DELETE_LOG, source->slot, .of_edits = true,
+                                    .after = bytes_of(feed->at.key, feed->at.key_len)};
+    struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+    enum err err = OK;
+    while (err == OK && !feed->is_full && store_raw_next(raw)) {
+        struct store_row row;
+        err = store_edit_decode(source->slot, store_raw_key(raw), store_raw_value(raw), &row);
+        row.message.edit.excess = (struct totals){0};
+        if (err == OK && feed_add_row(feed, &row))
+            cursor_set_key(&feed->at, store_raw_key(raw));
+    }
+    enum err done = store_raw_done(raw);
+    return err == OK && done == OK ? OK : source_fault(source, err != OK ? err : done, "edits", why);
+}
+
 static enum err feed_step(struct feed *feed, struct why *why)
 {
     switch ((enum install_step)feed->at.step) {
     case STEP_VALUES:
         return feed_values(feed, why);
     case STEP_MESSAGES:
-        return feed_messages(feed, why);
+        return feed->source->omits_messages ? feed_edits(feed, why) : feed_messages(feed, why);
     case STEP_CHANNELS:
         return feed_family(feed, STORE_CHANNELS, why);
     case STEP_DELETED:

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads of this node's own store. Thread: any. */
+#include <string.h>
+
+#include "msg/snapshot.h"
 #include "node/calls/state.h"
+#include "snapshot/snapshot.h"
 
 /* Returns why the replica here may not be read, or NULL. */
 static const char *unready_reason(const struct group *group)
@@ -122,4 +126,33 @@ enum err node_try_ask(struct node *node, const struct msg_query *query, struct a
     enum err err = node_ask(node, query, arena, ret, why);
     store_forbid_waiting(was_forbidden);
     return err;
+}
+
+enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret, struct why *why)
+{
+    struct msg_snapshot *snapshot = NULL;
+    enum err err = msg_snapshot_open(node->msg, head->slot, head->is_journal, &snapshot, why);
+    err = check_read(node, head->slot, err, why);
+    if (err != OK) {
+        msg_snapshot_close(snapshot);
+        return err;
+    }
+    memcpy(head->cluster_id, store_identity(node->store)->cluster_id, sizeof(head->cluster_id));
+    head->slot_count = node->groups_count;
+    head->index = msg_snapshot_info(snapshot)->applied.index;
+    head->term = msg_snapshot_info(snapshot)->applied.term;
+    mutex_lock(&node->view_lock);
+    head->cluster = node->cluster_shown;
+    head->feature_level = node->level_shown;
+    mutex_unlock(&node->view_lock);
+    *ret = snapshot;
+    return OK;
+}
+
+/* The rows are from a snapshot of the store, so what happens to the replica meanwhile does not matter. */
+enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot, struct bytes *ret_rows,
+                            bool *ret_is_last, struct why *why)
+{
+    enum err err = msg_snapshot_next(snapshot, ret_rows, ret_is_last, why);
+    return err == OK ? OK : check_read(node, slot, err, why);
 }

@@ -80,6 +80,7 @@ struct node {
     uint32_t removed_count;
     uint64_t revision_shown; /* of the member table */
     char identity_shown[NODE_IDENTITY_SIZE];
+    struct cluster_identity cluster_shown;
     uint32_t replica_count_shown;       /* its replicas of each slot */
     uint32_t level_shown;               /* its feature level */
     char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready; "": see members_notice */

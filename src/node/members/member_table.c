@@ -427,6 +427,7 @@ static void update_peers(struct node *node)
         (void)snprintf(node->identity_shown, sizeof(node->identity_shown), "%.16s",
                        cluster_identity_text(&membership->identity).text);
     }
+    node->cluster_shown = membership->identity;
     node->replica_count_shown = table->replica_count;
     node->level_shown = table->feature_level;
     mutex_unlock(&node->view_lock);

@@ -26,6 +26,7 @@ struct slot_upkeep {
 
     raft_index commit;      /* log_retention.c: the last commit index that was written */
     raft_index flushing;    /* flush.c: applied index when the running flush began; 0: none */
+    uint64_t current_ms;    /* when current.c wrote its row; 0: not since the start */
     uint64_t generation_ms; /* last look of dedup_generation.c */
     uint64_t future_ms;     /* since when all its looks have found a generation in the future; 0: the last has not */
     uint64_t collected_ms;  /* last look of delete_log_collection.c */
@@ -68,6 +69,7 @@ void rule_copies_offer(const struct node *node, struct node_metrics *ret);
 
 /* Each looks at one slot, at most once per second. */
 void raft_log_second(struct group *group, uint64_t now_ms);
+void current_second(struct group *group, uint64_t time_ms); /* current.c; time_ms: the cluster time */
 void dedup_generation_second(struct group *group, uint64_t now_ms);
 void delete_log_second(struct group *group);
 void consumer_lag_second(struct group *group);

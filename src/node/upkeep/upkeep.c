@@ -62,6 +62,7 @@ void upkeep_second(struct node *node)
         raft_log_second(group, now_ms);
         dedup_generation_second(group, now_ms);
         delete_log_second(group);
+        current_second(group, now_ms);
         consumer_lag_second(group);
     }
     expiry_second(node);

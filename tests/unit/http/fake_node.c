@@ -1418,3 +1418,22 @@ void fake_node_read_elsewhere(struct node *node, node_id id)
     node->elsewhere = id;
     mutex_unlock(&node->lock);
 }
+
+/* This node has no store. tests/api and the cluster test `restore` take snapshots. */
+enum err node_open_snapshot(struct node *node, struct snapshot_head *head, struct msg_snapshot **ret, struct why *why)
+{
+    (void)node;
+    (void)head;
+    (void)ret;
+    return why_set(why, ERR_UNREADY, "no store");
+}
+
+enum err node_read_snapshot(struct node *node, uint32_t slot, struct msg_snapshot *snapshot, struct bytes *ret_rows,
+                            bool *ret_is_last, struct why *why)
+{
+    (void)slot;
+    (void)snapshot;
+    (void)ret_rows;
+    (void)ret_is_last;
+    return node_open_snapshot(node, NULL, NULL, why);
+}

@@ -117,6 +117,18 @@ START_TEST(every_route_checks_roles)
 }
 END_TEST
 
+START_TEST(a_snapshot_needs_admin_and_read)
+{
+    static const char *const rows[][2] = {{"admin", "admin"}, {"limited", "admin,read@2/"}, {"both", "admin,read"}};
+    start(rows, ARRAY_LEN(rows));
+    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0", NULL), 403);
+    ck_assert_int_eq(ask_as("admin", "GET", "/v1/admin/snapshot?slot=0&journal=true", NULL), 403);
+    ck_assert_int_eq(ask_as("limited", "GET", "/v1/admin/snapshot?slot=0", NULL), 403);
+    ck_assert_int_eq(ask_as("both", "GET", "/v1/admin/snapshot?slot=0", NULL), 503); /* the fake node has no store */
+    stop();
+}
+END_TEST
+
 /* Whoever may delete messages sees the jobs that delete those of a user, and no others. */
 START_TEST(jobs_have_their_roles)
 {
@@ -450,8 +462,9 @@ END_TEST
 
 Suite *suite_access(void)
 {
-    return UNIT_SUITE("access", 20, every_route_checks_roles, jobs_have_their_roles, missing_token_is_explained,
-                      without_token_little_is_read, roles_are_limited_to_channels, operator_is_the_token,
-                      tokens_are_reloaded, invalid_tokens_prevent_the_start, denied_requests_are_logged,
-                      revoked_tokens_end_streams, unknown_hosts_are_refused, cross_site_requests_are_refused);
+    return UNIT_SUITE("access", 20, every_route_checks_roles, a_snapshot_needs_admin_and_read, jobs_have_their_roles,
+                      missing_token_is_explained, without_token_little_is_read, roles_are_limited_to_channels,
+                      operator_is_the_token, tokens_are_reloaded, invalid_tokens_prevent_the_start,
+                      denied_requests_are_logged, revoked_tokens_end_streams, unknown_hosts_are_refused,
+                      cross_site_requests_are_refused);
 }

@@ -140,6 +140,9 @@ bool exchange_count_reader(struct exchange *ex)
 
 void exchange_end(struct exchange *ex)
 {
+    if (ex->req.on_end != NULL)
+        ex->req.on_end(&ex->req);
+    ex->req.on_end = NULL;
     shrink(&ex->body_buf);
     shrink(&ex->req.out);
     exchange_end_part(ex);

@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* backup, journal and backup verify.
+ *
+ * A snapshot is fetched one slot at a time, from any node that holds the slot. Only whole frames with a correct checksum are
+ * written. So if a stream breaks, the slot can begin again in the same output, even in a pipe (snapshot/snapshot.h). */
+#include "ctl/common/show.h"
+#include "ctl/common/survey.h"
+#include "snapshot/snapshot.h"
+#include "sys/clock.h"
+#include "sys/file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    BREAKS_MAX = 5, /* of the stream of one slot */
+    RETRY_PAUSE_MS = 250,
+    SILENT_MS = 1000 /* a shorter download shows no progress */
+};
+
+static const char *kind_of(bool is_journal)
+{
+    return is_journal ? "journal" : "backup";
+}
+
+static int describe(const struct ctl *ctl, const struct snapshot_state *state)
+{
+    const struct snapshot_head *head = &state->head;
+    struct cluster_identity_text identity = cluster_identity_text(&head->cluster);
+    char count[CLIENT_COUNT_SIZE];
+    identity.text[strcspn(identity.text, ",")] = '\0'; /* without its date, as in /v1/cluster */
+    if (ctl->is_json) {
+        json_t *root =
+            JTREE_OBJECT({"kind", jtree_text(kind_of(head->is_journal))}, {"cluster_id", jtree_text(head->cluster_id)},
+                         {"identity", jtree_text(identity.text)}, {"slots", jtree_u64(head->slot_count)},
+                         {"began_at", jtree_u64(state->began_ms)}, {"messages", jtree_u64(state->counts.messages)},
+                         {"channels", jtree_u64(state->counts.channels)}, {"bytes", jtree_u64(state->bytes)});
+        int code = ctl_write_tree(ctl, root, NULL);
+        json_decref(root);
+        return code;
+    }
+    struct buf out = BUF_INIT;
+    buf_printf(&out, "complete %s of cluster '", kind_of(head->is_journal));
+    client_append_plain(bytes_of_string(head->cluster_id), &out);
+    buf_printf(&out, "' (%s)\nknows deletes up to ", identity.text);
+    ctl_print_time(state->began_ms, &out);
+    buf_printf(&out, "\n%u slots, %s channels, ", head->slot_count, client_count_text(state->counts.channels, count));
+    if (!head->is_journal)
+        buf_printf(&out, "%s messages, ", client_count_text(state->counts.messages, count));
+    buf_printf(&out, "%s\n", client_size_text(state->bytes, count));
+    return ctl_write_take(&out);
+}
+
+/* ---- backup verify -------------------------------------------------------------------------------- */
+
+int ctl_run_backup_verify(struct ctl *ctl)
+{
+    const char *path = ctl->words[0];
+    int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+    struct snapshot_reader *reader = snapshot_reader_new();
+    struct snapshot_frame frame;
+    struct bytes rows;
+    struct why why = {0};
+    enum err err;
+    do {
+        err = snapshot_read(reader, fd, &frame, &why);
+        if (err == OK && frame.kind == SNAPSHOT_ROWS)
+            err = snapshot_rows(reader, &frame, &rows, &why);
+    } while (err == OK && frame.kind != SNAPSHOT_NO_FRAME);
+    int code =
+        err == OK ? describe(ctl, snapshot_reader_state(reader)) : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);
+    snapshot_reader_free(reader);
+    close(fd);
+    return code;
+}
+
+/* ---- backup and journal --------------------------------------------------------------------------- */
+
+struct download {
+    struct ctl *ctl;
+    struct ctl_survey *survey; /* owned */
+    bool is_journal;
+    const char *identity;               /* of the cluster; borrowed from the survey */
+    struct file_output output;          /* with --file */
+    struct snapshot_reader *reader;     /* owned; checks all that is written */
+    const struct snapshot_state *state; /* of the reader */
+    struct client_line progress;
+    uint64_t began_ms;
+    uint32_t slot_count;
+    uint32_t failures[CLIENT_SERVERS_MAX]; /* of each server. The one with the fewest is asked first */
+    struct why fault;                      /* why the last request for the current slot has failed */
+    int code;                              /* not CTL_OK: no other server would help; the error is printed */
+};
+
+static bool is_of_cluster(const struct snapshot_head *head, const char *identity)
+{
+    return identity[0] != '\0' && strncmp(cluster_identity_text(&head->cluster).text, identity, strlen(identity)) == 0;
+}
+
+static void show_progress(struct download *download)
+{
+    const struct snapshot_state *state = download->state;
+    char size[CLIENT_COUNT_SIZE];
+    struct buf text = BUF_INIT;
+    if (clock_mono_ms() - download->began_ms < SILENT_MS)
+        return;
+    client_print_bar((double)state->slots_done / download->slot_count, &text);
+    buf_printf(&text, " %u of %u slots, %s", state->slots_done, download->slot_count,
+               client_size_text(state->bytes, size));
+    client_line_set(&download->progress, kind_of(download->is_journal), buf_string(&text));
+    buf_done(&text);
+}
+
+static int write_frame(struct download *download, struct bytes frame)
+{
+    struct why why = {0};
+    if (download->ctl->flags.file == NULL)
+        return ctl_write(frame);
+    return file_output_write(&download->output, frame, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+}
+
+static bool on_data(struct bytes data, void *arg)
+{
+    struct download *download = arg;
+    struct snapshot_frame frame;
+    snapshot_feed(download->reader, data);
+    while (download->code == CTL_OK && snapshot_next(download->reader, &frame, &download->fault) == OK) {
+        if (frame.kind == SNAPSHOT_NO_FRAME)
+            return true;
+        if (frame.kind == SNAPSHOT_BEGIN && !is_of_cluster(&download->state->head, download->identity))
+            download->code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
+        else
+            download->code = write_frame(download, frame.encoded);
+        show_progress(download);
+    }
+    return false;
+}
+
+/* Asks one server for the current slot. Returns false if the slot is not complete afterwards. */
+static bool fetch_from(struct download *download, size_t server)
+{
+    uint32_t slot = download->state->slots_done;
+    char path[64];
+    snprintf(path, sizeof(path), "/v1/admin/snapshot?slot=%u%s", slot, download->is_journal ? "&journal=true" : "");
+    const struct client_request request = {.method = CLIENT_GET,
+                                           .path = path,
+                                           .accept = "application/octet-stream",
+                                           .may_repeat = true,
+                                           .only_one_server = true,
+                                           .server = server,
+                                           .timeout_ms = CLIENT_NO_LIMIT,
+                                           .on_data = on_data,
+                                           .arg = download};
+    struct client_reply reply;
+    struct buf problem = BUF_INIT;
+    client_reply_init(&reply);
+    why_set(&download->fault, ERR_IO, "the reply is incomplete");
+    enum err err = client_call(download->survey->client, &request, &reply, &download->fault);
+    bool is_done = download->state->slots_done > slot, is_refused = err == OK && reply.status >= 300;
+    if (is_refused) {
+        client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
+        why_set(&download->fault, ERR_IO, "%s", buf_string(&problem));
+    }
+    if (err == OK)
+        why_wrap(&download->fault, "%s", reply.server);
+    if (is_refused && reply.status < 500)
+        download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
+    download->failures[server] += !is_done && !is_refused; /* a node without the slot refuses quickly */
+    snapshot_discard(download->reader);
+    client_reply_done(&reply);
+    buf_done(&problem);
+    return is_done;
+}
+
+/* Among servers with equally few failures, each slot begins at another one, which spreads the load. */
+static size_t next_server(const struct download *download, const bool *was_asked)
+{
+    size_t count = client_servers_count(download->survey->client), best = count;
+    for (size_t i = 0; i < count; i++) {
+        size_t server = (download->state->slots_done + i) % count;
+        if (!was_asked[server] && (best == count || download->failures[server] < download->failures[best]))
+            best = server;
+    }
+    return best;
+}
+
+/* Asks the servers in turn until one has sent the current slot. Gives up if none has begun to for --timeout. */
+static int fetch_slot(struct download *download)
+{
+    uint32_t slot = download->state->slots_done, breaks = 0;
+    size_t count = client_servers_count(download->survey->client);
+    uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
+    struct buf faults = BUF_INIT;
+    bool is_done = false, was_asked[CLIENT_SERVERS_MAX] = {false};
+    while (!is_done && download->code == CTL_OK) {
+        size_t server = next_server(download, was_asked);
+        uint64_t bytes = download->state->bytes;
+        if (server < count) {
+            was_asked[server] = true;
+            is_done = fetch_from(download, server);
+            buf_printf(&faults, "\n  %s", download->fault.text);
+        } else if (clock_mono_ms() < deadline_ms && breaks < BREAKS_MAX) {
+            memset(was_asked, 0, sizeof(was_asked));
+            buf_clear(&faults);
+            ctl_sleep_ms(RETRY_PAUSE_MS);
+        } else {
+            client_line_end(&download->progress);
+            download->code = ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&faults));
+        }
+        if (download->state->bytes > bytes) {
+            breaks++;
+            deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
+        }
+    }
+    buf_done(&faults);
+    return download->code;
+}
+
+/* After a restore the cluster has a new identity, and a scheduled command would overwrite the last journal of the old one. */
+static int check_replaced(const struct download *download, const char *path)
+{
+    struct stat status;
+    if (stat(path, &status) != 0 || !S_ISREG(status.st_mode))
+        return CTL_OK;
+    int fd = open(path, O_RDONLY | O_CLOEXEC), code = CTL_OK;
+    if (fd < 0)
+        return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+    struct snapshot_reader *reader = snapshot_reader_new();
+    const struct snapshot_head *head = &snapshot_reader_state(reader)->head;
+    struct snapshot_frame frame;
+    if (snapshot_read(reader, fd, &frame, NULL) == OK &&
+        (head->is_journal != download->is_journal || !is_of_cluster(head, download->identity)))
+        code = ctl_fail(CTL_REFUSED, "'%s' is a %s of %s cluster, and a restore may need it: name another file", path,
+                        kind_of(head->is_journal), is_of_cluster(head, download->identity) ? "this" : "another");
+    snapshot_reader_free(reader);
+    close(fd);
+    return code;
+}
+
+static int fetch_all(struct download *download)
+{
+    const struct ctl_survey *survey = download->survey;
+    int code = CTL_OK;
+    for (size_t i = 0; i < survey->servers.count; i++)
+        download->failures[i] = 1;
+    for (size_t i = 0; i < survey->nodes_count; i++)
+        if (survey->nodes[i].has_server)
+            download->failures[survey->nodes[i].server] = 0;
+    client_line_start(&download->progress, download->ctl->flags.is_quiet);
+    while (code == CTL_OK && !snapshot_is_complete(download->reader))
+        code = fetch_slot(download);
+    client_line_end(&download->progress);
+    return code;
+}
+
+static int fetch_to_file(struct download *download, const char *path)
+{
+    struct why why = {0};
+    int code = check_replaced(download, path);
+    if (code != CTL_OK)
+        return code;
+    if (file_output_open(path, 0600, &download->output, &why) != OK)
+        return ctl_fail(CTL_LOCAL, "%s", why.text);
+    bool is_file = download->output.path != NULL; /* otherwise it may be standard output */
+    code = fetch_all(download);
+    if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
+        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+    file_output_abort(&download->output);
+    return code == CTL_OK && is_file && !download->ctl->flags.is_quiet ? describe(download->ctl, download->state)
+                                                                       : code;
+}
+
+static int run_download(struct ctl *ctl, bool is_journal)
+{
+    struct download download = {.ctl = ctl, .is_journal = is_journal, .began_ms = clock_mono_ms()};
+    if (ctl->flags.file == NULL && isatty(STDOUT_FILENO) == 1)
+        return ctl_fail(CTL_USAGE, "a %s is binary: use --file, or redirect the output", kind_of(is_journal));
+    int code = ctl_survey_take(ctl, &download.survey);
+    if (code != CTL_OK)
+        return code;
+    const json_t *cluster = download.survey->cluster;
+    download.identity = jtree_get_text(cluster, "identity", "");
+    download.slot_count = (uint32_t)MAX(jtree_get_u64(json_object_get(cluster, "slots"), "total", 1), 1);
+    download.reader = snapshot_reader_new();
+    download.state = snapshot_reader_state(download.reader);
+    code = ctl->flags.file == NULL ? fetch_all(&download) : fetch_to_file(&download, ctl->flags.file);
+    snapshot_reader_free(download.reader);
+    ctl_survey_free(download.survey);
+    return code;
+}
+
+int ctl_run_backup(struct ctl *ctl)
+{
+    return run_download(ctl, false);
+}
+
+int ctl_run_journal(struct ctl *ctl)
+{
+    return run_download(ctl, true);
+}

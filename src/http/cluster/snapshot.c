@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* GET /v1/admin/snapshot streams a backup or a journal (snapshot/snapshot.h) from this node's store.
+ *
+ * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one slot
+ * is open at a time, because an open slot keeps deleted rows in the files. The parts are read on worker threads. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "http/cluster/handlers.h"
+#include "http/request/access.h"
+#include "http/request/reply.h"
+#include "msg/snapshot.h"
+#include "snapshot/snapshot.h"
+#include "sys/clock.h"
+#include "sys/log.h"
+
+enum stage {
+    STAGE_ASK,    /* the next slot needs its linearizable read */
+    STAGE_OPEN,   /* that read has ended */
+    STAGE_BEGIN,  /* the slot is open, and nothing of it is sent */
+    STAGE_ROWS,   /* its rows are being sent */
+    STAGE_FAILED, /* the reason is sent, and the connection is to be cut */
+};
+
+struct stream {
+    enum stage stage;
+    struct snapshot_head head; /* of the current slot */
+    uint32_t end_slot;
+    struct snapshot_writer *writer; /* owned */
+    struct msg_snapshot *rows;      /* owned; NULL: no slot is open */
+};
+
+static void stream_done(struct request *req)
+{
+    struct stream *stream = req->state;
+    msg_snapshot_close(stream->rows);
+    snapshot_writer_free(stream->writer);
+}
+
+static void ask(struct request *req, struct stream *stream, request_handler *next)
+{
+    stream->head.known_ms = node_time_ms(http_node(req->http));
+    stream->stage = STAGE_OPEN;
+    request_prepare_read(req, &req->call, stream->head.slot,
+                         MUTANT(snapshot_reads_locally) ? NODE_LOCAL : NODE_LINEARIZABLE);
+    req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+    request_wait_calls(req, &req->call, 1, next);
+}
+
+static enum err open_slot(struct request *req, struct stream *stream, struct why *why)
+{
+    if (req->call.err != OK)
+        return why_set(why, req->call.err, "%s", req->call.why.text);
+    stream->stage = STAGE_BEGIN;
+    return node_open_snapshot(http_node(req->http), &stream->head, &stream->rows, why);
+}
+
+static enum err write_rows(struct request *req, struct stream *stream, struct why *why)
+{
+    struct bytes rows;
+    bool is_last;
+    enum err err = node_read_snapshot(http_node(req->http), stream->head.slot, stream->rows, &rows, &is_last, why);
+    if (err == OK && rows.len > 0)
+        snapshot_write_rows(stream->writer, rows, &req->out);
+    if (err != OK || !is_last)
+        return err;
+    const struct msg_snapshot_info *info = msg_snapshot_info(stream->rows);
+    snapshot_write_end(stream->writer, (struct snapshot_counts){info->messages, info->channels}, &req->out);
+    msg_snapshot_close(stream->rows);
+    stream->rows = NULL;
+    stream->head.slot++;
+    stream->stage = STAGE_ASK;
+    return OK;
+}
+
+static enum stream_next stream_more(struct request *req)
+{
+    struct stream *stream = req->stream_state;
+    struct why why = {.err = OK};
+    enum err err = OK;
+    if (stream->head.slot == stream->end_slot)
+        return STREAM_ENDS;
+    switch (http_is_stopping(req->http) ? STAGE_FAILED : stream->stage) {
+    case STAGE_ASK:
+        ask(req, stream, NULL);
+        return STREAM_WAITS;
+    case STAGE_OPEN:
+        err = open_slot(req, stream, &why);
+        break;
+    case STAGE_BEGIN:
+        snapshot_write_begin(stream->writer, &stream->head, &req->out);
+        stream->stage = STAGE_ROWS;
+        break;
+    case STAGE_ROWS:
+        err = write_rows(req, stream, &why);
+        break;
+    case STAGE_FAILED:
+        return STREAM_BREAKS;
+    }
+    if (err != OK) {
+        log_every(100, LOG_LEVEL_WARN, "http", "a snapshot failed", "slot=%u code=%s why=%s " ORIGIN_FIELDS,
+                  stream->head.slot, err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
+        snapshot_write_failure(stream->writer, why.text, &req->out);
+        stream->stage = STAGE_FAILED;
+    }
+    return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
+}
+
+/* The first slot is opened before the reply begins, so that its errors have a status. */
+static void begin_stream(struct request *req)
+{
+    struct stream *stream = req->state;
+    struct why why = {.err = OK};
+    if (reply_calls_error(req))
+        return;
+    enum err err = open_slot(req, stream, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    stream->writer = snapshot_writer_new();
+    req->on_end = stream_done;
+    request_stream(req, MEDIA_RAW, stream_more, stream);
+}
+
+static enum err check_holds_all(struct node *node, struct why *why)
+{
+    struct node_slot *slot = alloc(sizeof(*slot));
+    uint32_t count = node_slot_count(node), held = 0;
+    for (uint32_t i = 0; i < count; i++)
+        held += node_try_get_slot(node, i, slot) && slot->holds;
+    free(slot);
+    return held == count
+               ? OK
+               : why_set(why, ERR_CONFLICT,
+                         "this node holds %u of %u slots: use 'lethectl backup', or get each 'slot' from a node "
+                         "that holds it, and join the replies in order",
+                         held, count);
+}
+
+void snapshot_run(struct request *req)
+{
+    struct node *node = http_node(req->http);
+    struct stream *stream = req->state = arena_zero(&req->arena, sizeof(*stream));
+    struct why why = {.err = OK};
+    bool has_slot = query_has(&req->query, "slot");
+    uint64_t slot = 0;
+    /* The role admin alone may not read messages or names. */
+    enum err err = MUTANT(admin_reads_snapshots) ? OK : access_check_role(req, ROLE_READ, &why);
+    if (err == OK)
+        err = query_bool(&req->query, "journal", &stream->head.is_journal, &why);
+    if (err == OK)
+        err = query_number(&req->query, "slot", 0, node_slot_count(node) - 1, &slot, &why);
+    if (err == OK && !has_slot)
+        err = check_holds_all(node, &why);
+    if (err == OK)
+        err = request_become_reader(req, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
+    stream->head.slot = (uint32_t)slot;
+    stream->end_slot = has_slot ? stream->head.slot + 1 : node_slot_count(node);
+    req->is_long = true;
+    ask(req, stream, begin_stream);
+}

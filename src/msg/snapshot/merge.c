@@ -1,0 +1,396 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Builds a slot of a restored store from a source with messages, and from a journal if there is one.
+ *
+ * The newer of the two *decides*: it supplies the channels, the delete log, users, jobs and the values of the slot. A
+ * message is written only if the journal does not know it as deleted, so what is dropped never reaches a file.
+ *
+ * No deleted interval is copied. Every seq without a written message becomes part of an interval, and the running totals
+ * count only written messages. So the rows of a channel are consistent, whichever messages are dropped or missing.
+ *
+ * Memory grows with the channels of the slot and with the journal, but not with the messages. */
+#include <stdlib.h>
+
+#include "msg/snapshot/rows.h"
+#include "store/ttl.h"
+
+enum { BATCH_BYTES = 1 << 20 };
+
+struct merged_channel {
+    struct merged_channel *next;
+    struct channel name;
+    bool has_row;
+    struct row_channel row;                  /* of the deciding source */
+    const struct journal_channel *journaled; /* NULL: the journal lacks it, or there is no journal */
+    uint64_t seen_seq;                       /* of the last message in the source, written or not */
+    /* Of the written messages: */
+    uint64_t count, edited_count, last_seq, last_timestamp_ms;
+    struct totals totals;
+};
+
+struct msg_merge {
+    struct msg_merge_options options;
+    struct store_batch *batch; /* owned */
+    struct row_stream stream;  /* owned; of the source with messages */
+    struct arena arena;        /* owned; the channels */
+    struct map *by_name;       /* owned; name_key_of -> struct merged_channel */
+    struct merged_channel *channels;
+    struct map *forgotten_seqs; /* owned; channel_short_hash -> the table's uint64_t, in arena (apply/forget.c) */
+    struct map *dedup_ids;      /* owned; of the dedup rows that were taken from the journal */
+    struct slot_state state;
+    struct hash128 digest;
+    struct msg_merge_counts counts;
+};
+
+static void add_hash(struct msg_merge *merge, struct hash128 hash)
+{
+    merge->digest = hash128_add(merge->digest, hash);
+}
+
+static enum err write_if_full(struct msg_merge *merge, struct why *why)
+{
+    bool is_full = store_batch_bytes(merge->batch) >= BATCH_BYTES;
+    return is_full ? store_write_applied(merge->options.store, merge->batch, why) : OK;
+}
+
+static struct merged_channel *channel_of(struct msg_merge *merge, struct channel name)
+{
+    if (merge->channels != NULL && channel_is_equal(merge->channels->name, name))
+        return merge->channels; /* the messages of a channel follow each other */
+    struct name_key space;
+    struct bytes key = name_key_of(name, &space);
+    struct merged_channel *channel = map_find(merge->by_name, key);
+    if (channel != NULL)
+        return channel;
+    channel = arena_alloc(&merge->arena, sizeof(*channel));
+    *channel = (struct merged_channel){merge->channels, .name = {name.type, arena_copy(&merge->arena, name.id)}};
+    map_put(merge->by_name, key, channel);
+    return merge->channels = channel;
+}
+
+/* ---- messages -------------------------------------------------------------------------------------- */
+
+/* Writes the interval between the last written message and next_seq, if there is one. */
+static void put_gap(struct msg_merge *merge, const struct merged_channel *channel, uint64_t next_seq)
+{
+    const struct row_deleted gap = {channel->last_seq + 1, next_seq - 1, channel->totals, channel->totals};
+    if (gap.start > gap.end)
+        return;
+    store_put_deleted(merge->batch, merge->options.slot, channel->name, &gap);
+    add_hash(merge, row_deleted_hash(merge->options.slot, channel->name, &gap));
+}
+
+static void put_message(struct msg_merge *merge, struct merged_channel *channel, uint64_t seq, struct row_message row)
+{
+    uint32_t slot = merge->options.slot;
+    struct hash128 hash = row_message_hash(slot, channel->name, seq, &row);
+    put_gap(merge, channel, seq);
+    channel->totals.bytes += row.body.payload.len;
+    channel->totals.digest = hash128_add(channel->totals.digest, hash);
+    row.totals = channel->totals;
+    row.edit.excess = (struct totals){0}; /* the new totals count the message as it is now */
+    store_put_message(merge->batch, slot, channel->name, seq, &row);
+    store_put_ttl(merge->batch, slot, channel->name, seq, &row);
+    if (row.edit.log_index != 0)
+        store_put_edit(merge->batch, slot, channel->name, seq, &row.edit);
+    add_hash(merge, hash);
+    channel->count++;
+    channel->edited_count += row.edit.log_index != 0;
+    channel->last_seq = seq;
+    channel->last_timestamp_ms = row.timestamp_ms;
+    merge->counts.messages++;
+}
+
+/* Whether the journal knows that the channel of the message was forgotten, or that its payload was deleted or replaced.
+ * The journal is also asked if it is the older source. So it takes effect beside an old copy of a data directory that
+ * has run by itself, and whose higher term only makes it look newer. */
+static bool is_gone(const struct msg_merge *merge, const struct store_row *row, const struct journal_channel **ret)
+{
+    const struct msg_journal *journal = merge->options.journal;
+    uint64_t stored_index = message_id_log_index(row->message.message_id);
+    *ret = NULL;
+    if (journal == NULL || (!merge->options.journal_decides && MUTANT(restore_ignores_older_journal)))
+        return false;
+    *ret = journal_find(journal, row->channel, stored_index);
+    if (*ret == NULL)
+        return merge->options.journal_decides || stored_index <= journal->applied_index;
+    return (journal_is_deleted(*ret, row->number) && !MUTANT(restore_keeps_deleted)) ||
+           (journal_last_edit(*ret, row->number) > row->message.edit.log_index && !MUTANT(restore_keeps_edited));
+}
+
+static enum err take_message(struct msg_merge *merge, const struct store_row *row, struct why *why)
+{
+    const struct journal_channel *journaled;
+    if (row->number == 0 || row->number > MSG_SEQ_MAX)
+        return why_set(why, ERR_CORRUPT, "a message of slot %u has an invalid seq", row->slot);
+    bool is_dropped = is_gone(merge, row, &journaled);
+    merge->counts.dropped += is_dropped;
+    if (is_dropped && journaled == NULL)
+        return OK; /* not even the name of its channel is kept */
+    struct merged_channel *channel = channel_of(merge, row->channel);
+    channel->seen_seq = row->number;
+    if (!is_dropped)
+        put_message(merge, channel, row->number, row->message);
+    return OK;
+}
+
+/* ---- other rows ------------------------------------------------------------------------------------ */
+
+static void put_row(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
+{
+    add_hash(merge, row_hash(row));
+    if (row->family == STORE_DELETE_LOG) {
+        store_put_delete_record(merge->batch, row->slot, &row->record); /* with its index by channel */
+        merge->state.delete_records++;
+    } else {
+        store_batch_put_raw(merge->batch, row->family, raw->key, raw->value);
+    }
+}
+
+/* Leaves the row out if its generation has expired in the deciding source. */
+static void put_dedup(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
+{
+    for (uint32_t i = 0; i < merge->state.generations_count; i++) {
+        struct generation *generation = &merge->state.generations[i];
+        if (generation->id == row->number) {
+            generation->rows++;
+            generation->digest = hash128_add(generation->digest, row_hash(row));
+            put_row(merge, row, raw);
+            return;
+        }
+    }
+}
+
+/* The new cluster has other members, and its counts and seq base are written at the end. */
+static enum err take_value(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
+                           struct why *why)
+{
+    uint64_t key = row->number;
+    struct reader reader = reader_of(row->small);
+    if (key == STORE_SLOT_FLOOR)
+        merge->state.floor = reader_le64(&reader);
+    if (key == STORE_SLOT_SEQ_BASE)
+        merge->state.seq_base = reader_le64(&reader);
+    else if (key != STORE_SLOT_STATE && key != STORE_SLOT_MEMBERS)
+        put_row(merge, row, raw);
+    return key == STORE_SLOT_GENERATIONS ? slot_decode_generations(row->slot, row->small, &merge->state, why) : OK;
+}
+
+static enum err take_channel(struct msg_merge *merge, const struct store_row *row, struct why *why)
+{
+    const struct msg_journal *journal = merge->options.journal;
+    uint32_t slot_count = store_identity(merge->options.store)->slot_count;
+    if (channel_check(row->channel, NULL) != OK || channel_slot(row->channel, slot_count) != row->slot ||
+        row->channel_row.last_seq > MSG_SEQ_MAX || row->channel_row.retention.len > MSG_RETENTION_BYTES)
+        return why_set(why, ERR_CORRUPT, "a channel of slot %u is invalid", row->slot);
+    struct merged_channel *channel = channel_of(merge, row->channel);
+    channel->has_row = true;
+    channel->row = row->channel_row;
+    channel->row.retention = arena_copy(&merge->arena, channel->row.retention);
+    channel->row.skipped = arena_copy(&merge->arena, channel->row.skipped);
+    if (merge->options.journal_decides)
+        channel->journaled = journal_find(journal, row->channel, UINT64_MAX);
+    return OK;
+}
+
+/* Takes a row of the deciding source, other than a message. */
+static enum err take_decided(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw,
+                             struct why *why)
+{
+    if (row->family == STORE_SLOTS)
+        return take_value(merge, row, raw, why);
+    if (row->family == STORE_CHANNELS)
+        return take_channel(merge, row, why);
+    if (row->family == STORE_DEDUP) {
+        put_dedup(merge, row, raw);
+    } else if (row->family != STORE_DELETED) {
+        put_row(merge, row, raw);
+    } else if (channel_is_equal(row->channel, CHANNEL_FORGOTTEN)) {
+        uint64_t *seq = arena_alloc(&merge->arena, sizeof(*seq));
+        *seq = MIN(row->deleted.end - row->deleted.start, MSG_SEQ_MAX);
+        map_put_u64(merge->forgotten_seqs, row->deleted.start, seq);
+        put_row(merge, row, raw);
+    }
+    return OK;
+}
+
+static struct bytes dedup_key(const struct store_row *row)
+{
+    return bytes_of(&row->dedup_id, sizeof(row->dedup_id));
+}
+
+/* Whether a retry of the message of a dedup row must store nothing, even if the restore never had the message. A message
+ * that is only lost may be sent again. */
+static bool stops_retry(const struct msg_journal *journal, const struct store_row *row)
+{
+    if (channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
+        return true;
+    const struct journal_channel *channel = journal_find(journal, row->channel, row->dedup.log_index);
+    return channel != NULL && (journal_is_deleted(channel, row->dedup.seq) ||
+                               journal_last_edit(channel, row->dedup.seq) != 0 || MUTANT(restore_blocks_lost));
+}
+
+static enum err take_from_journal(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
+{
+    struct msg_merge *merge = arg;
+    if (row->family == STORE_MESSAGES)
+        return OK; /* only an edit */
+    if (row->family == STORE_DEDUP && (!stops_retry(merge->options.journal, row) || MUTANT(restore_no_retries)))
+        return OK;
+    if (row->family == STORE_DEDUP)
+        map_put(merge->dedup_ids, dedup_key(row), merge);
+    enum err err = take_decided(merge, row, raw, why);
+    return err == OK ? write_if_full(merge, why) : err;
+}
+
+/* Takes what a journal leaves out from the older source: its dedup rows, and its records of expiries and edits. Both have
+ * the name of their channel, so that channel must still exist. */
+static void take_omitted(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
+{
+    const struct msg_journal *journal = merge->options.journal;
+    if (row->family == STORE_DEDUP && map_find(merge->dedup_ids, dedup_key(row)) == NULL &&
+        (journal_find(journal, row->channel, row->dedup.log_index) != NULL || MUTANT(restore_keeps_names)))
+        put_dedup(merge, row, raw);
+    if (row->family == STORE_DELETE_LOG && !journal_keeps_record(&row->record) && row->number > merge->state.floor &&
+        row->channel.id.len > 0 && journal_find(journal, row->channel, row->number) != NULL)
+        put_row(merge, row, raw);
+}
+
+static enum err take_from_source(void *arg, const struct store_row *row, const struct chunk_row *raw, struct why *why)
+{
+    struct msg_merge *merge = arg;
+    enum err err = OK;
+    if (row->family == STORE_MESSAGES)
+        err = take_message(merge, row, why);
+    else if (merge->options.journal_decides)
+        take_omitted(merge, row, raw);
+    else
+        err = take_decided(merge, row, raw, why);
+    return err == OK ? write_if_full(merge, why) : err;
+}
+
+/* ---- channels -------------------------------------------------------------------------------------- */
+
+/* Adds the seqs of messages that were sent after the source, and that the journal does not know as deleted. */
+static void add_lost(const struct merged_channel *channel, struct ranges *skipped)
+{
+    const struct journal_channel *journaled = channel->journaled;
+    uint64_t from = channel->seen_seq + 1;
+    for (uint32_t i = 0; i <= journaled->deleted_count && skipped->count < SKIPPED_RANGES_MAX; i++) {
+        bool is_last = i == journaled->deleted_count;
+        uint64_t to = is_last ? channel->row.last_seq : MIN(journaled->deleted[i].start - 1, channel->row.last_seq);
+        if (from <= to)
+            ranges_add(skipped, from, to);
+        if (!is_last)
+            from = MAX(from, MIN(journaled->deleted[i].end, MSG_SEQ_MAX) + 1);
+    }
+}
+
+/* Returns the new value of row_channel.skipped. The caller frees its data. */
+static struct bytes encode_skipped(const struct merged_channel *channel, struct range margin)
+{
+    struct ranges skipped;
+    ranges_init(&skipped);
+    for (uint32_t i = 0; i < skipped_count(channel->row.skipped); i++) {
+        struct range range = skipped_at(channel->row.skipped, i);
+        if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
+            ranges_add(&skipped, range.start, range.end);
+    }
+    if (channel->journaled != NULL && !MUTANT(restore_calls_lost_deleted))
+        add_lost(channel, &skipped);
+    if (margin.start <= margin.end)
+        ranges_add(&skipped, margin.start, margin.end);
+    struct bytes ret = skipped_encode(&skipped);
+    ranges_done(&skipped);
+    return ret;
+}
+
+/* The old cluster may have used later seqs: after the last one here, or in a channel of this name that began above the
+ * forgotten seq and the old base. So the channel continues above both by the new base. A channel without any seq needs
+ * nothing, because its first message begins there anyway. */
+static enum err put_channel(struct msg_merge *merge, const struct merged_channel *channel, struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    const uint64_t *forgotten = map_find_u64(merge->forgotten_seqs, channel_short_hash(channel->name));
+    struct row_channel row = channel->row;
+    uint64_t known_seq = MAX(row.last_seq, channel->seen_seq);
+    uint64_t margin = MUTANT(restore_reuses_seqs) ? 0 : merge->state.seq_base;
+    if (!channel->has_row)
+        return why_set(why, ERR_CORRUPT, "slot %u has messages without a channel", slot);
+    row.last_seq = known_seq == 0 ? 0 : MAX(known_seq, forgotten == NULL ? 0 : *forgotten) + margin;
+    if (row.last_seq > MSG_SEQ_MAX)
+        return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
+    put_gap(merge, channel, row.last_seq + 1);
+    row.last_timestamp_ms = MAX(row.last_timestamp_ms, channel->last_timestamp_ms);
+    row.totals_at_last = channel->totals;
+    row.deleted_count = row.last_seq - channel->count;
+    row.deleted_bytes = 0;
+    row.edited_count = channel->edited_count;
+    row.skipped = encode_skipped(channel, (struct range){known_seq + 1, row.last_seq});
+    store_put_channel(merge->batch, slot, channel->name, &row);
+    add_hash(merge, row_channel_hash(slot, channel->name, &row));
+    free((void *)row.skipped.data);
+    merge->state.channels++;
+    return write_if_full(merge, why);
+}
+
+/* ---- the slot -------------------------------------------------------------------------------------- */
+
+enum err msg_merge_begin(const struct msg_merge_options *options, struct msg_merge **ret, struct why *why)
+{
+    struct msg_merge *merge = *ret = alloc_zero(sizeof(*merge));
+    merge->options = *options;
+    merge->batch = store_batch_new(options->store);
+    merge->stream.slot = options->slot;
+    arena_init(&merge->arena);
+    merge->by_name = map_new();
+    merge->forgotten_seqs = map_new();
+    merge->dedup_ids = map_new();
+    merge->state.generations_count = 1; /* generation 0, unless the slot has a value GENERATIONS */
+    if (!options->journal_decides)
+        return OK;
+    struct row_stream stream = {.slot = options->slot};
+    enum err err = row_stream_visit(&stream, buf_bytes(&options->journal->rows), take_from_journal, merge, why);
+    row_stream_done(&stream);
+    return err;
+}
+
+enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why)
+{
+    return row_stream_visit(&merge->stream, rows, take_from_source, merge, why);
+}
+
+enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_counts *ret, struct why *why)
+{
+    uint32_t slot = merge->options.slot;
+    if (merge->state.seq_base > SEQ_BASE_MAX - merge->options.seq_margin)
+        return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
+    merge->state.seq_base += merge->options.seq_margin;
+    enum err err = OK;
+    for (const struct merged_channel *channel = merge->channels; err == OK && channel != NULL; channel = channel->next)
+        err = put_channel(merge, channel, why);
+    if (err != OK)
+        return err;
+    struct buf base = BUF_INIT;
+    buf_put_le64(&base, merge->state.seq_base);
+    store_put_slot_value(merge->batch, slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base));
+    add_hash(merge, msg_slot_value_hash(slot, STORE_SLOT_SEQ_BASE, buf_bytes(&base)));
+    buf_done(&base);
+    store_put_slot_value(merge->batch, slot, STORE_SLOT_STATE, slot_encode_counts(&merge->state, &merge->arena));
+    store_put_applied(merge->batch, slot, &(struct row_applied){applied.index, applied.term, merge->digest});
+    merge->counts.channels = merge->state.channels;
+    *ret = merge->counts;
+    return store_write_applied(merge->options.store, merge->batch, why);
+}
+
+void msg_merge_free(struct msg_merge *merge)
+{
+    if (merge == NULL)
+        return;
+    store_batch_free(merge->batch);
+    row_stream_done(&merge->stream);
+    arena_done(&merge->arena);
+    map_free(merge->by_name, NULL);
+    map_free(merge->forgotten_seqs, NULL);
+    map_free(merge->dedup_ids, NULL);
+    free(merge);
+}

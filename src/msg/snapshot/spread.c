@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Gives all slots of a restored store the state that belongs in each of them: jobs with their blocks, the retention rules
+ * and the seq base.
+ *
+ * The slots of a snapshot are read at different times, so a change can be in some of them and not yet in others. All these
+ * changes go in one direction: a job begins and is cancelled, a block ends, a revision rises. So the most advanced state
+ * in any slot is the newest one. A first pass finds it, and a second pass writes it. */
+#include <stdlib.h>
+
+#include "msg/apply/expiry.h"
+#include "msg/apply/users.h"
+#include "msg/snapshot.h"
+
+/* The request that begins a job reaches all slots within this time. A slot that was read later and lacks the job has
+ * removed its record. The job must not begin there again, because it would delete newer messages. */
+enum { JOB_BEGINS_WITHIN_MS = 60000 };
+
+struct job {
+    struct job *next;
+    struct row_user_deletion row; /* of one slot; one with the whole selection, if any slot has it */
+    bool is_cancelled, blocks;    /* in any slot; in all slots that have the job */
+    uint32_t seen_slot;           /* second pass: the last slot that had the job, plus 1 */
+    bool is_reported;
+};
+
+struct spread {
+    struct store *store;       /* borrowed */
+    struct store_batch *batch; /* owned */
+    struct arena arena;        /* owned; the jobs and the rules */
+    struct map *by_id;         /* owned; of the jobs */
+    struct job *jobs, **last_job;
+    struct retention_rules rules;
+    uint64_t now_ms;
+    struct msg_spread_result result;
+    /* The current slot of the second pass: */
+    uint32_t slot;
+    struct row_applied applied;
+};
+
+/* Whether the job could begin from this row. An ended job keeps no name but that of a blocked user. */
+static bool has_selection(const struct row_user_deletion *row)
+{
+    return (row->selection.withheld & ~(row->blocks ? SELECTION_FROM_UID : 0)) == 0;
+}
+
+static void note_job(struct spread *spread, const struct row_user_deletion *row)
+{
+    struct job *job = map_find(spread->by_id, row->job);
+    bool is_new = job == NULL;
+    if (is_new) {
+        job = *spread->last_job = arena_alloc(&spread->arena, sizeof(*job));
+        *job = (struct job){.blocks = true};
+        spread->last_job = &job->next;
+        map_put(spread->by_id, row->job, job);
+    }
+    if (is_new || (has_selection(row) && !has_selection(&job->row))) {
+        job->row = *row;
+        user_deletion_keep(&spread->arena, &job->row);
+    }
+    job->is_cancelled |= row->state == USER_DELETION_CANCELLED;
+    job->blocks &= row->blocks;
+}
+
+static enum err note_slot(struct spread *spread, uint32_t slot, struct arena *scratch, struct why *why)
+{
+    struct slot_state state;
+    struct retention_rules rules;
+    struct user_deletions jobs;
+    enum err err = slot_read_state(spread->store, NULL, slot, &state, why);
+    if (err == OK)
+        err = rules_read(spread->store, NULL, slot, scratch, &rules, why);
+    if (err == OK && rules.revision > spread->rules.revision)
+        err = rules_read(spread->store, NULL, slot, &spread->arena, &spread->rules, why);
+    if (err == OK)
+        err = user_deletions_read(spread->store, NULL, slot, scratch, &jobs, why);
+    if (err != OK)
+        return err;
+    spread->result.seq_base = MAX(spread->result.seq_base, state.seq_base);
+    for (uint32_t i = 0; i < jobs.count; i++)
+        note_job(spread, &jobs.rows[i]);
+    return OK;
+}
+
+static void put_job(struct spread *spread, const struct row_user_deletion *old, struct row_user_deletion row)
+{
+    struct hash128 *digest = &spread->applied.digest;
+    row.changed_index = ++spread->applied.index;
+    if (old == NULL)
+        row.log_index = row.changed_index;
+    else
+        *digest = hash128_sub(*digest, row_user_deletion_hash(spread->slot, old));
+    if (row.state != USER_DELETION_RUNNING) {
+        row.ended_ms = row.ended_ms != 0 ? row.ended_ms : spread->now_ms;
+        user_deletion_withhold(&row);
+    }
+    *digest = hash128_add(*digest, row_user_deletion_hash(spread->slot, &row));
+    store_put_user_deletion(spread->batch, spread->slot, &row);
+}
+
+/* Repeats in this slot what other slots know: the cancel of the job, or the end of its block. */
+static void update_job(struct spread *spread, const struct job *job, const struct row_user_deletion *old)
+{
+    struct row_user_deletion row = *old;
+    row.blocks = job->blocks;
+    if (job->is_cancelled && row.state == USER_DELETION_RUNNING)
+        row.state = USER_DELETION_CANCELLED;
+    if ((row.blocks != old->blocks || row.state != old->state) && !MUTANT(restore_keeps_ended_blocks))
+        put_job(spread, old, row);
+}
+
+/* Begins a job in a slot that was read before the job reached it. Without its selection the job cannot run there. It
+ * then counts as cancelled, so that it gets no certificate. */
+static void begin_job(struct spread *spread, struct job *job)
+{
+    bool runs = has_selection(&job->row) && !job->is_cancelled;
+    struct row_user_deletion row = {.state = runs ? USER_DELETION_RUNNING : USER_DELETION_CANCELLED,
+                                    .job = job->row.job,
+                                    .selection = job->row.selection,
+                                    .blocks = job->blocks,
+                                    .erases = job->row.erases,
+                                    .origin = job->row.origin,
+                                    .began_ms = job->row.began_ms};
+    row.origin.first_index = 0; /* a log index of the other slot */
+    if (runs)
+        row.selection.withheld = 0;
+    put_job(spread, NULL, row);
+    if (!runs && !job->is_cancelled && !job->is_reported) {
+        job->is_reported = true;
+        spread->result.jobs_cancelled++;
+    }
+}
+
+static enum err put_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
+{
+    struct store_value value;
+    struct bytes old = BYTES_NONE;
+    struct hash128 *digest = &spread->applied.digest;
+    store_value_init(&value);
+    enum err err = store_get_slot_value(spread->store, NULL, spread->slot, key, &value, &old);
+    *digest = hash128_sub(*digest, msg_slot_value_hash(spread->slot, key, old));
+    *digest = hash128_add(*digest, msg_slot_value_hash(spread->slot, key, buf_bytes(new)));
+    store_put_slot_value(spread->batch, spread->slot, key, buf_bytes(new));
+    store_value_done(&value);
+    return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a value of slot %u", spread->slot);
+}
+
+static enum err put_values(struct spread *spread, struct why *why)
+{
+    struct buf value = BUF_INIT;
+    buf_put_le64(&value, spread->result.seq_base);
+    enum err err = put_value(spread, STORE_SLOT_SEQ_BASE, &value, why);
+    if (err == OK && spread->rules.revision != 0 && !MUTANT(restore_no_rules)) {
+        buf_clear(&value);
+        retention_rules_encode(&spread->rules, &value);
+        err = put_value(spread, STORE_SLOT_RULES, &value, why);
+    }
+    buf_done(&value);
+    return err;
+}
+
+static enum err update_slot(struct spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
+{
+    struct user_deletions jobs;
+    enum err err = store_get_applied(spread->store, NULL, spread->slot, &spread->applied);
+    if (err != OK)
+        return why_set(why, err, "cannot read the applied index of slot %u", spread->slot);
+    err = user_deletions_read(spread->store, NULL, spread->slot, scratch, &jobs, why);
+    if (err == OK)
+        err = put_values(spread, why);
+    if (err != OK)
+        return err;
+    for (uint32_t i = 0; i < jobs.count; i++) {
+        struct job *job = map_find(spread->by_id, jobs.rows[i].job);
+        job->seen_slot = spread->slot + 1;
+        update_job(spread, job, &jobs.rows[i]);
+    }
+    for (struct job *job = spread->jobs; job != NULL && !MUTANT(restore_no_jobs); job = job->next) {
+        bool is_early = known_ms < job->row.began_ms + JOB_BEGINS_WITHIN_MS || MUTANT(restore_revives_jobs);
+        if (job->seen_slot != spread->slot + 1 && is_early)
+            begin_job(spread, job);
+    }
+    store_put_applied(spread->batch, spread->slot, &spread->applied);
+    return store_write_applied(spread->store, spread->batch, why);
+}
+
+enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct msg_spread_result *ret,
+                    struct why *why)
+{
+    struct spread spread = {.store = store, .batch = store_batch_new(store), .by_id = map_new(), .now_ms = now_ms};
+    struct arena scratch;
+    uint32_t slot_count = store_identity(store)->slot_count;
+    enum err err = OK;
+    spread.last_job = &spread.jobs;
+    arena_init(&spread.arena);
+    arena_init(&scratch);
+    for (uint32_t slot = 0; err == OK && slot < slot_count; slot++) {
+        err = note_slot(&spread, slot, &scratch, why);
+        arena_clear(&scratch);
+    }
+    /* The restore can have lost the last messages of a channel, so max_idle counts from now. */
+    for (uint32_t i = 0; i < spread.rules.count; i++)
+        if (spread.rules.items[i].limits.max_idle_ms != 0)
+            spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);
+    for (; err == OK && spread.slot < slot_count; spread.slot++) {
+        err = update_slot(&spread, known_ms[spread.slot], &scratch, why);
+        arena_clear(&scratch);
+    }
+    *ret = spread.result;
+    store_batch_free(spread.batch);
+    map_free(spread.by_id, NULL);
+    arena_done(&spread.arena);
+    arena_done(&scratch);
+    return err;
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Records for each replica when it was last known to be up to date. A restore from this data directory can then say up to
+ * when it knows deletes. The log cannot tell that: a slot without new entries may be idle, or this node may be cut off. */
+#include "node/engine/cluster_time.h"
+#include "node/engine/disk.h"
+#include "node/upkeep/state.h"
+
+enum { CURRENT_INTERVAL_MS = 10000 };
+
+void current_second(struct group *group, uint64_t time_ms)
+{
+    struct node *node = group->node;
+    struct slot_upkeep *upkeep = upkeep_of(group);
+    bool is_due = upkeep->current_ms == 0 || node->now_ms - upkeep->current_ms >= CURRENT_INTERVAL_MS;
+    if (!is_due || !time_is_known(node) || replica_is_absent(group) || !replica_may(group, REPLICA_READ))
+        return;
+    struct raft_status status;
+    raft_status(group->raft, &status);
+    if (status.stale_ticks > CURRENT_INTERVAL_MS / node->options.tick_ms && !MUTANT(cut_off_is_current))
+        return;
+    uint64_t stale_ms = MUTANT(cut_off_is_current) ? 0 : (status.stale_ticks + 1) * node->options.tick_ms;
+    store_put_current(disk_batch(node), group->slot, (struct row_current){group->applied, time_ms - stale_ms});
+    upkeep->current_ms = node->now_ms;
+}

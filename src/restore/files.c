@@ -1,0 +1,286 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opens the sources of a restore, and creates its data directory.
+ *
+ * The result is built in the folder STORE_UNFINISHED of the data directory, and then moved up. The directory itself is
+ * never renamed, so it can be the root of a volume. No node starts in a directory that has this folder. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "restore/restore.h"
+#include "sys/file.h"
+
+enum { WORK_ROOM_BYTES = 16 << 20 };
+
+/* The caller frees the result. */
+static char *path_in(const char *dir, const char *name)
+{
+    struct buf buf = BUF_INIT;
+    buf_printf(&buf, "%s/%s", dir, name);
+    char *path = alloc_string(buf_string(&buf));
+    buf_done(&buf);
+    return path;
+}
+
+static enum err system_error(const char *action, const char *path, struct why *why)
+{
+    return why_set(why, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "cannot %s '%s': %s", action, path, strerror(errno));
+}
+
+/* ---- sources --------------------------------------------------------------------------------------- */
+
+/* Checks a file, or a folder with its files. A path that does not exist passes. */
+static enum err check_readable(const char *path, struct why *why)
+{
+    struct stat status;
+    if (stat(path, &status) != 0)
+        return errno == ENOENT ? OK : system_error("read", path, why);
+    if (faccessat(AT_FDCWD, path, S_ISDIR(status.st_mode) ? R_OK | X_OK : R_OK, AT_EACCESS) != 0)
+        return system_error("read", path, why);
+    struct file_names names = {0};
+    enum err err = S_ISDIR(status.st_mode) ? file_list(path, &names, why) : OK;
+    for (size_t i = 0; err == OK && i < names.count; i++) {
+        char *inner = path_in(path, names.items[i]);
+        if (faccessat(AT_FDCWD, inner, R_OK, AT_EACCESS) != 0)
+            err = system_error("read", inner, why);
+        free(inner);
+    }
+    file_names_done(&names);
+    return err;
+}
+
+/* RocksDB locks this file while the database is open for writing. */
+static enum err check_unused(const char *dir, struct why *why)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    char *path = path_in(dir, "db/LOCK");
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    bool is_used = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    if (fd >= 0)
+        (void)close(fd);
+    free(path);
+    return is_used ? why_set(why, ERR_LOCKED, "a node is using '%s': stop it first", dir) : OK;
+}
+
+/* The store would take a file that it may not read for a missing or a damaged one, so the rights are checked first. */
+static enum err open_directory(const char *dir, struct store **ret, struct why *why)
+{
+    static const char *const parts[] = {"db", "log", "promise"};
+    enum err err = OK;
+    for (size_t i = 0; err == OK && i < ARRAY_LEN(parts); i++) {
+        char *path = path_in(dir, parts[i]);
+        err = check_readable(path, why);
+        free(path);
+    }
+    if (err == OK)
+        err = check_unused(dir, why);
+    if (err != OK)
+        return err;
+    struct store_options options;
+    store_options_init(&options);
+    options.dir = dir;
+    options.read_only = true;
+    options.accept_short_log = true;
+    err = store_open(&options, ret, why);
+    if (err != OK)
+        why_wrap(why, "'%s'", dir);
+    return err;
+}
+
+enum err restore_open_source(const char *path, struct restore_source *ret, struct why *why)
+{
+    struct stat status;
+    bool is_input = strcmp(path, "-") == 0;
+    *ret = (struct restore_source){.name = is_input ? "standard input" : path, .fd = -1};
+    if (!is_input && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
+        return open_directory(path, &ret->store, why);
+    ret->fd = is_input ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    return ret->fd >= 0 ? OK : system_error("read", ret->name, why);
+}
+
+void restore_close_source(struct restore_source *source)
+{
+    store_close(source->store);
+    if (source->fd >= 0)
+        (void)close(source->fd);
+}
+
+/* ---- the new data directory ------------------------------------------------------------------------ */
+
+struct site {
+    const struct restore_plan *plan;
+    const struct restore_target *target;
+    const char *dir;
+    char *unfinished, *scratch; /* owned paths */
+    char *created;              /* owned; the highest folder of `dir` that did not exist; NULL: `dir` existed */
+    struct stat owner;          /* of `dir`, or of the parent of `created` */
+};
+
+enum err restore_check_dir(const char *dir, struct why *why)
+{
+    struct file_names names = {0};
+    enum err err = file_list(dir, &names, why);
+    for (size_t i = 0; err == OK && i < names.count; i++)
+        if (strcmp(names.items[i], "lost+found") != 0 && strcmp(names.items[i], STORE_UNFINISHED) != 0)
+            err =
+                why_set(why, ERR_BAD_PARAMETER,
+                        "'%s' is not empty, it contains '%s': empty it, or name a new directory", dir, names.items[i]);
+    file_names_done(&names);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* Sets `created` and `owner`. */
+static enum err find_parent(struct site *site, struct why *why)
+{
+    char *path = alloc_string(site->dir);
+    while (stat(path, &site->owner) != 0 && errno == ENOENT && strcmp(path, ".") != 0) {
+        char *slash = strrchr(path, '/');
+        free(site->created);
+        site->created = path;
+        path = slash == NULL ? alloc_string(".") : alloc_string_len(path, MAX((size_t)(slash - path), (size_t)1));
+    }
+    enum err err = stat(path, &site->owner) == 0 ? OK : system_error("use", path, why);
+    free(path);
+    return err;
+}
+
+static enum err create_store(const struct site *site, const char *dir, struct store **ret, struct why *why)
+{
+    struct store_options options;
+    struct file_disk disk;
+    store_options_init(&options);
+    options.dir = dir;
+    options.create = true;
+    options.cluster_id = site->plan->cluster_id;
+    options.slot_count = site->plan->slot_count;
+    options.node_id = site->target->node_id;
+    options.new_incarnation = site->target->incarnation;
+    enum err err = file_disk_of(site->dir, &disk, why);
+    if (err == OK && disk.free_bytes < WORK_ROOM_BYTES) /* RocksDB can abort if it cannot create its first files */
+        return why_set(why, ERR_DISK_FULL, "the disk of '%s' is full", site->dir);
+    if (err == OK)
+        err = file_make_dirs(dir, 0700, why);
+    return err == OK ? store_open(&options, ret, why) : err;
+}
+
+static enum err open_scratch(void *arg, struct store **ret, struct why *why)
+{
+    const struct site *site = arg;
+    return create_store(site, site->scratch, ret, why);
+}
+
+static enum err close_scratch(void *arg, struct store *store, struct why *why)
+{
+    const struct site *site = arg;
+    store_close(store);
+    return file_remove_tree(site->scratch, why);
+}
+
+/* Gives a file, or a folder with all its content, to the owner of the site. Does not follow symbolic links. */
+static enum err give_away(const struct site *site, const char *path, struct why *why)
+{
+    struct stat status;
+    struct file_names names = {0};
+    if (lstat(path, &status) != 0)
+        return system_error("read", path, why);
+    enum err err = S_ISDIR(status.st_mode) ? file_list(path, &names, why) : OK;
+    for (size_t i = 0; err == OK && i < names.count; i++) {
+        char *inner = path_in(path, names.items[i]);
+        err = give_away(site, inner, why);
+        free(inner);
+    }
+    file_names_done(&names);
+    if (err == OK && lchown(path, site->owner.st_uid, site->owner.st_gid) != 0)
+        return system_error("change the owner of", path, why);
+    return err;
+}
+
+/* Moves everything from `unfinished` to the data directory. After a failure it removes what it has moved. */
+static enum err move_up(const struct site *site, struct why *why)
+{
+    struct file_names names = {0};
+    enum err err = file_list(site->unfinished, &names, why);
+    for (size_t i = 0; err == OK && i < names.count; i++) {
+        char *from = path_in(site->unfinished, names.items[i]), *to = path_in(site->dir, names.items[i]);
+        err = file_rename(from, to, why);
+        free(from);
+        free(to);
+    }
+    if (err == OK)
+        err = file_sync_dir(site->dir, why);
+    if (err == OK)
+        err = file_remove_tree(site->unfinished, why);
+    if (err == OK)
+        err = file_sync_dir(site->dir, why);
+    for (size_t i = 0; err != OK && i < names.count; i++) {
+        char *moved = path_in(site->dir, names.items[i]);
+        if (file_remove_tree(moved, NULL) != OK)
+            why_wrap(why, "'%s' must be removed", moved);
+        free(moved);
+    }
+    file_names_done(&names);
+    return err;
+}
+
+static enum err build(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
+{
+    struct restore_stores stores = {.open = open_scratch, .close = close_scratch, .arg = site};
+    enum err err = file_remove_tree(site->unfinished, why); /* of a restore that was killed */
+    if (err == OK)
+        err = create_store(site, site->unfinished, &stores.result, why);
+    if (err == OK)
+        err = restore_fill(restore, &stores, site->target, ret, why);
+    store_close(stores.result);
+    if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
+        err = give_away(site, site->created != NULL ? site->created : site->unfinished, why);
+    if (err == OK)
+        err = move_up(site, why);
+    if (err != OK && file_remove_tree(site->unfinished, NULL) != OK)
+        why_wrap(why, "'%s' must be removed", site->unfinished);
+    return err;
+}
+
+/* Removes the empty folders from `dir` up to `created`. */
+static void remove_created(const struct site *site)
+{
+    char *path = alloc_string(site->dir);
+    for (char *end = path + strlen(path); end != NULL && (size_t)(end - path) >= strlen(site->created);
+         end = strrchr(path, '/')) {
+        *end = '\0';
+        (void)rmdir(path); /* fails if something else has put files there, which must stay */
+    }
+    free(path);
+}
+
+enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
+                      struct restore_report *ret, struct why *why)
+{
+    struct site site = {restore_plan(restore), target, dir, .unfinished = path_in(dir, STORE_UNFINISHED)};
+    int fd = -1;
+    site.scratch = path_in(site.unfinished, "scratch");
+    enum err err = find_parent(&site, why);
+    if (err == OK)
+        err = file_make_dirs(dir, 0700, why);
+    if (err == OK && (fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
+        err = system_error("open", dir, why);
+    if (err == OK && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+        err = why_set(why, ERR_LOCKED, "another restore is writing to '%s'", dir);
+    if (err == OK)
+        err = restore_check_dir(dir, why);
+    if (err == OK)
+        err = build(restore, &site, ret, why);
+    if (err != OK && err != ERR_LOCKED && site.created != NULL)
+        remove_created(&site);
+    if (fd >= 0)
+        (void)close(fd);
+    free(site.unfinished);
+    free(site.scratch);
+    free(site.created);
+    return err;
+}

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the replica of a slot in the data directory of a stopped node, as if it were a backup.
+ *
+ * The rows on disk can be minutes older than the Raft log, and the directory must not change. So the rows are copied to a
+ * scratch store, and the log is applied there. */
+#include "restore/replica.h"
+
+#include <inttypes.h>
+
+#include "msg/install.h"
+
+/* ---- what the replica has -------------------------------------------------------------------------- */
+
+/* Sets *ret if an install or a removal has left only a part of the rows, or if the node knew that they are wrong. */
+static enum err find_mark(struct store *store, uint32_t slot, struct store_value *value, bool *ret)
+{
+    static const enum store_slot_key marks[] = {STORE_SLOT_INSTALLING, STORE_SLOT_QUARANTINE};
+    struct bytes bytes;
+    enum err err = ERR_NOT_FOUND;
+    for (size_t i = 0; i < ARRAY_LEN(marks) && err == ERR_NOT_FOUND; i++)
+        err = store_get_slot_value(store, NULL, slot, marks[i], value, &bytes);
+    *ret = err == OK;
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+/* Sets `committed` and `last`. The log counts up to its first unreadable entry. */
+static enum err walk_log(struct store *store, struct replica *replica, uint64_t end, uint64_t commit)
+{
+    struct store_iter *iter = store_iter_entries(store, replica->slot, replica->applied.index + 1, end);
+    while (store_iter_next(iter) && store_iter_entry(iter)->index == replica->last.index + 1) {
+        replica->last = (struct raft_pos){.term = store_iter_entry(iter)->term, .index = replica->last.index + 1};
+        if (replica->last.index <= commit)
+            replica->committed = replica->last;
+    }
+    enum err err = store_iter_done(iter);
+    return err == ERR_CORRUPT ? OK : err;
+}
+
+static enum err survey(struct store *store, struct replica *replica, struct store_value *value, bool *ret_is_whole)
+{
+    uint32_t slot = replica->slot;
+    struct row_applied applied;
+    struct row_current current;
+    struct raftlog_state hard = {0};
+    uint64_t base, base_term, end;
+    bool is_marked = false;
+    enum err err = store_get_hard_state(store, slot, &hard);
+    if (err == OK || err == ERR_NOT_FOUND)
+        err = store_get_applied(store, NULL, slot, &applied);
+    if (err == OK)
+        err = store_get_current(store, slot, &current);
+    if (err == OK)
+        err = store_log_bounds(store, slot, &base, &base_term, &end);
+    if (err == OK)
+        err = find_mark(store, slot, value, &is_marked);
+    if (err != OK || is_marked || applied.index < base)
+        return err;
+    replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
+    replica->committed = replica->last = replica->applied;
+    if (end > applied.index)
+        err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
+    if (replica->last.index >= current.log_index || MUTANT(restore_trusts_time))
+        replica->known_ms = current.time_ms;
+    replica->has_lost_log = replica->last.index < store_log_end(store, slot) ||
+                            (store_promise(store) != NULL && store_check_promise(store, slot, NULL) != OK);
+    *ret_is_whole = replica->last.index > 0;
+    return err;
+}
+
+enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret, struct why *why)
+{
+    struct store_value value;
+    bool is_whole = false;
+    *ret = (struct replica){.slot = slot};
+    store_value_init(&value);
+    enum err err = survey(source->store, ret, &value, &is_whole);
+    store_value_done(&value);
+    if (err != OK)
+        return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
+    ret->source = is_whole ? source : NULL;
+    return OK;
+}
+
+/* ---- its rows -------------------------------------------------------------------------------------- */
+
+static struct msg *msg_of(struct store *store)
+{
+    return msg_new(&(struct msg_options){.store = store, .slot_count = store_identity(store)->slot_count});
+}
+
+static enum err pass_rows(struct msg *msg, uint32_t slot, rows_taker *take, void *arg, struct why *why)
+{
+    struct msg_snapshot *snapshot = NULL;
+    enum err err = msg_snapshot_open(msg, slot, false, &snapshot, why);
+    for (bool is_last = false; err == OK && !is_last;) {
+        struct bytes rows;
+        err = msg_snapshot_next(snapshot, &rows, &is_last, why);
+        if (err == OK)
+            err = take(arg, rows, why);
+    }
+    msg_snapshot_close(snapshot);
+    return err;
+}
+
+/* Sends all chunks of a full copy to a sink. */
+static enum err pass_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
+                            struct why *why)
+{
+    struct buf cursor = BUF_INIT;
+    struct msg_sink_info info;
+    enum err err = OK;
+    msg_sink_info(sink, &info);
+    for (bool is_last = false; err == OK && !is_last; msg_sink_info(sink, &info)) {
+        struct chunk_out chunk = {0};
+        err = msg_source_next(source, info.cursor, 0, 0, &chunk, &cursor, &is_last, why);
+        const struct chunk_rows rows = {info.next_number, buf_bytes(&cursor), chunk.head.rows.count,
+                                        .rows = buf_bytes(&chunk.rows)};
+        if (err == OK)
+            err = msg_sink_rows(sink, &rows, why);
+        chunk_out_done(&chunk);
+    }
+    buf_done(&cursor);
+    ret_end->number = info.next_number;
+    return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
+}
+
+static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *store,
+                          struct why *why)
+{
+    const struct msg_sink_options options = {replica->slot, MSG_INSTALL_FULL, .target = replica->applied,
+                                             .marker = bytes_of_string("restore")};
+    struct store_batch *batch = store_batch_new(store);
+    struct msg_source *source = NULL;
+    struct msg_sink *sink = NULL;
+    struct chunk_end end = {0};
+    enum err err = msg_source_open(from, replica->slot, &source, why);
+    if (err == OK)
+        err = msg_source_start(source, MSG_INSTALL_FULL, 0, why);
+    if (err == OK)
+        err = msg_sink_begin(to, &options, batch, &sink, why);
+    if (err == OK)
+        err = store_write(store, batch, false, why);
+    if (err == OK)
+        err = pass_chunks(source, sink, &end, why);
+    if (err == OK)
+        err = msg_sink_finish(sink, &end, batch, why);
+    if (err == OK)
+        err = store_write(store, batch, false, why);
+    msg_sink_free(sink);
+    msg_source_close(source);
+    store_batch_free(batch);
+    return err;
+}
+
+static enum err apply_log(const struct replica *replica, uint64_t through, struct msg *msg, struct why *why)
+{
+    uint32_t slot = replica->slot;
+    struct store_iter *iter = store_iter_entries(replica->source->store, slot, replica->applied.index + 1, through);
+    enum err err = OK;
+    while (err == OK && store_iter_next(iter)) {
+        const struct raftlog_entry *entry = store_iter_entry(iter);
+        err = entry->kind == RAFT_ENTRY_DATA
+                  ? msg_apply(msg, slot, entry->index, entry->term, entry->payload, NULL, why)
+                  : msg_apply_nothing(msg, slot, entry->index, entry->term, why);
+    }
+    enum err done = store_iter_done(iter);
+    if (err == OK && done != OK)
+        return why_set(why, done, "cannot read the log of slot %u: %s", slot, err_sentence(done));
+    return err == OK ? msg_apply_flush(msg, why) : err;
+}
+
+static enum err pass_applied(const struct replica *replica, struct msg *own, uint64_t through, struct store *scratch,
+                             rows_taker *take, void *arg, struct why *why)
+{
+    struct msg *msg = msg_of(scratch);
+    enum err err = replica->applied.index == 0 ? OK : copy_rows(replica, own, msg, scratch, why);
+    if (err == OK)
+        err = apply_log(replica, through, msg, why);
+    if (err == OK)
+        err = pass_rows(msg, replica->slot, take, arg, why);
+    msg_free(msg);
+    return err;
+}
+
+enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
+                      rows_taker *take, void *arg, struct why *why)
+{
+    struct msg *own = msg_of(replica->source->store);
+    struct store *store = NULL;
+    enum err err;
+    if (through == replica->applied.index || MUTANT(restore_no_log)) {
+        err = pass_rows(own, replica->slot, take, arg, why);
+    } else if ((err = scratch->open(scratch->arg, &store, why)) == OK) {
+        err = pass_applied(replica, own, through, store, take, arg, why);
+        enum err closed = scratch->close(scratch->arg, store, err == OK ? why : NULL);
+        err = err == OK ? closed : err;
+    }
+    msg_free(own);
+    return err;
+}

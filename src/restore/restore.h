@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Builds the data directory of a new cluster of one node from backups, journals and the data directories of stopped nodes.
+ * For each slot, the newest source decides what exists, and the newest source with messages supplies them. README.md has
+ * the rules. The sources are not changed, and files are read once from start to end, so they can be pipes.
+ *
+ *     restore_open_source for each source, restore_begin, show restore_plan, restore_into, restore_free
+ *
+ * The text of an error names the source. Thread: one. */
+#ifndef RESTORE_RESTORE_H
+#define RESTORE_RESTORE_H
+
+#include "msg/snapshot.h"
+#include "wire/identity.h"
+
+enum {
+    RESTORE_SOURCES_MAX = 64,
+    RESTORE_SEQ_MARGIN = 1000000, /* the default */
+    RESTORE_INDEX_GAP = 1 << 28   /* log indexes that are skipped, so that no message id is used twice */
+};
+
+/* ---- sources (files.c) ------------------------------------------------------------------------------ */
+struct restore_source {
+    const char *name;    /* borrowed; for messages */
+    struct store *store; /* a data directory; NULL: a snapshot */
+    int fd;              /* of a snapshot */
+};
+
+/* Opens a snapshot, standard input ("-"), or the data directory of a stopped node. Call restore_close_source afterwards.
+ * Errors: ERR_NOT_FOUND, ERR_IO  it is missing or unreadable; ERR_LOCKED  a node uses it; those of store_open */
+MUST_USE enum err restore_open_source(const char *path, struct restore_source *ret, struct why *why);
+void restore_close_source(struct restore_source *source);
+
+/* ---- the plan (restore.c) --------------------------------------------------------------------------- */
+struct restore;
+
+enum restore_phase { RESTORE_SURVEYING, RESTORE_WRITING, RESTORE_CHECKING };
+
+struct restore_options {
+    const struct restore_source *sources; /* borrowed until restore_free; 1 to RESTORE_SOURCES_MAX */
+    uint32_t sources_count;
+    uint32_t feature_level; /* of this build */
+    /* Called at least once for each megabyte. Returns false to end the restore with ERR_CLOSED. May be NULL */
+    bool (*on_progress)(enum restore_phase phase, uint32_t slot, uint32_t slot_count, void *arg);
+    /* Called for each damaged slot of a data directory. May be NULL */
+    void (*on_warning)(const char *text, void *arg);
+    void *arg;
+};
+
+struct restore_plan {
+    char cluster_id[65];
+    struct cluster_identity cluster; /* of the sources */
+    uint32_t slot_count;
+    /* The sources know every delete that was acknowledged before this time, in each slot that has messages. */
+    uint64_t known_ms;
+    uint32_t missing_count, first_missing; /* slots of which no source has the messages */
+};
+
+/* Reads the beginning of each snapshot, and chooses and verifies a replica of each slot in the directories.
+ * Errors: ERR_WRONG_IDENTITY  the sources are of different clusters; ERR_WRONG_FORMAT  they need a newer build;
+ *         those of snapshot_read */
+MUST_USE enum err restore_begin(const struct restore_options *options, struct restore **ret, struct why *why);
+const struct restore_plan *restore_plan(const struct restore *restore);
+void restore_free(struct restore *restore); /* NULL is allowed */
+
+/* ---- the new cluster -------------------------------------------------------------------------------- */
+struct restore_target {
+    uint64_t node_id, incarnation;
+    struct cluster_identity cluster; /* new; began_ms is the time of the restore */
+    uint64_t seq_margin;             /* 1 to 2^61 - 1 */
+};
+
+struct restore_report {
+    struct msg_merge_counts counts;
+    struct msg_spread_result spread;
+};
+
+/* Refuses a directory that is not empty. It may be missing, or have lost+found or what a killed restore has left.
+ * Errors: ERR_BAD_PARAMETER, ERR_IO */
+MUST_USE enum err restore_check_dir(const char *dir, struct why *why);
+/* Creates or fills the data directory. Slots without a source stay empty. After an error, the directory is as it was. With
+ * root's rights, the files get the owner of the directory, or of its parent if it is new. Call it once.
+ * Errors: those of restore_check_dir and restore_fill; ERR_LOCKED  another restore uses the directory */
+MUST_USE enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
+                               struct restore_report *ret, struct why *why);
+
+/* The stores of a restore. `open` creates an empty scratch store, in which the log of one replica is applied. `close`
+ * closes it, and removes its files. */
+struct restore_stores {
+    struct store *result; /* borrowed; empty */
+    enum err (*open)(void *arg, struct store **ret, struct why *why);
+    enum err (*close)(void *arg, struct store *store, struct why *why);
+    void *arg;
+};
+/* The part of restore_into that needs no directory. Afterwards, the result is durable.
+ * Errors: those of snapshot_read and msg_merge_end; ERR_CORRUPT  the rows of a source are inconsistent */
+MUST_USE enum err restore_fill(struct restore *restore, const struct restore_stores *stores,
+                               const struct restore_target *target, struct restore_report *ret, struct why *why);
+
+#endif

@@ -1,0 +1,322 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Writes and reads the frames of a snapshot. The checksum of a frame is seeded with that of the frame before it in the same
+ * slot, so it also detects frames that are missing, repeated or out of order. */
+#include "snapshot/snapshot.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <zstd.h>
+
+#include "base/alloc.h"
+
+#define MAGIC "LSNP"
+
+enum {
+    VERSION = 1,
+    MAGIC_BYTES = 4,
+    HEADER_BYTES = MAGIC_BYTES + 1 + 1 + 4, /* magic, version, kind, length of the body */
+    CHECKSUM_BYTES = 8,
+    BODY_MAX_BYTES = ZSTD_COMPRESSBOUND(SNAPSHOT_ROWS_MAX_BYTES),
+    COMPRESSION_LEVEL = 1,
+    READ_BYTES = 128 * 1024
+};
+#define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
+
+static void head_fields(struct codec *codec, struct snapshot_head *head)
+{
+    codec_bool(codec, &head->is_journal);
+    codec_string(codec, head->cluster_id, sizeof(head->cluster_id));
+    cluster_identity_fields(codec, &head->cluster);
+    codec_u32(codec, &head->slot_count, SLOTS_MAX);
+    codec_u32(codec, &head->slot, SLOTS_MAX);
+    codec_u32(codec, &head->feature_level, UINT32_MAX);
+    codec_u64(codec, &head->index, (UINT64_C(1) << MESSAGE_ID_INDEX_BITS) - 1);
+    codec_u64(codec, &head->term, INT64_MAX);
+    codec_u64(codec, &head->known_ms, TIME_MAX_MS);
+    codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
+}
+
+static void counts_fields(struct codec *codec, struct snapshot_counts *counts)
+{
+    CODEC_NUMBERS(codec, &counts->messages, &counts->channels);
+}
+
+/* Only ROWS and END frames continue a slot. */
+static uint64_t checksum_of(enum snapshot_frame_kind kind, struct bytes frame, uint64_t previous)
+{
+    bool continues = (kind == SNAPSHOT_ROWS || kind == SNAPSHOT_END) && !MUTANT(snapshot_frames_unchained);
+    return hash64_of(frame, continues ? previous : 0);
+}
+
+/* ---- writing ------------------------------------------------------------------------------------ */
+
+struct snapshot_writer {
+    ZSTD_CCtx *zstd;   /* owned */
+    uint64_t checksum; /* of the last frame */
+};
+
+struct snapshot_writer *snapshot_writer_new(void)
+{
+    struct snapshot_writer *writer = alloc_zero(sizeof(*writer));
+    writer->zstd = ZSTD_createCCtx();
+    assert(writer->zstd != NULL && "out of memory");
+    return writer;
+}
+
+void snapshot_writer_free(struct snapshot_writer *writer)
+{
+    if (writer != NULL)
+        (void)ZSTD_freeCCtx(writer->zstd);
+    free(writer);
+}
+
+/* Appends a header without its length. Returns where the frame starts. */
+static size_t begin_frame(enum snapshot_frame_kind kind, struct buf *out)
+{
+    size_t start = out->len;
+    buf_append(out, MAGIC, MAGIC_BYTES);
+    buf_put_u8(out, VERSION);
+    buf_put_u8(out, (uint8_t)kind);
+    buf_put_le32(out, 0);
+    return start;
+}
+
+static void end_frame(struct snapshot_writer *writer, enum snapshot_frame_kind kind, size_t start, struct buf *out)
+{
+    buf_set_le32(out, start + HEADER_BYTES - 4, (uint32_t)(out->len - start - HEADER_BYTES));
+    writer->checksum = checksum_of(kind, bytes_of(out->data + start, out->len - start), writer->checksum);
+    buf_put_le64(out, writer->checksum);
+}
+
+void snapshot_write_begin(struct snapshot_writer *writer, const struct snapshot_head *head, struct buf *out)
+{
+    size_t start = begin_frame(SNAPSHOT_BEGIN, out);
+    struct codec codec = codec_writer(out);
+    head_fields(&codec, (struct snapshot_head *)head);
+    end_frame(writer, SNAPSHOT_BEGIN, start, out);
+}
+
+void snapshot_write_rows(struct snapshot_writer *writer, struct bytes rows, struct buf *out)
+{
+    assert(rows.len <= SNAPSHOT_ROWS_MAX_BYTES);
+    size_t start = begin_frame(SNAPSHOT_ROWS, out), bound = ZSTD_compressBound(rows.len);
+    size_t len = ZSTD_compressCCtx(writer->zstd, buf_extend(out, bound), bound, rows.data, rows.len, COMPRESSION_LEVEL);
+    assert(!ZSTD_isError(len) && "out of memory");
+    out->len -= bound - len;
+    end_frame(writer, SNAPSHOT_ROWS, start, out);
+}
+
+void snapshot_write_end(struct snapshot_writer *writer, struct snapshot_counts counts, struct buf *out)
+{
+    size_t start = begin_frame(SNAPSHOT_END, out);
+    struct codec codec = codec_writer(out);
+    counts_fields(&codec, &counts);
+    end_frame(writer, SNAPSHOT_END, start, out);
+}
+
+void snapshot_write_failure(struct snapshot_writer *writer, const char *text, struct buf *out)
+{
+    size_t start = begin_frame(SNAPSHOT_FAILURE, out);
+    buf_append_string(out, text);
+    end_frame(writer, SNAPSHOT_FAILURE, start, out);
+}
+
+/* ---- reading ------------------------------------------------------------------------------------ */
+
+struct snapshot_reader {
+    struct snapshot_state state;
+    bool is_in_slot;   /* a BEGIN frame has no END yet */
+    uint64_t checksum; /* of the last frame */
+    struct buf input;  /* owned */
+    size_t accepted;   /* bytes at the start of input that snapshot_next has returned */
+    struct buf rows;   /* owned; the result of snapshot_rows */
+    ZSTD_DCtx *zstd;   /* owned */
+};
+
+struct snapshot_reader *snapshot_reader_new(void)
+{
+    struct snapshot_reader *reader = alloc_zero(sizeof(*reader));
+    reader->zstd = ZSTD_createDCtx();
+    assert(reader->zstd != NULL && "out of memory");
+    return reader;
+}
+
+void snapshot_reader_free(struct snapshot_reader *reader)
+{
+    if (reader == NULL)
+        return;
+    (void)ZSTD_freeDCtx(reader->zstd);
+    buf_done(&reader->input);
+    buf_done(&reader->rows);
+    free(reader);
+}
+
+const struct snapshot_state *snapshot_reader_state(const struct snapshot_reader *reader)
+{
+    return &reader->state;
+}
+
+bool snapshot_is_complete(const struct snapshot_reader *reader)
+{
+    return reader->state.slots_done > 0 && reader->state.slots_done == reader->state.head.slot_count;
+}
+
+/* Drops the accepted bytes, and returns room for len more. */
+static uint8_t *extend_input(struct snapshot_reader *reader, size_t len)
+{
+    struct buf *input = &reader->input;
+    if (reader->accepted > 0) {
+        input->len -= reader->accepted;
+        memmove(input->data, input->data + reader->accepted, input->len);
+        reader->accepted = 0;
+    }
+    return buf_extend(input, len);
+}
+
+void snapshot_feed(struct snapshot_reader *reader, struct bytes bytes)
+{
+    if (bytes.len > 0)
+        memcpy(extend_input(reader, bytes.len), bytes.data, bytes.len);
+}
+
+void snapshot_discard(struct snapshot_reader *reader)
+{
+    reader->input.len = reader->accepted;
+}
+
+static enum err refuse(const struct snapshot_reader *reader, enum err err, const char *what, struct why *why)
+{
+    return why_set(why, err, "the snapshot is damaged at byte %" PRIu64 ", in slot %u: %s", reader->state.bytes,
+                   reader->state.slots_done, what);
+}
+
+static enum err accept_begin(struct snapshot_reader *reader, struct bytes body, struct why *why)
+{
+    struct snapshot_state *state = &reader->state;
+    struct snapshot_head head = {0};
+    struct codec codec = codec_reader(body, NULL);
+    bool is_first = state->bytes == 0;
+    head_fields(&codec, &head);
+    if (!codec_is_done(&codec))
+        return refuse(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
+    if (head.slot != state->slots_done)
+        return why_set(why, ERR_BAD_FORMAT, "the snapshot has slot %u where slot %u must be", head.slot,
+                       state->slots_done);
+    if (!is_first && (head.is_journal != state->head.is_journal || head.slot_count != state->head.slot_count ||
+                      !cluster_identity_is_same(&head.cluster, &state->head.cluster)))
+        return refuse(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of snapshot", why);
+    state->head = head;
+    state->began_ms = is_first ? head.known_ms : state->began_ms;
+    reader->is_in_slot = true;
+    return OK;
+}
+
+static enum err accept_end(struct snapshot_reader *reader, struct bytes body, struct why *why)
+{
+    struct snapshot_counts counts = {0};
+    struct codec codec = codec_reader(body, NULL);
+    counts_fields(&codec, &counts);
+    if (!codec_is_done(&codec))
+        return refuse(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
+    reader->state.counts.messages += counts.messages;
+    reader->state.counts.channels += counts.channels;
+    reader->state.slots_done++;
+    reader->is_in_slot = false;
+    return OK;
+}
+
+static enum err accept_frame(struct snapshot_reader *reader, uint8_t kind, struct bytes body, struct why *why)
+{
+    if (kind == SNAPSHOT_BEGIN)
+        return accept_begin(reader, body, why);
+    if (kind == SNAPSHOT_FAILURE)
+        return why_set(why, ERR_IO, "the node could not send slot %u: %.*s", reader->state.slots_done, (int)body.len,
+                       (const char *)body.data);
+    if (!reader->is_in_slot || (kind != SNAPSHOT_ROWS && kind != SNAPSHOT_END))
+        return refuse(reader, ERR_BAD_FORMAT, "a frame is out of place", why);
+    return kind == SNAPSHOT_END ? accept_end(reader, body, why) : OK;
+}
+
+static struct bytes body_of(struct bytes frame)
+{
+    return bytes_of(frame.data + HEADER_BYTES, frame.len - HEADER_BYTES - CHECKSUM_BYTES);
+}
+
+enum err snapshot_next(struct snapshot_reader *reader, struct snapshot_frame *ret, struct why *why)
+{
+    size_t left = reader->input.len - reader->accepted;
+    *ret = (struct snapshot_frame){SNAPSHOT_NO_FRAME};
+    if (left == 0)
+        return OK;
+    const uint8_t *start = reader->input.data + reader->accepted;
+    if (snapshot_is_complete(reader))
+        return why_set(why, ERR_BAD_FORMAT, "the snapshot ends at byte %" PRIu64 ", but more bytes follow",
+                       reader->state.bytes);
+    if (memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) != 0)
+        return reader->state.bytes == 0 ? why_set(why, ERR_BAD_FORMAT, "this is neither a backup nor a journal")
+                                        : refuse(reader, ERR_CORRUPT, "no frame begins here", why);
+    struct reader in = reader_of(bytes_of(start, left));
+    (void)reader_bytes(&in, MAGIC_BYTES);
+    uint8_t version = reader_u8(&in), kind = reader_u8(&in);
+    uint32_t body_len = reader_le32(&in);
+    if (!in.failed && body_len > BODY_MAX_BYTES)
+        return refuse(reader, ERR_CORRUPT, "a frame is too long", why);
+    struct bytes body = reader_bytes(&in, body_len);
+    uint64_t checksum = reader_le64(&in);
+    if (in.failed)
+        return OK;
+    if (checksum != checksum_of(kind, bytes_of(start, HEADER_BYTES + body.len), reader->checksum))
+        return refuse(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
+    if (version != VERSION)
+        return why_set(why, ERR_WRONG_FORMAT, "the snapshot has format %u, and this build reads format %d", version,
+                       VERSION);
+    enum err err = accept_frame(reader, kind, body, why);
+    if (err != OK)
+        return err;
+    *ret = (struct snapshot_frame){kind, bytes_of(start, HEADER_BYTES + body.len + CHECKSUM_BYTES)};
+    reader->checksum = checksum;
+    reader->accepted += ret->encoded.len;
+    reader->state.bytes += ret->encoded.len;
+    return OK;
+}
+
+static enum err refuse_cut(const struct snapshot_reader *reader, struct why *why)
+{
+    const struct snapshot_state *state = &reader->state;
+    uint64_t bytes = state->bytes + reader->input.len - reader->accepted;
+    if (bytes == 0)
+        return why_set(why, ERR_CORRUPT, "the file is empty");
+    return why_set(why, ERR_CORRUPT, "the snapshot is cut or damaged: it ends after %" PRIu64 " bytes, in slot %u",
+                   bytes, state->slots_done);
+}
+
+enum err snapshot_read(struct snapshot_reader *reader, int fd, struct snapshot_frame *ret, struct why *why)
+{
+    enum err err;
+    while ((err = snapshot_next(reader, ret, why)) == OK && ret->kind == SNAPSHOT_NO_FRAME) {
+        ssize_t len = read(fd, extend_input(reader, READ_BYTES), READ_BYTES);
+        reader->input.len -= READ_BYTES - (size_t)MAX(len, 0);
+        if (len < 0)
+            return why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
+        if (len == 0)
+            return snapshot_is_complete(reader) ? OK : refuse_cut(reader, why);
+    }
+    return err;
+}
+
+enum err snapshot_rows(struct snapshot_reader *reader, const struct snapshot_frame *frame, struct bytes *ret,
+                       struct why *why)
+{
+    assert(frame->kind == SNAPSHOT_ROWS);
+    struct bytes body = body_of(frame->encoded);
+    unsigned long long len = ZSTD_getFrameContentSize(body.data, body.len); /* its errors are huge values */
+    buf_clear(&reader->rows);
+    if (len > SNAPSHOT_ROWS_MAX_BYTES ||
+        ZSTD_decompressDCtx(reader->zstd, buf_extend(&reader->rows, len), len, body.data, body.len) != len)
+        return refuse(reader, ERR_CORRUPT, "rows cannot be decompressed", why);
+    *ret = buf_bytes(&reader->rows);
+    return OK;
+}
