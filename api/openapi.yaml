@@ -1435,13 +1435,10 @@ paths:
         A consumer is a named reader of `GET /v1/changes`. Deletes, jobs and certificates list it as `pending` until it
         confirms a cursor that covers them. Each slot of the cursor counts on its own, so workers can share a consumer, and
         no slot moves back. The request can be repeated. It needs the role `read` for the filter, and the token that created
-        the consumer (403). The reply is 409 if the consumer has another filter, if the cursor is from before a restore, or
-        if there are 64 other consumers, or 8 of a token for some channels. Only a feed that began at the stored cursor,
-        since the consumer was last created or restored, can move it (409). A cursor of `from=now` can create a consumer.
-        The reply is 400 if the cursor has another filter or lies in the future. In each
-        slot in which the consumer has confirmed nothing, the feed from its stored cursor begins with a `lost` event for all
-        messages, so that a copy from an earlier consumer keeps nothing that is gone. A restore moves every stored cursor
-        back to the start. The reply is 507 for a new consumer if the disk is nearly full, and for a confirmation if it is full.
+        the consumer (403). Only a feed that began at the stored cursor can move it. A cursor of `from=start` or `from=now`
+        can create a consumer, or start one again after a restore. Errors: 400: the cursor has another filter or lies in the
+        future; 409: the cursor is of another feed, the consumer has another filter, or there are 64 others (8 of a token
+        for some channels); 410: the cursor is from before a restore; 507: the disk is nearly full.
       parameters:
       - $ref: '#/components/parameters/consumer_name'
       - $ref: '#/components/parameters/pretty'
@@ -1904,8 +1901,7 @@ paths:
         in: query
         description: >-
           Continues after the `cursor` event that had it. The filter must be the same. Errors: 400 `bad_parameter`;
-          410 `unknown_history`: the cursor is of another cluster, so drop your copy and begin with `from=start`. A
-          consumer begins at its stored cursor instead.
+          410 `unknown_history`: the cursor is of another cluster, so drop your copy and begin with `from=start`.
         schema:
           type: string
       - $ref: '#/components/parameters/pretty'
@@ -4583,8 +4579,10 @@ components:
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
-          type: boolean
-          description: whether all consumers concerned have confirmed it, also those that the token does not see
+          type:
+          - boolean
+          - 'null'
+          description: whether all consumers concerned have confirmed it, also those that the token does not see. null if slot 0 cannot be read
       required:
       - delete_id
       - replicas
@@ -4666,7 +4664,7 @@ components:
         lag_ms:
           type: integer
           format: int64
-          description: for how long it has had a delete to confirm
+          description: for how long it has had a delete to confirm; if that is not known, since `created_at`
         cursor:
           type: string
           description: for `GET /v1/changes`; not in a list
@@ -5483,8 +5481,10 @@ components:
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
-          type: boolean
-          description: whether the job has ended, and all consumers concerned have confirmed its deletes
+          type:
+          - boolean
+          - 'null'
+          description: whether the job has ended, and all consumers concerned have confirmed its deletes. null if slot 0 cannot be read
         slot:
           type:
           - integer
@@ -6006,10 +6006,6 @@ components:
                     type: string
                     format: date-time
                     description: when its files no longer had the messages; the same at each call
-                  consumers:
-                    type: string
-                    description: the consumers concerned, as this member has them; absent if there is none
-                    example: archive:pending search:confirmed
                 required:
                 - node
                 - incarnation
@@ -6174,10 +6170,6 @@ components:
                     type: string
                     format: date-time
                     description: when its files no longer had the messages; the same at each call
-                  consumers:
-                    type: string
-                    description: the consumers concerned, as this member has them; absent if there is none
-                    example: archive:pending search:confirmed
                 required:
                 - node
                 - incarnation
@@ -6439,7 +6431,7 @@ components:
       - after_message_id
       - slot
       description: >-
-        The cluster was restored from a backup, or a consumer begins at the start. Drop the messages of this slot that
+        The cluster was restored from a backup. Drop the messages of this slot that
         have a higher `message_id`, as a number. Those that still exist are sent again.
       properties:
         after_message_id:

@@ -70,14 +70,17 @@ def expire(db):
 
 
 def start(db, resumes):
-    """Returns the cursor at which to continue. Its own comes first: a late confirmation can move the one in Lethe."""
+    """Returns the cursor at which to continue. Without a usable one of its own, the index and its consumer begin empty."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages'").fetchone():
-        remove_consumer()  # a new file does not have what an earlier one has confirmed
         db.executescript(SCHEMA)
+    if not resumes:
+        db.executescript("BEGIN; DELETE FROM messages; DELETE FROM place; COMMIT;")
     scrub(db)  # the last one may have been killed
     own = db.execute("SELECT cursor FROM place").fetchone()
+    if not own:
+        remove_consumer()  # an empty index does not have what an earlier one has confirmed
     with ask("PUT", CONSUMER, FILTER) as reply:
-        return own[0] if own and resumes else json.load(reply)["cursor"]
+        return own[0] if own else json.load(reply)["cursor"]
 
 
 def apply(db, event, data):
@@ -95,7 +98,7 @@ def apply(db, event, data):
     elif event == "forget":  # the names of these channels are gone
         db.executemany("DELETE FROM messages WHERE slot = ? AND channel_number BETWEEN ? AND ?",
                        [(data["slot"], *numbers) for numbers in data["channel_numbers"]])
-    elif event == "lost":  # in a restore, or the consumer is new. Those that still exist follow again
+    elif event == "lost":  # in a restore. Those that still exist follow again
         db.execute("DELETE FROM messages WHERE slot = ? AND message_id > ?", (data["slot"], int(data["after_message_id"])))
     else:
         raise ValueError(f"unknown event '{event}': to skip it could keep deleted messages")
@@ -133,8 +136,8 @@ def follow(db, is_endless):
             time.sleep(1 if place["caught_up"] else 0)
         except (OSError, http.client.HTTPException) as error:
             problem = json.load(error) if isinstance(error, HTTPError) else {"status": 503}
-            if cursor and (problem["status"] == 409 or resumes and problem["status"] in (400, 410)):
-                cursor, resumes = None, False  # a restore, or a new consumer: continue at the cursor in Lethe
+            if cursor and (problem["status"] in (409, 410) or resumes and problem["status"] == 400):
+                cursor, resumes = None, False  # the cluster was restored, or the consumer removed
             elif problem["status"] < 500 and problem["status"] != 429:
                 sys.exit(problem["detail"])
             print(f"trying again: {problem.get('detail', error)}", file=sys.stderr)

@@ -3,9 +3,6 @@
 
 #include "base/utf8.h"
 
-static_assert(1 + CONSUMERS_MAX * (CONSUMER_NAME_MAX_BYTES + 1) <= SELECTION_CONSUMERS_MAX_BYTES,
-              "a note has all names");
-
 static bool is_name_byte(uint8_t c, bool is_first)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
@@ -36,20 +33,34 @@ enum err consumer_check(const struct consumer *consumer, struct why *why)
     return err == OK ? selection_check(&filter, why) : err;
 }
 
+static void index_fields(struct codec *codec, uint64_t *index)
+{
+    CODEC_NUMBERS(codec, index);
+}
+
 void consumer_fields(struct codec *codec, struct consumer *consumer)
 {
     codec_block(codec, &consumer->name, CONSUMER_NAME_MAX_BYTES);
     codec_block(codec, &consumer->owner, CONSUMER_OWNER_MAX_BYTES);
     codec_u32(codec, &consumer->channel_types, UINT8_MAX + 1);
     codec_block(codec, &consumer->channel_prefix, CHANNEL_ID_MAX_BYTES);
-    CODEC_NUMBERS(codec, &consumer->index);
+    CODEC_NUMBERS(codec, &consumer->cluster);
+    CODEC_ARRAY(codec, consumer->indexes, consumer->slots_count, SLOTS_MAX, index_fields);
     codec_check(codec, consumer_check(consumer, NULL) == OK);
 }
 
-void consumer_state_fields(struct codec *codec, struct consumer_state *state)
+static void state_fields(struct codec *codec, struct consumer_state *state)
 {
     consumer_fields(codec, &state->stated);
     CODEC_NUMBERS(codec, &state->since_index, &state->created_ms, &state->updated_ms);
+}
+
+void consumers_fields(struct codec *codec, struct consumers *consumers)
+{
+    CODEC_NUMBERS(codec, &consumers->run_after, &consumers->run_last);
+    CODEC_ARRAY(codec, consumers->items, consumers->count, CONSUMERS_MAX, state_fields);
+    for (uint32_t i = 1; i < consumers->count; i++)
+        codec_check(codec, bytes_compare(consumers->items[i - 1].stated.name, consumers->items[i].stated.name) < 0);
 }
 
 struct selection consumer_filter(const struct consumer *consumer)
@@ -67,58 +78,24 @@ enum err consumer_check_same(const struct consumer *stored, const struct consume
     return has_same_filter || MUTANT(consumer_any_filter) ? OK : ERR_CONFLICT;
 }
 
-static bool reads_selection(const struct consumer *consumer, const struct selection *selection)
+bool consumer_filter_meets(struct selection filter, const struct selection *selection)
 {
-    struct bytes prefix = consumer->channel_prefix;
-    if (consumer->channel_types != 0 && selection->channel_types != 0 &&
-        consumer->channel_types != selection->channel_types)
+    struct bytes prefix = filter.channel_prefix;
+    if (filter.channel_types != 0 && selection->channel_types != 0 && filter.channel_types != selection->channel_types)
         return false;
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
     return bytes_has_prefix(selection->channel_prefix, prefix) || bytes_has_prefix(prefix, selection->channel_prefix);
 }
 
-bool consumer_reads_channel(const struct consumer *consumer, struct channel channel)
+uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
 {
-    struct selection selection = selection_of_channel(channel);
-    return reads_selection(consumer, &selection);
+    bool is_of_cluster = consumer->cluster == cluster || MUTANT(restore_keeps_confirmed);
+    return is_of_cluster && slot < consumer->slots_count ? consumer->indexes[slot] : 0;
 }
 
-static bool is_noted(struct bytes note, struct bytes name)
+struct consumer_place consumer_place_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
 {
-    for (size_t start = 0, end = 0; end < note.len; end++) {
-        if (note.data[end] != ' ')
-            continue;
-        if (bytes_is_equal(bytes_of(note.data + start, end - start), name))
-            return true;
-        start = end + 1;
-    }
-    return false;
-}
-
-bool consumer_is_concerned(const struct consumer_state *state, const struct selection *selection, uint64_t index)
-{
-    const struct consumer *consumer = &state->stated;
-    if (!reads_selection(consumer, selection))
-        return false;
-    if (selection->consumers.len == 0 || consumer->channel_prefix.len == 0 ||
-        is_noted(selection->consumers, consumer->name))
-        return true;
-    return state->since_index >= index && state->stated.index < index && !MUTANT(later_consumer_has_no_copy);
-}
-
-void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
-                            struct arena *arena)
-{
-    struct buf note = BUF_INIT;
-    buf_put_u8(&note, ' ');
-    for (uint32_t i = 0; i < count; i++) {
-        const struct consumer *consumer = &items[i].stated;
-        if (consumer->channel_prefix.len > 0 && reads_selection(consumer, selection)) {
-            buf_append_bytes(&note, consumer->name);
-            buf_put_u8(&note, ' ');
-        }
-    }
-    selection->consumers = arena_copy(arena, buf_bytes(&note));
-    buf_done(&note);
+    return (struct consumer_place){consumer->channel_types, consumer->channel_prefix,
+                                   consumer_confirmed(consumer, cluster, slot)};
 }

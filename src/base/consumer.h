@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A consumer is a named reader of the feed. Each slot stores all consumers, with the part of their cursors that belongs
- * to it. Thread: any. */
+/* A consumer is a named reader of the feed. Slot 0 stores its name, its filter and its cursor. Thread: any. */
 #ifndef BASE_CONSUMER_H
 #define BASE_CONSUMER_H
 
@@ -15,14 +14,32 @@ struct consumer {
     struct bytes owner;          /* the name of the token that created it; empty: none was needed */
     uint32_t channel_types;      /* its filter, as in struct selection */
     struct bytes channel_prefix; /* likewise */
-    uint64_t index;              /* it has applied all entries of the slot up to here; 0: none */
+    /* Its cursor: it has applied the entries of each slot of this cluster up to the slot's index. */
+    uint64_t cluster;
+    const uint64_t *indexes;
+    uint32_t slots_count; /* of indexes; at most SLOTS_MAX. A later slot has the index 0 */
 };
 
-/* A consumer as a slot stores it. */
+/* A consumer as slot 0 stores it. */
 struct consumer_state {
     struct consumer stated;
-    uint64_t since_index; /* of the entry that created it, or of the last restore */
-    uint64_t created_ms, updated_ms;
+    uint64_t since_index; /* of the entry with which it began: its creation, or its first cursor after a restore */
+    uint64_t created_ms;  /* the time of that entry */
+    uint64_t updated_ms;
+};
+
+/* All consumers of a cluster. */
+struct consumers {
+    struct consumer_state *items; /* ascending by name */
+    uint32_t count;
+    uint64_t run_after, run_last; /* the entries of slot 0 after run_after, through run_last, changed only consumers */
+};
+
+/* What a slot must know of a consumer to find the deletes that it has not confirmed. */
+struct consumer_place {
+    uint32_t channel_types;
+    struct bytes channel_prefix;
+    uint64_t confirmed; /* log index; 0: nothing */
 };
 
 /* A name has 1 to 64 ASCII letters, digits, '-', '_' and '.', and begins with a letter or a digit.
@@ -32,20 +49,22 @@ MUST_USE enum err consumer_check_name(struct bytes name, struct why *why);
 MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *why);
 /* Reading fails unless the result passes consumer_check. */
 void consumer_fields(struct codec *codec, struct consumer *consumer);
-void consumer_state_fields(struct codec *codec, struct consumer_state *state);
+void consumers_fields(struct codec *codec, struct consumers *consumers);
 
 struct selection consumer_filter(const struct consumer *consumer);
 /* Whether `stated` may change `stored`. Errors: ERR_CONFLICT  another filter; ERR_FORBIDDEN  another owner */
 MUST_USE enum err consumer_check_same(const struct consumer *stored, const struct consumer *stated);
-/* Whether the consumer may have messages of the channel. One without an id, which was forgotten, may be any of its type. */
-bool consumer_reads_channel(const struct consumer *consumer, struct channel channel);
-/* Whether it may have messages of a selection, whose deletes end at index. Conditions that are withheld count as met,
- * unless they were noted. A note says nothing about a consumer that came later, and that can have brought an old copy:
- * that one is concerned until it has confirmed the deletes. */
-bool consumer_is_concerned(const struct consumer_state *state, const struct selection *selection, uint64_t index);
-/* Before the name of its channel or its prefix is withheld, notes in a selection which consumers with a prefix read it.
- * The note is in arena. It has a space, and then each name with a space after it. */
-void consumers_note_readers(const struct consumer_state *items, uint32_t count, struct selection *selection,
-                            struct arena *arena);
+/* Whether a reader with this filter may have messages of the selection. Conditions that are withheld count as met. */
+bool consumer_filter_meets(struct selection filter, const struct selection *selection);
+/* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
+ * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */
+uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
+/* The result borrows from consumer. */
+struct consumer_place consumer_place_in(const struct consumer *consumer, uint64_t cluster, uint32_t slot);
+/* Since when a consumer has had a delete to confirm that was made at deleted_ms; 0 for 0, which means no delete. */
+static inline uint64_t consumer_pending_since(const struct consumer_state *state, uint64_t deleted_ms)
+{
+    return deleted_ms == 0 ? 0 : MAX(deleted_ms, state->created_ms);
+}
 
 #endif

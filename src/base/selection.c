@@ -18,7 +18,7 @@ static enum err check_users(struct bytes users, struct why *why)
 
 enum err selection_check(const struct selection *selection, struct why *why)
 {
-    if (selection->withheld != 0 || selection->consumers.len > 0)
+    if (selection->withheld != 0)
         return why_set(why, ERR_BAD_PARAMETER, "the selection is that of an ended job, and lacks its names");
     if (selection->channel_id.len > 0 && selection->channel_prefix.len > 0)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_id' and 'channel_prefix' exclude each other");

@@ -10,7 +10,6 @@ enum {
     SELECTION_USERS_MAX = 1000,
     SELECTION_USERS_MAX_BYTES = 64 * 1024, /* of their names together */
     SELECTION_HASH_DIGITS = 64,
-    SELECTION_CONSUMERS_MAX_BYTES = 4200,
     SELECTION_SEPARATOR = '\n' /* no name of a user has a control character */
 };
 
@@ -26,7 +25,6 @@ struct selection {
     bool forget_channels;        /* a job also removes the channels and their names */
     uint8_t withheld;            /* conditions that selection_withhold has removed. With one, it must not select */
     struct bytes names_hash;     /* of a job: from certificate_hash_names. It stays when the names are withheld */
-    struct bytes consumers;      /* of an ended job: see consumers_note_readers. Empty: not known */
 };
 
 static inline struct fields selection_fields(const struct selection *selection)
@@ -40,7 +38,6 @@ static inline struct fields selection_fields(const struct selection *selection)
         {"forget_channels", FIELD_NUMBER, FIELD_AT(selection, forget_channels), 1},
         {"withheld", FIELD_NUMBER, FIELD_AT(selection, withheld), SELECTION_NAMES},
         {"names_hash", FIELD_BYTES, FIELD_AT(selection, names_hash), SELECTION_HASH_DIGITS},
-        {"consumers", FIELD_BYTES, FIELD_AT(selection, consumers), SELECTION_CONSUMERS_MAX_BYTES},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)selection};
 }

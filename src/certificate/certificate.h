@@ -72,32 +72,11 @@ struct certificate_slot {
     uint64_t began_ms, ended_ms;
 };
 
+/* A consumer that may have had the messages. */
 struct certificate_consumer {
     struct bytes name;
-    uint32_t confirmations; /* number of sources in which it has confirmed the deletes */
-    bool is_concerned;      /* only for certificate_end_slot_consumers */
+    bool is_confirmed;
 };
-
-/* The consumers that may have had the messages, summed up over slots or over members. Begins as zeros. */
-struct certificate_consumers {
-    struct certificate_consumer *items; /* in an arena; ascending by name */
-    uint32_t count, capacity;
-    uint32_t sources;
-};
-
-static inline bool certificate_is_confirmed(const struct certificate_consumers *list, uint32_t at)
-{
-    return list->items[at].confirmations >= list->sources;
-}
-
-/* Adds what one source says about a consumer. The caller counts the sources. */
-void certificate_add_consumer(struct certificate_consumers *list, struct bytes name, bool is_confirmed,
-                              struct arena *arena);
-/* Adds a slot as a source: its consumers that read channels of the selection, and must confirm the log up to index. */
-void certificate_add_slot_consumers(struct certificate_consumers *list, const struct msg_consumers *of_slot,
-                                    const struct selection *selection, uint64_t index, struct arena *arena);
-/* Call this after the last slot of a job. Removes the consumers that it concerns in none of them. */
-void certificate_end_slot_consumers(struct certificate_consumers *list);
 
 /* What a member states about its own data directory, and one delete or one job. */
 struct certificate_statement {
@@ -113,7 +92,6 @@ struct certificate_statement {
     uint32_t slots_count;
     const uint64_t *removed; /* nodes that were removed from the cluster, and cannot attest */
     uint32_t removed_count;
-    struct certificate_consumers consumers; /* in its slots; at most CONSUMERS_MAX */
 };
 
 struct certificate_part {
@@ -127,7 +105,9 @@ struct certificate {
      * record or job of the first. */
     const struct certificate_part *parts;
     uint32_t parts_count;
-    uint64_t issuer; /* the node that signs the document; it states nothing else */
+    const struct certificate_consumer *consumers; /* as the issuer saw them; at most CONSUMERS_MAX */
+    uint32_t consumers_count;
+    uint64_t issuer; /* the node that signs the document */
     uint8_t issuer_key[CERTIFICATE_KEY_BYTES];
 };
 
@@ -147,9 +127,6 @@ enum { CERTIFICATE_REMAINS_MAX = 12 };
 uint32_t certificate_list_remains(const struct certificate *certificate, const char *ret[CERTIFICATE_REMAINS_MAX]);
 /* Backups that began before this time can have the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);
-/* Has each consumer that any member names. It is confirmed only if all members state that. So one honest member prevents
- * both a forged confirmation and a missing consumer. */
-struct certificate_consumers certificate_sum_consumers(const struct certificate *certificate, struct arena *arena);
 /* Reads a document, and checks it: it must be exactly as certificate_write wrote it, and all signatures must be valid.
  * The slot of a delete, and every slot of a job, must have the statements of exactly the nodes that these name as its
  * replicas. The content of *ret is in arena.

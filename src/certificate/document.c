@@ -28,9 +28,9 @@ static const char job_claim[] =
     "signature proves who stated this, not that it is true.";
 
 static const char consumers_claim[] =
-    "Consumers keep copies outside of Lethe. 'confirmed' is the consumer's own statement that it has applied the "
-    "deletes. The members sign that they received this statement, and cannot check it. 'pending' means that the "
-    "consumer may still have the messages.";
+    "Consumers keep copies outside of Lethe. The issuer lists them as it saw them. 'confirmed' is the consumer's own "
+    "statement that it has applied the deletes, which no node can check. 'pending' means that the consumer may still "
+    "have the messages.";
 
 static void put_time(struct buf *out, const char *name, uint64_t wall_ms)
 {
@@ -167,42 +167,19 @@ static void put_slots(struct buf *out, const struct certificate_statement *state
     buf_put_u8(out, '"');
 }
 
-static const char *state_of(const struct certificate_consumers *list, uint32_t at)
-{
-    return certificate_is_confirmed(list, at) ? "confirmed" : "pending";
-}
-
-/* "archive:pending search:confirmed". Nothing if there is none. */
-static void put_member_consumers(struct buf *out, const struct certificate_consumers *list)
-{
-    struct buf text = BUF_INIT;
-    for (uint32_t i = 0; i < list->count; i++) {
-        buf_append_string(&text, i == 0 ? "" : " ");
-        buf_append_bytes(&text, list->items[i].name);
-        buf_printf(&text, ":%s", state_of(list, i));
-    }
-    if (list->count > 0)
-        jwrite_member_string(out, "consumers", buf_bytes(&text));
-    buf_done(&text);
-}
-
 static void put_consumers(struct buf *out, const struct certificate *certificate)
 {
-    struct arena arena;
-    arena_init(&arena);
-    struct certificate_consumers sum = certificate_sum_consumers(certificate, &arena);
-    if (sum.count > 0) {
-        jwrite_member_text(out, "consumers_claim", consumers_claim);
-        jwrite_key(out, "consumers");
-        for (uint32_t i = 0; i < sum.count; i++) {
-            buf_append_string(out, i == 0 ? "[{" : ",{");
-            jwrite_member_string(out, "name", sum.items[i].name);
-            jwrite_member_text(out, "state", state_of(&sum, i));
-            buf_put_u8(out, '}');
-        }
-        buf_put_u8(out, ']');
+    if (certificate->consumers_count == 0)
+        return;
+    jwrite_member_text(out, "consumers_claim", consumers_claim);
+    jwrite_key(out, "consumers");
+    for (uint32_t i = 0; i < certificate->consumers_count; i++) {
+        buf_append_string(out, i == 0 ? "[{" : ",{");
+        jwrite_member_string(out, "name", certificate->consumers[i].name);
+        jwrite_member_text(out, "state", certificate->consumers[i].is_confirmed ? "confirmed" : "pending");
+        buf_put_u8(out, '}');
     }
-    arena_done(&arena);
+    buf_put_u8(out, ']');
 }
 
 /* What the certificate is about. */
@@ -231,7 +208,6 @@ static void put_member(struct buf *out, const struct certificate_statement *stat
         buf_put_u8(out, '"');
     }
     put_removed(out, statement);
-    put_member_consumers(out, &statement->consumers);
     put_time(out, "purged_at", statement->purged_ms);
     buf_put_u8(out, '}');
 }

@@ -174,16 +174,18 @@ static void read_slots(struct bytes text, struct arena *arena, struct certificat
     statement->slots_count = count;
 }
 
-static struct certificate_consumers read_consumers(struct bytes text, struct arena *arena)
+static void read_consumers(const struct jvalue *list, struct arena *arena, struct certificate *ret)
 {
-    struct certificate_consumers list = {.sources = 1};
-    for (uint32_t i = 0; text.len > 0 && i < CONSUMERS_MAX; i++) {
-        struct bytes name = take_text(&text, ':');
-        bool is_confirmed = bytes_is_equal(take_text(&text, ' '), bytes_of_string("confirmed"));
-        if (consumer_check_name(name, NULL) == OK)
-            certificate_add_consumer(&list, name, is_confirmed, arena);
+    struct certificate_consumer *items = arena_alloc(arena, CONSUMERS_MAX * sizeof(*items));
+    uint32_t count = 0;
+    for (const struct jvalue *item = list == NULL ? NULL : list->first; item != NULL; item = item->next) {
+        struct bytes name = get_text(item, "name");
+        if (count < CONSUMERS_MAX && consumer_check_name(name, NULL) == OK)
+            items[count++] = (struct certificate_consumer){
+                name, bytes_is_equal(get_text(item, "state"), bytes_of_string("confirmed"))};
     }
-    return list;
+    ret->consumers = items;
+    ret->consumers_count = count;
 }
 
 static const uint64_t *read_nodes(const struct jvalue *list, struct arena *arena, uint32_t *ret_count)
@@ -218,7 +220,6 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
             .job = job,
             .removed = removed,
             .removed_count = removed_count,
-            .consumers = read_consumers(get_text(member, "consumers"), arena),
         };
         if (job != NULL) {
             read_slots(get_text(member, "slots"), arena, &part->statement);
@@ -234,6 +235,7 @@ static void read_parts(const struct jvalue *root, struct arena *arena, struct ce
     }
     ret->parts = parts;
     ret->parts_count = i;
+    read_consumers(find(root, "consumers"), arena, ret);
 }
 
 /* Both texts are different. Says where. */

@@ -131,9 +131,11 @@ MUST_USE enum err msg_get_user(struct msg *msg, const struct msg_user_query *que
 /* Returns the jobs of a slot that delete the messages of a user. job: only this one; empty: all. */
 MUST_USE enum err msg_list_user_deletions(struct msg *msg, uint32_t slot, struct bytes job, struct arena *arena,
                                           struct msg_user_deletions *ret, struct why *why);
-/* Returns the consumers of a slot. Without finds_lags, pending_since_ms is 0, and no delete record is read. */
-MUST_USE enum err msg_list_consumers(struct msg *msg, uint32_t slot, bool finds_lags, struct arena *arena,
-                                     struct msg_consumers *ret, struct why *why);
+/* Returns the consumers, from slot 0. */
+MUST_USE enum err msg_list_consumers(struct msg *msg, struct arena *arena, struct consumers *ret, struct why *why);
+/* Finds the oldest delete of a slot that each of some consumers must confirm. */
+MUST_USE enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_query *query, struct arena *arena,
+                                struct msg_lags *ret, struct why *why);
 /* Returns the retention rules of a slot. query may be NULL. */
 MUST_USE enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query,
                                 struct arena *arena, struct msg_rules *ret, struct why *why);

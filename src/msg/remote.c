@@ -104,6 +104,13 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
 }
 
 /* The node that answers sets the history. */
+static void consumer_place_fields(struct codec *codec, struct consumer_place *place)
+{
+    codec_u32(codec, &place->channel_types, UINT8_MAX + 1);
+    codec_block(codec, &place->channel_prefix, CHANNEL_ID_MAX_BYTES);
+    CODEC_NUMBERS(codec, &place->confirmed);
+}
+
 static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -156,8 +163,13 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
     case MSG_QUERY_PREVIEW:
         preview_query_fields(codec, &query->preview);
         return true;
-    case MSG_QUERY_DELETE:
     case MSG_QUERY_CONSUMERS:
+        return true;
+    case MSG_QUERY_LAGS:
+        codec_u32(codec, &query->slot, SLOTS_MAX - 1);
+        CODEC_ARRAY(codec, query->lags.places, query->lags.count, CONSUMERS_MAX, consumer_place_fields);
+        return true;
+    case MSG_QUERY_DELETE:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
         codec_u64(codec, &query->number, UINT64_MAX);
         return true;
@@ -323,16 +335,9 @@ static void user_deletion_fields(struct codec *codec, struct msg_user_deletion *
                   &deletion->messages, &deletion->last_index, &deletion->changed_index);
 }
 
-static void listed_consumer_fields(struct codec *codec, struct msg_consumer *consumer)
+static void lag_fields(struct codec *codec, uint64_t *since_ms)
 {
-    consumer_state_fields(codec, &consumer->state);
-    CODEC_NUMBERS(codec, &consumer->pending_since_ms);
-}
-
-static void consumers_fields(struct codec *codec, struct msg_consumers *consumers)
-{
-    CODEC_ARRAY(codec, consumers->items, consumers->count, CONSUMERS_MAX, listed_consumer_fields);
-    CODEC_NUMBERS(codec, &consumers->applied_index);
+    CODEC_NUMBERS(codec, since_ms);
 }
 
 static void deletes_fields(struct codec *codec, struct msg_deletes *deletes)
@@ -433,7 +438,10 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         CODEC_ARRAY(codec, answer->user_deletions.items, answer->user_deletions.count, UINT32_MAX,
                     user_deletion_fields);
         CODEC_NUMBERS(codec, &answer->user_deletions.applied_index);
-        consumers_fields(codec, &answer->consumers);
+        return;
+    case MSG_QUERY_LAGS:
+        CODEC_ARRAY(codec, answer->lags.since_ms, answer->lags.count, CONSUMERS_MAX, lag_fields);
+        CODEC_NUMBERS(codec, &answer->lags.applied_index);
         return;
     case MSG_QUERY_CONSUMERS:
         consumers_fields(codec, &answer->consumers);

@@ -65,8 +65,8 @@ struct msg_result {
     uint64_t removed;                 /* RAISE_FLOOR, DEDUP_GENERATION: number of rows removed */
     enum err members_err;             /* MEMBERS: OK; CONFLICT: it was based on another revision */
     uint64_t members_revision;        /* MEMBERS: the current revision */
-    /* CONSUMER: OK, or why nothing has changed: as consumer_check_same; BAD_PARAMETER: the index is in the future;
-     * TOO_LARGE: the slot has CONSUMERS_MAX others; NOT_FOUND: no consumer has the since_index of the command */
+    /* CONSUMER: OK, or why nothing has changed: as consumer_check_same; TOO_LARGE: there are CONSUMERS_MAX others;
+     * NOT_FOUND: no consumer has the since_index and the cluster of the command */
     enum err consumer_err;
     bool has_set_rules; /* RULES: false if the revision did not fit */
     struct arena arena; /* owned */
@@ -197,13 +197,16 @@ struct msg_delete_request {
     bool erase; /* KEEP, BEFORE: also select the deleted messages before the first one that stays */
 };
 
-struct msg_consumer {
-    struct consumer_state state;
-    uint64_t pending_since_ms; /* it has a delete to confirm since then; 0: none */
+struct msg_lags_query {
+    const struct consumer_place *places;
+    uint32_t count; /* at most CONSUMERS_MAX */
 };
 
-struct msg_consumers {
-    const struct msg_consumer *items; /* ascending by name */
+/* Earlier than any delete. It stands for a consumer that has confirmed nothing, or whose next records were collected. */
+enum { MSG_LAG_UNKNOWN_MS = 1 };
+
+struct msg_lags {
+    const uint64_t *since_ms; /* for each place: the time of the oldest delete that it must confirm; 0: there is none */
     uint32_t count;
     uint64_t applied_index;
 };
@@ -235,11 +238,12 @@ enum msg_query_kind {
     MSG_QUERY_DELETE,         /* slot, number: the log index */
     MSG_QUERY_PREVIEW,        /* preview */
     MSG_QUERY_USER,           /* user */
-    MSG_QUERY_USER_DELETIONS, /* slot, names[0]: the id of a job, and answer.consumers is filled too; no names: all */
+    MSG_QUERY_USER_DELETIONS, /* slot, names[0]: the id of a job; no names: all */
     MSG_QUERY_CHANGES,        /* changes */
     MSG_QUERY_FEED,           /* feed */
-    MSG_QUERY_CONSUMERS,      /* slot, number: 1 to find their lags */
+    MSG_QUERY_CONSUMERS,      /* of slot 0 */
     MSG_QUERY_RULES,          /* slot, rules */
+    MSG_QUERY_LAGS,           /* slot, lags */
     MSG_QUERY_KINDS           /* one more than the last */
 };
 
@@ -267,6 +271,7 @@ struct msg_query {
         struct msg_changes_query changes;
         struct feed_query feed;
         struct msg_rules_query rules;
+        struct msg_lags_query lags;
     };
 };
 
@@ -286,7 +291,8 @@ struct msg_answer {
     struct msg_changes changes;
     struct feed_step feed;
     struct msg_user_deletions user_deletions;
-    struct msg_consumers consumers;
+    struct consumers consumers;
+    struct msg_lags lags;
     struct msg_rules rules;
 };
 

@@ -146,10 +146,12 @@ struct command_forget {
     struct delete_origin origin;
 };
 
-/* Changes nothing if the consumer exists and fails consumer_check_same. */
+/* For slot 0. Changes nothing if the consumer exists and fails consumer_check_same. */
 struct command_consumer {
     struct consumer stated;
-    uint64_t since_index; /* not 0: changes nothing unless the consumer exists, and has this since_index */
+    /* 0: the consumer begins at the stated cursor, unless it has one of the same cluster.
+     * Otherwise its cursor moves ahead, if it has this since_index and a cursor of the same cluster. */
+    uint64_t since_index;
     bool removes;
 };
 

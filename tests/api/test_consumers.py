@@ -90,6 +90,15 @@ def test_a_consumer_confirms_a_delete(_daemon):
         client.get("/v1/consumers/rooms", expect=404)
         equal(states(client.get(status, expect=200).json), ({"search": "confirmed"}, True))
 
+        # A confirmation is one entry, however many slots it moves.
+        def entries():
+            for number in range(12):
+                client.send((2, f"hall-{number}"))
+            cursor, before = follow(daemon, "search"), applied(client)
+            put(client, "search", cursor=cursor)
+            return applied(client) - before
+        wait_until(lambda: entries() == 1, 60, "a confirmation that writes one entry")
+
         # A confirmation does not cause the next one.
         def is_quiet():
             put(client, "search", cursor=follow(daemon, "search"))
@@ -123,8 +132,8 @@ def test_only_its_own_feed_confirms_for_a_consumer(_daemon):
         client.delete("/v1/consumers/search", expect=200)
         for _ in "removed", "created again":
             put(client, "search", 409, cursor=late)
-            put(client, "search", 409, cursor=cursor_now(daemon))
             equal(put(client, "search")["state"], "pending")
+            put(client, "search", 409, cursor=cursor_now(daemon))
         equal(put(client, "search", cursor=follow(daemon, "search"))["state"], "confirmed")
         put(client, "search", cursor=late)  # it moves nothing
 
@@ -146,28 +155,21 @@ def test_a_consumer_confirms_a_job(_daemon):
         client.get("/v1/jobs/1-1-1?wait=confirmed", expect=400)
 
 
-def test_a_job_without_names_concerns_no_other_tenant(_daemon):
+def test_a_job_without_names_concerns_all_consumers_of_its_type(_daemon):
     with Guarded("--cluster-slot-count", "2") as it:
         it.ask("app", "POST", "/v1/channels/2/room-1/messages", {"payload": "hi"}, expect=201)
         it.ask("app", "PUT", "/v1/consumers/theirs", {"channel_type": 2, "channel_prefix": "hall-"}, expect=200)
+        it.ask("app", "PUT", "/v1/consumers/groups", {"channel_type": 3}, expect=200)
         rooms = {"channel_type": 2, "channel_prefix": "room-"}
         it.ask("part", "PUT", "/v1/consumers/mine", rooms, expect=200)
-        for number, selector in enumerate(({"channel_id": "room-1"}, {"channel_prefix": "room-", "forget_channels": True})):
-            job = it.ask("part", "POST", "/v1/messages:delete", {"channel_type": 2, "erase": True, **selector},
-                         expect=202).headers["location"]
-            wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
-            later = f"/v1/consumers/later-{number}", {"channel_prefix": "yard-"}  # it can have brought an old copy
-            stored = it.ask("app", "PUT", *later, expect=200).json["cursor"]
-            found = wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
-            equal(found, [{"name": f"later-{number}", "state": "pending"}, {"name": "mine", "state": "pending"}])
-            cursor = cursor_now(it.daemon, "channel_prefix=yard-", it.tokens["app"], cursor=stored)
-            it.ask("app", "PUT", later[0], {**later[1], "cursor": cursor}, expect=200)
-            equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "pending"}, False))
-            cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-", it.tokens["part"])
-            it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
-            equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "confirmed"}, True))
-            found = wait_until(lambda job=job: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
-            equal(found, [{"name": "mine", "state": "confirmed"}])
+        job = it.ask("part", "POST", "/v1/messages:delete", {"channel_type": 2, "erase": True, "channel_id": "room-1"},
+                     expect=202).headers["location"]
+        wait_until(lambda: it.ask("part", "GET", f"{job}/certificate").status == 200, 60, "a certificate", pause=0.1)
+        cursor = follow(it.daemon, "mine", "channel_type=2&channel_prefix=room-", it.tokens["part"])
+        it.ask("part", "PUT", "/v1/consumers/mine", {**rooms, "cursor": cursor}, expect=200)
+        equal(states(it.ask("part", "GET", job, expect=200).json), ({"mine": "confirmed"}, False))
+        found = wait_until(lambda: it.ask("part", "GET", f"{job}/certificate").json.get("consumers"), 60, "consumers")
+        equal(found, [{"name": "mine", "state": "confirmed"}, {"name": "theirs", "state": "pending"}])
 
 
 def changed(cursor, change):
@@ -182,8 +184,8 @@ def test_bad_consumers(_daemon):
         start = put(client, "c0")["cursor"]  # it ends with the index 0 and no scan
         future = changed(start, lambda data: data[:-2] + varint(1000 << 3 | 1) + b"\0")
         check("future" in put(client, "c0", 400, cursor=future)["detail"], future)
-        put(client, "new", 400, cursor=future)
-        put(client, "c0", 409, cursor=changed(start, lambda data: data[:1] + b"12345678" + data[9:]))
+        put(client, "new", 409, cursor=future)
+        put(client, "c0", 410, cursor=changed(start, lambda data: data[:1] + b"12345678" + data[9:]))
         for body in ({"cursor": "x"}, {"cursor": 7}, {"cursor": start[:-2]}, {"channel_prefix": ""},
                      {"channel_prefix": "x" * 256}, {"channel_type": 256}, {"prefix": "a"}):
             put(client, "new", 400, **body)

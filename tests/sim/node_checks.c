@@ -530,7 +530,7 @@ static void check_rows(struct machine *machine, slot_id slot)
     }
     check_delete_log(machine, slot, check.applied_index);
     witness_check_forgotten(world->sim->witness, machine->store, slot, check.applied_index);
-    witness_check_consumers(world->sim->witness, machine->msg, slot);
+    witness_check_consumers(world->sim->witness, machine->msg, slot, check.applied_index);
 }
 
 void check_state(struct machine *machine, slot_id slot)

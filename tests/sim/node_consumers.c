@@ -1,12 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Consumers (I70, I71).
  *
- *   consume N NAME [slot=] [prefix=a] [owner=x] [back=k | ahead=k | none=1] [remove=1]
- *       confirms through node N the newest index of the model, or one before or after it; none: only creates it
+ *   consume N NAME [slot=] [prefix=a] [owner=x] [back=k | none=1] [begin=1 | late=1] [other=1] [remove=1]
+ *       confirms through node N the newest indexes of the model, or earlier ones: in one slot, else in all.
+ *       none: without a cursor; begin: as if the consumer did not exist; late: for an earlier consumer of that name;
+ *       other: with the id of another cluster, as before a restore
  */
 #include "msg/msg.h"
 #include "node_clients.h"
 #include "node_witness.h"
+
+enum { MODEL_SLOTS = 4 };
+
+struct model {
+    struct consumer stated; /* without indexes. No name: there is no such consumer */
+    uint64_t since_index, indexes[MODEL_SLOTS];
+};
 
 static struct bytes option_bytes(const struct words *words, const char *name)
 {
@@ -14,24 +23,61 @@ static struct bytes option_bytes(const struct words *words, const char *name)
     return text == NULL ? BYTES_NONE : bytes_of_string(text);
 }
 
-enum step clients_consume(struct clients *clients, struct machine *machine, const struct words *words)
+/* The witness keeps the commands. Returns the consumer that they leave after this log index. */
+static struct model model_of(const struct witness_slot *slot, struct bytes name, uint64_t index)
 {
-    slot_id slot = (slot_id)words_number(words, "slot", 0);
-    if (words->words_count < 3 || slot >= clients->world->slots)
-        return STEP_UNKNOWN;
-    uint64_t newest = clients->world->sim->witness->slots[slot].applied;
-    uint64_t index = newest + words_number(words, "ahead", 0) - MIN(newest, words_number(words, "back", 0));
-    const struct command command = {.kind = COMMAND_CONSUMER,
-                                    .consumer = {.stated = {.name = bytes_of_string(words->word[2]),
-                                                            .owner = option_bytes(words, "owner"),
-                                                            .channel_prefix = option_bytes(words, "prefix"),
-                                                            .index = words_number(words, "none", 0) ? 0 : index},
-                                                 .removes = words_number(words, "remove", 0) != 0}};
-    return command_check(&command, NULL) == OK ? clients_command(clients, machine, words, slot, &command)
-                                               : STEP_UNKNOWN;
+    struct model ret = {.since_index = 0};
+    for (uint32_t i = 0; i < slot->consumed_count && slot->consumed[i].log_index <= index; i++) {
+        const struct command_consumer *command = &slot->consumed[i].command;
+        const struct consumer *stated = &command->stated;
+        struct bytes owner = ret.stated.owner.len > 0 ? ret.stated.owner : stated->owner;
+        bool exists = ret.stated.name.len > 0, has_begun = exists && ret.stated.cluster == stated->cluster;
+        if (!bytes_is_equal(stated->name, name) || (stated->owner.len > 0 && !bytes_is_equal(owner, stated->owner)) ||
+            (exists && !bytes_is_equal(ret.stated.channel_prefix, stated->channel_prefix)))
+            continue;
+        if (command->removes) {
+            ret = (struct model){.since_index = 0};
+            continue;
+        }
+        if (command->since_index == 0 && !has_begun)
+            ret = (struct model){*stated, .since_index = slot->consumed[i].log_index};
+        else if (!has_begun || command->since_index != ret.since_index)
+            continue;
+        ret.stated.owner = owner;
+        for (uint32_t k = 0; k < stated->slots_count; k++)
+            ret.indexes[k] = MAX(ret.indexes[k], stated->indexes[k]);
+    }
+    return ret;
 }
 
-/* The model keeps the commands, and computes the state of one consumer from them. */
+enum step clients_consume(struct clients *clients, struct machine *machine, const struct words *words)
+{
+    const struct world *world = clients->world;
+    const struct witness_slot *slots = world->sim->witness->slots;
+    uint64_t only = words_number(words, "slot", UINT64_MAX), indexes[MODEL_SLOTS] = {0};
+    if (words->words_count < 3 || world->slots > MODEL_SLOTS)
+        return STEP_UNKNOWN;
+    for (slot_id slot = 0; slot < world->slots; slot++)
+        if (only == slot || only == UINT64_MAX)
+            indexes[slot] = slots[slot].applied - MIN(slots[slot].applied, words_number(words, "back", 0));
+    struct command command = {
+        .kind = COMMAND_CONSUMER,
+        .consumer = {.stated = {.name = bytes_of_string(words->word[2]),
+                                .owner = option_bytes(words, "owner"),
+                                .channel_prefix = option_bytes(words, "prefix"),
+                                .cluster = (machine->node == NULL ? 0 : node_history(machine->node)) +
+                                           words_number(words, "other", 0),
+                                .indexes = indexes,
+                                .slots_count = words_number(words, "none", 0) ? 0 : world->slots},
+                     .removes = words_number(words, "remove", 0) != 0}};
+    struct model known = model_of(&slots[0], command.consumer.stated.name, UINT64_MAX);
+    if (words_number(words, "late", 0))
+        command.consumer.since_index = 1;
+    else if (known.stated.cluster == command.consumer.stated.cluster && !words_number(words, "begin", 0))
+        command.consumer.since_index = known.since_index;
+    return command_check(&command, NULL) == OK ? clients_command(clients, machine, words, 0, &command) : STEP_UNKNOWN;
+}
+
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command)
 {
@@ -45,30 +91,10 @@ void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t inde
     stated->name = arena_copy(&witness->arena, stated->name);
     stated->owner = arena_copy(&witness->arena, stated->owner);
     stated->channel_prefix = arena_copy(&witness->arena, stated->channel_prefix);
+    stated->indexes =
+        (const void *)arena_copy(&witness->arena, bytes_of(stated->indexes, stated->slots_count * sizeof(uint64_t)))
+            .data;
     tally_add(&witness->world->sim->events, "CONSUMED", 1);
-}
-
-/* Returns the consumer after this log index, with the highest index that it has stated. No name: there is none. */
-static struct consumer model_of(const struct witness_slot *slot, struct bytes name, uint64_t index)
-{
-    struct consumer ret = {.index = 0};
-    for (uint32_t i = 0; i < slot->consumed_count && slot->consumed[i].log_index <= index; i++) {
-        const struct witness_consumed *item = &slot->consumed[i];
-        const struct consumer *stated = &item->command.stated;
-        bool is_of_other = ret.owner.len > 0 && stated->owner.len > 0 && !bytes_is_equal(ret.owner, stated->owner);
-        bool has_other_filter = ret.name.len > 0 && !bytes_is_equal(ret.channel_prefix, stated->channel_prefix);
-        if (!bytes_is_equal(stated->name, name) || is_of_other || has_other_filter)
-            continue;
-        if (item->command.removes) {
-            ret = (struct consumer){.index = 0};
-        } else if (stated->index < item->log_index) {
-            ret = (struct consumer){.name = name,
-                                    .owner = ret.owner.len > 0 ? ret.owner : stated->owner,
-                                    .channel_prefix = stated->channel_prefix,
-                                    .index = MAX(ret.index, stated->index)};
-        }
-    }
-    return ret;
 }
 
 /* Whether all entries after `after`, through `last`, are commands of consumers. */
@@ -80,50 +106,39 @@ static bool has_only_consumed(const struct witness_slot *slot, uint64_t after, u
     return count == last - after;
 }
 
-static const struct consumer_state *find(const struct msg_consumers *found, struct bytes name)
+static void check_consumer(struct world *world, const struct consumers *found, struct bytes name,
+                           const struct model *want)
 {
+    const struct consumer *stored = NULL;
     for (uint32_t i = 0; i < found->count; i++)
-        if (bytes_is_equal(found->items[i].state.stated.name, name))
-            return &found->items[i].state;
-    return NULL;
-}
-
-void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id slot)
-{
-    const struct witness_slot *at = &witness->slots[slot];
-    struct arena arena;
-    struct msg_consumers found = {0};
-    arena_init(&arena);
-    if (at->consumed_count > 0 && msg_list_consumers(msg, slot, true, &arena, &found, NULL) != OK)
-        world_fail(witness->world, "I14: cannot read the consumers of slot %u", slot);
-    for (uint32_t i = 0; i < at->consumed_count; i++) {
-        struct bytes name = at->consumed[i].command.stated.name;
-        const struct consumer_state *state = find(&found, name);
-        struct consumer want = model_of(at, name, found.applied_index);
-        uint64_t confirmed = state == NULL ? 0 : state->stated.index;
-        if ((state == NULL) != (want.name.len == 0) || confirmed < want.index ||
-            !has_only_consumed(at, want.index, confirmed))
-            world_fail(witness->world, "I70: consumer %.*s has confirmed %llu of slot %u, but has stated %llu",
-                       (int)name.len, (const char *)name.data, LLU(confirmed), slot, LLU(want.index));
+        stored = bytes_is_equal(found->items[i].stated.name, name) ? &found->items[i].stated : stored;
+    if ((stored == NULL) != (want->stated.name.len == 0))
+        world_fail(world, "I70: consumer %.*s %s", (int)name.len, (const char *)name.data,
+                   stored == NULL ? "is missing" : "should not exist");
+    for (slot_id slot = 0; stored != NULL && slot < world->slots; slot++) {
+        uint64_t confirmed = consumer_confirmed(stored, want->stated.cluster, slot);
+        if (confirmed != want->indexes[slot])
+            world_fail(world, "I70: consumer %.*s has confirmed %llu of slot %u, but has stated %llu", (int)name.len,
+                       (const char *)name.data, LLU(confirmed), slot, LLU(want->indexes[slot]));
+        if (consumer_confirmed(stored, want->stated.cluster + 1, slot) != 0)
+            world_fail(world, "I71: a consumer has confirmed deletes of another cluster");
     }
-    arena_done(&arena);
 }
 
-void witness_check_restored_consumers(struct witness *witness, struct msg *msg, slot_id slot, uint64_t exact_index)
+void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id slot, uint64_t applied)
 {
     const struct witness_slot *at = &witness->slots[slot];
     struct arena arena;
-    struct msg_consumers found = {0};
+    struct consumers found = {0};
     arena_init(&arena);
-    enum err err = msg_list_consumers(msg, slot, true, &arena, &found, NULL);
-    assert(err == OK);
-    for (uint32_t i = 0; i < found.count; i++)
-        if (found.items[i].state.stated.index != 0)
-            world_fail(witness->world, "I71: after a restore, a consumer has confirmed deletes of slot %u", slot);
+    if (at->consumed_count > 0 && msg_list_consumers(msg, &arena, &found, NULL) != OK)
+        world_fail(witness->world, "I14: cannot read the consumers");
+    if (!has_only_consumed(at, found.run_after, found.run_last))
+        world_fail(witness->world, "I70: consumers need not confirm the entries after %llu", LLU(found.run_after));
     for (uint32_t i = 0; i < at->consumed_count; i++) {
         struct bytes name = at->consumed[i].command.stated.name;
-        if (model_of(at, name, exact_index).name.len > 0 && find(&found, name) == NULL)
-            world_fail(witness->world, "I71: a restore lacks a consumer of slot %u", slot);
+        struct model want = model_of(at, name, applied);
+        check_consumer(witness->world, &found, name, &want);
     }
     arena_done(&arena);
 }

@@ -238,6 +238,7 @@ static enum step expect_of_machine(struct world *world, struct machine *machine,
         uint64_t value;
     } numbers[] = {{"full-syncs", metrics.full_syncs_total},
                    {"apply-stalls", metrics.apply_stalls_total},
+                   {"consumer-lags", metrics.consumer_lag_s > 0},
                    {"read-jobs", count_read_jobs(machine)},
                    {"commit", status.commit},
                    {"applied", status.applied},

@@ -163,9 +163,7 @@ void witness_check_age(const struct witness *witness, slot_id slot, uint64_t fro
 /* node_consumers.c */
 void witness_apply_consumer(struct witness *witness, slot_id slot, uint64_t index,
                             const struct command_consumer *command);
-void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id slot); /* I70 */
-/* I71. exact_index: the restore has the entries up to here, and no others; 0: not known. */
-void witness_check_restored_consumers(struct witness *witness, struct msg *msg, slot_id slot, uint64_t exact_index);
+void witness_check_consumers(struct witness *witness, struct msg *msg, slot_id slot, uint64_t applied); /* I70, I71 */
 /* Compares a client's answer with the model's result (I35). */
 void witness_result(struct witness *witness, slot_id slot, const struct msg_result *result, uint64_t op);
 

@@ -254,7 +254,7 @@ static void draw_forget_channel(struct rng *rng, struct buf *line, void *state)
 
 static void draw_consume(struct rng *rng, struct buf *line, void *state)
 {
-    static const char *const extras[] = {"",        "",          "",         " back=3",  " ahead=20",
+    static const char *const extras[] = {"",        "",          " begin=1", " back=3",  " late=1",  " other=1",
                                          " none=1", " prefix=a", " owner=x", " owner=y", " remove=1"};
     const struct drawn *d = state;
     unsigned node = any_node(rng, state), name = (unsigned)rng_below(rng, 2), slot = (unsigned)rng_below(rng, d->slots);

@@ -292,14 +292,12 @@ static void print_job(const struct certificate *certificate, struct buf *out)
 
 static void print_consumers(const struct certificate *certificate, struct buf *out)
 {
-    struct arena arena;
-    arena_init(&arena);
-    struct certificate_consumers sum = certificate_sum_consumers(certificate, &arena);
-    for (uint32_t i = 0; i < sum.count; i++)
-        buf_printf(out, "consumer %.*s: %s\n", (int)sum.items[i].name.len, (const char *)sum.items[i].name.data,
-                   certificate_is_confirmed(&sum, i) ? "confirmed; this is its own statement, which no node can check"
-                                                     : "pending; it may still have the messages");
-    arena_done(&arena);
+    for (uint32_t i = 0; i < certificate->consumers_count; i++) {
+        const struct certificate_consumer *consumer = &certificate->consumers[i];
+        buf_printf(out, "consumer %.*s: %s\n", (int)consumer->name.len, (const char *)consumer->name.data,
+                   consumer->is_confirmed ? "confirmed; this is its own statement, which no node can check"
+                                          : "pending; it may still have the messages");
+    }
 }
 
 static void print_exceptions(const struct certificate *certificate, struct buf *out)

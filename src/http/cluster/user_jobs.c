@@ -39,11 +39,12 @@ struct user_jobs {
     uint32_t count, capacity, last;
     struct open_part open[SHOWN_SLOTS_MAX]; /* with id */
     uint32_t open_count;
-    uint32_t unread;          /* slots that could not be read */
-    struct node_call fault;   /* the first of their calls */
-    struct job_list *list;    /* without id */
-    request_handler *allowed; /* of user_jobs_check_access */
+    uint32_t unread;        /* slots that could not be read */
+    struct node_call fault; /* the first of their calls */
+    struct job_list *list;  /* without id */
+    user_job_handler *next; /* of user_jobs_read_confirmations */
     /* With id: */
+    uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
     uint64_t until_ms, pause_ms; /* of wait=confirmed; 0: it does not wait */
 };
@@ -144,8 +145,8 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
             continue;
         add(req, jobs, part);
         /* Its beginning counts too: the user may have deleted other messages shortly before. */
-        confirmations_add(req, &jobs->confirmations, &answer.consumers, &part->selection,
-                          part->state == RUNNING ? UINT64_MAX : MAX(part->log_index, part->last_index));
+        if (jobs->indexes != NULL)
+            jobs->indexes[scan->at] = MAX(part->log_index, part->last_index);
     }
     arena_done(&arena);
     return err;
@@ -162,6 +163,8 @@ static struct user_jobs *prepare(struct request *req, struct bytes id, request_h
                                     .finish = finish,
                                     .takes_errors = true};
     jobs->id = id;
+    if (id.len > 0)
+        jobs->indexes = arena_zero(&req->arena, jobs->scan.end * sizeof(*jobs->indexes));
     req->is_long = true; /* the deletes of a running job are counted in the delete log */
     return jobs;
 }
@@ -320,20 +323,36 @@ static bool is_missing(struct request *req, struct user_jobs *jobs)
     return true;
 }
 
-static void access_read(struct request *req)
+static enum err take_confirmations(struct request *req, struct user_jobs *jobs, struct why *why)
 {
-    struct user_jobs *jobs = req->state;
-    if (!is_missing(req, jobs))
-        jobs->allowed(req);
+    const struct job *job = &jobs->jobs[0];
+    const struct confirmable deletes = {.selection = job->first.selection,
+                                        .indexes = jobs->indexes,
+                                        .slots_count = jobs->scan.end,
+                                        .is_incomplete = job->parts[RUNNING] > 0 || parts_known(job) < jobs->scan.end};
+    return confirmations_take(req, &deletes, &jobs->confirmations, why);
 }
 
-void user_jobs_check_access(struct request *req, request_handler *next)
+static void confirmations_read(struct request *req)
 {
-    if (access_is_unlimited(req)) {
-        next(req);
-        return;
-    }
-    prepare(req, req->name, access_read)->allowed = next;
+    struct user_jobs *jobs = req->state;
+    struct why why = {.err = OK};
+    enum err err = take_confirmations(req, jobs, &why);
+    if (err == OK)
+        jobs->next(req, &jobs->confirmations);
+    else
+        reply_problem(req, err, &why);
+}
+
+static void job_found(struct request *req)
+{
+    if (!is_missing(req, req->state))
+        confirmations_ask(req, confirmations_read);
+}
+
+void user_jobs_read_confirmations(struct request *req, user_job_handler *next)
+{
+    prepare(req, req->name, job_found)->next = next;
     slot_scan_start(req);
 }
 
@@ -383,16 +402,14 @@ static void read_again(struct request *req)
     slot_scan_start(req);
 }
 
-static void job_read(struct request *req)
+static void consumers_read(struct request *req)
 {
     struct user_jobs *jobs = req->state;
-    if (is_missing(req, jobs))
-        return;
     enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
     uint64_t now_ms = clock_mono_ms();
-    if (state == NODE_JOB_RUNNING || parts_known(&jobs->jobs[0]) < jobs->scan.end)
-        confirmations_doubt(&jobs->confirmations);
-    if (jobs->confirmations.has_pending && state != NODE_JOB_FAILED && now_ms < jobs->until_ms &&
+    (void)take_confirmations(req, jobs, NULL); /* the reply says if the consumers are not known */
+    req->timed_from_ms = now_ms;
+    if (!jobs->confirmations.is_confirmed && state != NODE_JOB_FAILED && now_ms < jobs->until_ms &&
         !http_is_stopping(req->http)) {
         request_wait_until(req, MIN(now_ms + jobs->pause_ms, jobs->until_ms), read_again);
         return;
@@ -405,6 +422,12 @@ static void job_read(struct request *req)
     for (uint32_t i = 0; i < jobs->open_count; i++)
         request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, jobs->open[i].slot);
     request_wait_calls(req, calls, jobs->open_count, show);
+}
+
+static void job_read(struct request *req)
+{
+    if (!is_missing(req, req->state))
+        confirmations_ask(req, consumers_read);
 }
 
 static void read_and_show(struct request *req)

@@ -9,7 +9,10 @@
 enum { USER_JOBS_DIGITS = 16 };
 
 void user_jobs_name(char ret_id[NODE_JOB_ID_BYTES]); /* makes an id for a new job */
-/* Runs next if the caller may see the job req->name. Otherwise replies as if there were no such job. Uses req->state. */
-void user_jobs_check_access(struct request *req, request_handler *next);
+struct confirmations;
+typedef void user_job_handler(struct request *req, const struct confirmations *confirmations);
+/* Runs next with the consumers of the job req->name, which are in the request's arena. Replies with an error instead if
+ * they cannot be read, or if there is no such job that the caller may see. Uses req->state. */
+void user_jobs_read_confirmations(struct request *req, user_job_handler *next);
 
 #endif

@@ -74,17 +74,7 @@ static const char *why_unsigned(struct request *req, const struct node_call *cal
                                                                  : err_slug(call->err);
 }
 
-/* Whether some members have a confirmation that others have not applied yet. */
-static bool differs_in_consumers(struct request *req, const struct certificate *certificate)
-{
-    struct certificate_consumers sum = certificate_sum_consumers(certificate, &req->arena);
-    for (uint32_t i = 0; i < sum.count; i++)
-        if (sum.items[i].confirmations > 0 && !certificate_is_confirmed(&sum, i))
-            return true;
-    return false;
-}
-
-/* Members apply a confirmation at slightly different times. These routes have no number, so it counts the attempts. */
+/* Members apply a change of replicas at slightly different times. These routes have no number, so it counts the attempts. */
 static bool asks_again(struct request *req, const struct certificate *certificate)
 {
     if (req->number == ASKS_AGAIN_MAX || http_is_stopping(req->http))
@@ -104,7 +94,7 @@ static void issue(struct request *req, const struct certificate *certificate)
     certificate_write(certificate, node_key(http_node(req->http)), &req->out);
     if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &fault) != OK)
         err = why_set(&why, ERR_CONFLICT, "the nodes disagree, as they do while replicas move: %s", fault.text);
-    if ((err != OK || differs_in_consumers(req, certificate)) && asks_again(req, certificate))
+    if (err != OK && asks_again(req, certificate))
         return;
     if (err == OK)
         reply_send(req, 200, MEDIA_JSON);
@@ -112,9 +102,19 @@ static void issue(struct request *req, const struct certificate *certificate)
         reply_problem(req, err, &why);
 }
 
+/* A certificate has all consumers, also those that the caller may not see elsewhere. */
+static void set_consumers(struct request *req, struct certificate *certificate, const struct confirmations *found)
+{
+    struct certificate_consumer *items = arena_alloc(&req->arena, found->count * sizeof(*items));
+    for (uint32_t i = 0; i < found->count; i++)
+        items[i] = (struct certificate_consumer){bytes_of_string(found->items[i].name), found->items[i].is_confirmed};
+    certificate->consumers = items;
+    certificate->consumers_count = found->count;
+}
+
 /* Replies with the certificate of these parts. */
 static void reply_parts(struct request *req, struct certificate_part *parts, uint32_t count,
-                        const struct node_cluster *cluster)
+                        const struct node_cluster *cluster, const struct confirmations *confirmations)
 {
     struct node *node = http_node(req->http);
     struct certificate *certificate = arena_zero(&req->arena, sizeof(*certificate));
@@ -125,12 +125,13 @@ static void reply_parts(struct request *req, struct certificate_part *parts, uin
         parts[i].statement.removed = cluster->removed;
         parts[i].statement.removed_count = cluster->removed_count;
     }
+    set_consumers(req, certificate, confirmations);
     certificate->issuer = node_self(node);
     issue(req, certificate);
 }
 
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
-                       const struct certificate_consumers *consumers, const struct node_admin *members)
+                       const struct confirmations *confirmations, const struct node_admin *members)
 {
     struct buf missing = BUF_INIT;
     list_unsigned(members, &missing);
@@ -144,12 +145,15 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     struct certificate_part *parts = parts_of(req, record, cluster->identity, members);
-    for (uint32_t i = 0; i < members->items_count; i++)
-        parts[i].statement.consumers = *consumers;
-    reply_parts(req, parts, members->items_count, cluster);
+    reply_parts(req, parts, members->items_count, cluster, confirmations);
 }
 
 /* ---- jobs that delete the messages of a user --------------------------------------------------- */
+
+struct job_certificate {
+    struct node_cluster cluster;
+    const struct confirmations *confirmations;
+};
 
 static void refuse_job(struct request *req, const struct buf *missing, bool is_unknown)
 {
@@ -164,7 +168,7 @@ static void refuse_job(struct request *req, const struct buf *missing, bool is_u
 /* Each node has answered with its part, or why it cannot sign it. */
 static void job_answered(struct request *req)
 {
-    const struct node_cluster *cluster = req->state;
+    const struct job_certificate *state = req->state;
     struct certificate_part *parts = arena_zero(&req->arena, req->calls_count * sizeof(*parts));
     uint32_t count = 0, unknown = 0, refused = 0;
     struct buf missing = BUF_INIT;
@@ -182,24 +186,25 @@ static void job_answered(struct request *req)
                        why_unsigned(req, call));
     }
     if (missing.len == 0 && count > 0)
-        reply_parts(req, parts, count, cluster);
+        reply_parts(req, parts, count, &state->cluster, state->confirmations);
     else
         refuse_job(req, &missing, unknown > 0 && count == 0 && refused == 0);
     buf_done(&missing);
 }
 
-static void ask_for_job(struct request *req)
+static void ask_for_job(struct request *req, const struct confirmations *confirmations)
 {
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    struct job_certificate *state = req->state = arena_alloc(&req->arena, sizeof(*state));
+    struct node_cluster *cluster = &state->cluster;
+    state->confirmations = confirmations;
     node_get_cluster(http_node(req->http), cluster);
     struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
     for (uint32_t i = 0; i < cluster->peers_count; i++)
         jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_ATTEST, req->name);
-    req->state = cluster;
     request_wait_calls(req, calls, cluster->peers_count, job_answered);
 }
 
 void job_certificate_run(struct request *req)
 {
-    user_jobs_check_access(req, ask_for_job);
+    user_jobs_read_confirmations(req, ask_for_job);
 }

@@ -4,11 +4,11 @@
 #define HTTP_CERTIFICATE_H
 
 #include "certificate/certificate.h"
-#include "http/request/request.h"
+#include "http/request/confirmations.h"
 
 /* Replies with the certificate, or with an error that names the nodes that have not purged the delete. members is the
  * result of NODE_CALL_REPLICAS with the delete's log index. */
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
-                       const struct certificate_consumers *consumers, const struct node_admin *members);
+                       const struct confirmations *confirmations, const struct node_admin *members);
 
 #endif

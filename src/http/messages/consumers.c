@@ -1,39 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/consumers: named readers of the feed. Every slot has every consumer, with its own part of the cursor. So each
- * request first reads all slots. A PUT then sends a command to those slots in which it changes something. */
+/* /v1/consumers: named readers of the feed. They are stored in slot 0, and a change is one command for that slot. The
+ * other slots are only read, for the deletes that a consumer has not confirmed. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
+#include "http/request/confirmations.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
-#include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
 #include "msg/feed_cursor.h"
 #include "sys/log.h"
 #include "text/base64.h"
 #include "text/jwrite.h"
+#include "wire/command.h"
 
 static_assert((int)TOKEN_NAME_MAX_BYTES <= (int)CONSUMER_OWNER_MAX_BYTES, "every token can own a consumer");
 
 enum { LIMITED_CONSUMERS_MAX = 8 }; /* of a token for some channels, so that it cannot take all places */
 
-/* A consumer with the sums of its parts in the slots. */
-struct summary {
-    struct consumer_state state; /* of the first slot that has it; its strings are in the arena */
-    uint64_t pending_since_ms;   /* the earliest; 0: none */
-};
-
-struct consumers {
+struct consumers_state {
     struct slot_scan scan; /* must be the first member */
-    struct summary *items; /* in the arena; those that the caller may see. With a name: only that one */
-    uint32_t count, capacity;
-    struct feed_slot *slots; /* in the arena, with a name: its stored cursor */
-    uint64_t life;           /* with a name: the origin of that cursor. A removal or a restore changes it. 0: none */
-    /* Plans the command of a slot. stored NULL: the slot does not have the consumer. NULL: the request only reads */
-    enum err (*plan)(struct request *req, const struct msg_consumers *all, const struct consumer_state *stored,
-                     struct why *why);
-    struct consumer stated;          /* PUT: from the body, without an index */
-    struct feed_cursor cursor;       /* PUT: from the body */
-    struct command_consumer *wanted; /* in the arena, for each slot; without a name: no command */
+    uint64_t cluster;
+    struct consumers all;                              /* in the arena */
+    const struct consumer_state *shown[CONSUMERS_MAX]; /* those that the caller may see. With a name: only that one */
+    uint64_t pending_since_ms[CONSUMERS_MAX];          /* of each one that is shown; 0: it has no delete to confirm */
+    uint32_t count;
+    struct consumer_place *places; /* in the arena; `count` for each of the slots that are read at once */
+    struct command_consumer command;
+    uint64_t origin; /* PUT: of the cursor in the body */
 };
 
 /* ---- reading ---------------------------------------------------------------------------------- */
@@ -48,100 +41,89 @@ static bool is_visible(struct request *req, const struct consumer *consumer)
     return access_check_selection(req, &filter, NULL) == OK;
 }
 
-static void keep(struct request *req, struct consumer *consumer)
+static struct consumers_state *prepare(struct request *req)
 {
-    consumer->name = arena_copy(&req->arena, consumer->name);
-    consumer->owner = arena_copy(&req->arena, consumer->owner);
-    consumer->channel_prefix = arena_copy(&req->arena, consumer->channel_prefix);
+    struct consumers_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
+    state->cluster = node_history(http_node(req->http));
+    return state;
 }
 
-static void add(struct request *req, struct consumers *state, const struct msg_consumer *part)
+/* Reads the consumers and runs next, or replies with the error. */
+static void start(struct request *req, enum err err, const struct why *why, request_handler *next)
 {
-    uint32_t at = 0;
-    while (at < state->count && !bytes_is_equal(state->items[at].state.stated.name, part->state.stated.name))
-        at++;
-    if (at == state->count) {
-        if (state->count == state->capacity)
-            state->items = arena_grow(&req->arena, state->items, state->count, &state->capacity, sizeof(*state->items));
-        state->items[state->count++] = (struct summary){.state = part->state};
-        keep(req, &state->items[at].state.stated);
+    if (err == OK)
+        confirmations_ask(req, next);
+    else
+        reply_problem(req, err, why);
+}
+
+/* Takes the answer of slot 0. Returns false if it has replied with an error. */
+static bool take_consumers(struct request *req, struct consumers_state *state)
+{
+    struct why why = {.err = OK};
+    struct msg_answer answer;
+    if (reply_calls_error(req))
+        return false;
+    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return false;
     }
-    struct summary *item = &state->items[at];
-    item->state.updated_ms = MAX(item->state.updated_ms, part->state.updated_ms);
-    if (part->pending_since_ms != 0 && (item->pending_since_ms == 0 || part->pending_since_ms < item->pending_since_ms))
-        item->pending_since_ms = part->pending_since_ms;
+    state->all = answer.consumers;
+    for (uint32_t i = 0; i < state->all.count; i++) {
+        const struct consumer_state *item = &state->all.items[i];
+        if ((req->name.len == 0 || bytes_is_equal(item->stated.name, req->name)) && is_visible(req, &item->stated))
+            state->shown[state->count++] = item;
+    }
+    return true;
 }
 
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
+    struct consumers_state *state = (struct consumers_state *)scan;
+    struct consumer_place *places = &state->places[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
     (void)limit;
-    bool finds_lags = ((const struct consumers *)scan)->plan == NULL;
-    *ret = (struct msg_query){.kind = MSG_QUERY_CONSUMERS, .slot = slot, .number = finds_lags};
+    for (uint32_t i = 0; i < state->count; i++)
+        places[i] = consumer_place_in(&state->shown[i]->stated, state->cluster, slot);
+    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {places, state->count}};
 }
 
-/* Where a consumer has confirmed nothing, its copy can have anything: it may have existed before, and a restore or a
- * request has removed it, or a restore has taken its cursor. So its feed begins with 'lost' for the whole slot. */
-static struct feed_slot place_of(const struct consumer_state *stored)
+static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    uint64_t index = stored == NULL ? 0 : stored->stated.index;
-    return (struct feed_slot){
-        .index = index, .is_included = true, .is_restored = index == 0 && !MUTANT(new_consumer_has_no_copy)};
-}
-
-/* The result is none of FEED_FROM_*. */
-static uint64_t extend_life(uint64_t life, uint32_t slot, const struct consumer_state *stored)
-{
-    life = hash64_of_pair(life + slot, stored->stated.name);
-    return hash64_of_pair(life + stored->since_index, stored->stated.name) | 2;
-}
-
-static enum err take_slot(struct request *req, const struct msg_consumers *all, struct why *why)
-{
-    struct consumers *state = req->state;
-    const struct consumer_state *stored = NULL;
-    for (uint32_t i = 0; i < all->count; i++) {
-        const struct consumer_state *item = &all->items[i].state;
-        bool is_named = bytes_is_equal(item->stated.name, req->name);
-        if ((is_named || req->name.len == 0) && is_visible(req, &item->stated))
-            add(req, state, &all->items[i]);
-        stored = is_named ? item : stored;
-    }
-    state->slots[state->scan.at] = place_of(stored);
-    if (stored != NULL)
-        state->life = extend_life(state->life + node_history(http_node(req->http)), state->scan.at, stored);
-    return state->plan == NULL ? OK : state->plan(req, all, stored, why);
-}
-
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
-{
+    struct consumers_state *state = req->state;
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    if (err == OK)
-        err = take_slot(req, &answer.consumers, why);
+    if (err == OK && consumer_confirmed(&state->command.stated, state->cluster, scan->at) > answer.lags.applied_index)
+        err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
+    for (uint32_t i = 0; err == OK && i < state->count; i++) {
+        uint64_t since_ms = consumer_pending_since(state->shown[i], answer.lags.since_ms[i]);
+        if (since_ms != 0 && (state->pending_since_ms[i] == 0 || since_ms < state->pending_since_ms[i]))
+            state->pending_since_ms[i] = since_ms;
+    }
     arena_done(&arena);
     return err;
 }
 
-static struct consumers *prepare(struct request *req, request_handler *finish)
+/* Finds the lags of the consumers that are shown, and checks that no slot is behind the cursor of the command. */
+static void read_slots(struct request *req, struct consumers_state *state, request_handler *finish)
 {
-    uint32_t slots = node_slot_count(http_node(req->http));
-    struct consumers *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->scan = (struct slot_scan){
-        .end = slots, .consistency = NODE_LINEARIZABLE, .left = 1, .ask = ask, .visit = visit, .finish = finish};
-    state->slots = arena_zero(&req->arena, slots * sizeof(*state->slots));
-    req->is_long = true;
-    return state;
+    state->places = arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->places));
+    state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+                                     .consistency = NODE_LINEARIZABLE,
+                                     .left = 1,
+                                     .ask = ask_for_lags,
+                                     .visit = take_lags,
+                                     .finish = finish};
+    slot_scan_start(req);
 }
 
-/* Starts the scan, or replies with the error. */
-static void start(struct request *req, enum err err, const struct why *why)
+/* The origin of a consumer's stored cursor, and of all feeds that begin there. It is none of FEED_FROM_*. */
+static uint64_t origin_of(const struct consumer_state *stored)
 {
-    if (err == OK)
-        slot_scan_start(req);
-    else
-        reply_problem(req, err, why);
+    uint64_t name = hash64_of_pair(stored->stated.cluster, stored->stated.name);
+    return hash64_of_pair(name + stored->since_index, stored->stated.name) | 2;
 }
 
 /* ---- replies ---------------------------------------------------------------------------------- */
@@ -154,32 +136,33 @@ static void write_name(struct buf *out, const char *key, struct bytes name)
 }
 
 /* Leaves the object open. */
-static void write_summary(struct request *req, const struct summary *item)
+static void write_summary(struct request *req, const struct consumer_state *item, uint64_t since_ms)
 {
-    const struct consumer *consumer = &item->state.stated;
+    const struct consumer *consumer = &item->stated;
     struct buf *out = &req->out;
-    uint64_t now_ms = node_time_ms(http_node(req->http)), since_ms = item->pending_since_ms;
+    uint64_t now_ms = node_time_ms(http_node(req->http));
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", consumer->name);
     jwrite_member_known(out, "channel_type", consumer->channel_types != 0, consumer->channel_types - 1);
     write_name(out, "channel_prefix", consumer->channel_prefix);
     write_name(out, "owner", consumer->owner);
-    jwrite_member_u64(out, "created_at", item->state.created_ms);
-    jwrite_member_u64(out, "updated_at", item->state.updated_ms);
+    jwrite_member_u64(out, "created_at", item->created_ms);
+    jwrite_member_u64(out, "updated_at", item->updated_ms);
     jwrite_member_text(out, "state", since_ms != 0 ? "pending" : "confirmed");
     jwrite_member_u64(out, "lag_ms", since_ms != 0 && now_ms > since_ms ? now_ms - since_ms : 0);
 }
 
-static void write_cursor(struct request *req, const struct consumers *state)
+/* After a restore, this is still a cursor of the old cluster. So the feed refuses it, and the reader starts again. */
+static void write_cursor(struct request *req, const struct consumer_state *stored)
 {
+    const struct consumer *consumer = &stored->stated;
+    struct feed_cursor cursor = feed_cursor_new(consumer->cluster, feed_filter_of(consumer),
+                                                node_slot_count(http_node(req->http)), &req->arena);
     struct buf encoded = BUF_INIT;
-    uint64_t cluster = node_history(http_node(req->http));
-    const struct feed_cursor cursor = {.cluster = cluster,
-                                       .ancestor = cluster,
-                                       .origin = state->life,
-                                       .filter = feed_filter_hash(feed_filter_of(&state->items[0].state.stated)),
-                                       .slot_count = state->scan.end,
-                                       .slots = state->slots};
+    cursor.origin = origin_of(stored);
+    for (uint32_t slot = 0; slot < cursor.slot_count; slot++)
+        cursor.slots[slot] =
+            (struct feed_slot){.index = consumer_confirmed(consumer, consumer->cluster, slot), .is_included = true};
     feed_cursor_encode(&encoded, &cursor);
     buf_append_string(&req->out, ",\"cursor\":\"");
     base64url_append(&req->out, buf_bytes(&encoded));
@@ -188,7 +171,7 @@ static void write_cursor(struct request *req, const struct consumers *state)
 }
 
 /* Replies with an error, unless the consumer was found. */
-static bool is_missing(struct request *req, const struct consumers *state)
+static bool is_missing(struct request *req, const struct consumers_state *state)
 {
     struct why why;
     if (state->count > 0)
@@ -200,39 +183,55 @@ static bool is_missing(struct request *req, const struct consumers *state)
 
 static void show(struct request *req)
 {
-    struct consumers *state = req->state;
-    if (is_missing(req, state))
-        return;
-    write_summary(req, &state->items[0]);
-    write_cursor(req, state);
+    struct consumers_state *state = req->state;
+    write_summary(req, state->shown[0], state->pending_since_ms[0]);
+    write_cursor(req, state->shown[0]);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
 
 static void show_list(struct request *req)
 {
-    const struct consumers *state = req->state;
+    const struct consumers_state *state = req->state;
     buf_append_string(&req->out, "{\"consumers\":[");
     for (uint32_t i = 0; i < state->count; i++) {
         jwrite_comma(&req->out);
-        write_summary(req, &state->items[i]);
+        write_summary(req, state->shown[i], state->pending_since_ms[i]);
         buf_put_u8(&req->out, '}');
     }
     buf_append_string(&req->out, "]}");
     reply_send(req, 200, MEDIA_JSON);
 }
 
+static void list_read(struct request *req)
+{
+    struct consumers_state *state = req->state;
+    if (!take_consumers(req, state))
+        return;
+    if (state->count == 0)
+        show_list(req);
+    else
+        read_slots(req, state, show_list);
+}
+
 void consumers_run(struct request *req)
 {
-    prepare(req, show_list);
-    slot_scan_start(req);
+    prepare(req);
+    confirmations_ask(req, list_read);
+}
+
+static void get_read(struct request *req)
+{
+    struct consumers_state *state = req->state;
+    if (take_consumers(req, state) && !is_missing(req, state))
+        read_slots(req, state, show);
 }
 
 void consumer_get_run(struct request *req)
 {
     struct why why = {.err = OK};
-    prepare(req, show);
-    start(req, consumer_check_name(req->name, &why), &why);
+    prepare(req);
+    start(req, consumer_check_name(req->name, &why), &why, get_read);
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
@@ -247,27 +246,13 @@ static enum err explain(const struct request *req, enum err err, struct why *why
         return why_set(why, err, "the consumer '%.*s' has another filter: remove it first, or use another name", len,
                        name);
     if (err == ERR_NOT_FOUND)
-        return why_set(
-            why, ERR_CONFLICT,
-            "'cursor' is not of a feed that began at the stored cursor of the consumer '%.*s', since that was "
-            "last created or restored: send this request without 'cursor', and read from the one in the reply",
-            len, name);
+        return why_set(why, ERR_CONFLICT,
+                       "'cursor' does not continue the stored cursor of the consumer '%.*s': read the feed from that "
+                       "one. If the consumer was removed or the cluster restored, empty your copy and start again",
+                       len, name);
     if (err == ERR_TOO_LARGE)
         return why_set(why, ERR_CONFLICT, "there are %d consumers, and no more are allowed: remove one", CONSUMERS_MAX);
-    return err == OK ? OK : why_set(why, err, "'cursor' lies in the future: it must be one that the feed has sent");
-}
-
-static bool make_command(struct request *req, uint32_t slot, struct command *ret)
-{
-    const struct consumers *state = req->state;
-    *ret = (struct command){.kind = COMMAND_CONSUMER, .consumer = state->wanted[slot]};
-    return ret->consumer.stated.name.len > 0;
-}
-
-/* The slot can have changed since it was read. */
-static enum err check_result(struct request *req, const struct msg_result *result, struct why *why)
-{
-    return explain(req, result->consumer_err, why);
+    return err == OK ? OK : why_set(why, err, "%s", err_sentence(err));
 }
 
 /* The list of consumers decides what certificates state, so its changes are logged. */
@@ -277,111 +262,166 @@ static void log_change(const struct request *req, const char *message)
              req->caller.name == NULL ? "-" : req->caller.name);
 }
 
-static struct consumers *prepare_change(struct request *req, request_handler *finish)
+static struct consumers_state *prepare_change(struct request *req)
 {
-    struct consumers *state = prepare(req, finish);
-    state->wanted = arena_zero(&req->arena, state->scan.end * sizeof(*state->wanted));
-    state->stated.name = req->name;
-    state->stated.owner = req->caller.name == NULL ? BYTES_NONE : bytes_of_string(req->caller.name);
+    struct consumers_state *state = prepare(req);
+    state->command.stated.name = req->name;
+    state->command.stated.owner = req->caller.name == NULL ? BYTES_NONE : bytes_of_string(req->caller.name);
     return state;
 }
 
-static bool owns_too_many(const struct request *req, const struct msg_consumers *all, struct bytes owner)
+static void command_done(struct request *req)
+{
+    const struct consumers_state *state = req->state;
+    struct why why = {.err = OK};
+    if (reply_calls_error(req))
+        return;
+    enum err err = explain(req, req->call.result->consumer_err, &why);
+    node_call_free_result(&req->call);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+    } else if (state->command.removes) {
+        log_change(req, "removed a consumer");
+        buf_put_u8(&req->out, '{');
+        jwrite_member_string(&req->out, "name", req->name);
+        buf_put_u8(&req->out, '}');
+        reply_send(req, 200, MEDIA_JSON);
+    } else {
+        if (state->command.since_index == 0)
+            log_change(req, "created a consumer");
+        consumer_get_run(req);
+    }
+}
+
+static void send_command(struct request *req)
+{
+    const struct consumers_state *state = req->state;
+    const struct command command = {.kind = COMMAND_CONSUMER, .consumer = state->command};
+    request_prepare_command(req, &req->call, 0, command_encode(&command));
+    request_wait_calls(req, &req->call, 1, command_done);
+}
+
+static bool owns_too_many(const struct request *req, const struct consumers *all, struct bytes owner)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < all->count; i++)
-        count += bytes_is_equal(all->items[i].state.stated.owner, owner);
+        count += bytes_is_equal(all->items[i].stated.owner, owner);
     return count >= LIMITED_CONSUMERS_MAX && !access_is_unlimited(req);
 }
 
-static enum err plan_put(struct request *req, const struct msg_consumers *all, const struct consumer_state *stored,
-                         struct why *why)
+/* Whether the stated cursor is ahead of the stored one. A confirmation is an entry of slot 0, so it moves the cursor of
+ * the feed. Such entries do not count, or each confirmation would cause the next one. */
+static bool is_ahead(const struct consumers_state *state, const struct consumer *stored)
 {
-    struct consumers *state = req->state;
-    const struct feed_slot *part = &state->cursor.slots[state->scan.at];
-    uint64_t index = part->is_included && !part->is_restored ? part->index : 0;
-    enum err err = stored != NULL                ? consumer_check_same(&stored->stated, &state->stated)
-                   : all->count == CONSUMERS_MAX ? ERR_TOO_LARGE
-                                                 : OK;
-    if (err == OK && index > all->applied_index)
-        err = ERR_BAD_PARAMETER;
-    if (err != OK || (stored != NULL && index <= stored->stated.index))
-        return explain(req, err, why);
-    if (stored == NULL && owns_too_many(req, all, state->stated.owner))
-        return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d consumers: remove one",
-                       LIMITED_CONSUMERS_MAX);
-    state->wanted[state->scan.at].stated = state->stated;
-    state->wanted[state->scan.at].stated.index = index;
-    state->wanted[state->scan.at].since_index = stored == NULL ? 0 : stored->since_index;
-    return OK;
-}
-
-static void put_done(struct request *req)
-{
-    if (((const struct consumers *)req->state)->count == 0)
-        log_change(req, "created a consumer");
-    consumer_get_run(req);
-}
-
-/* Any other feed can have skipped deletes, or the event 'lost'. A feed that began now is for an empty copy, so its cursor
- * can create a consumer. */
-static bool may_confirm(const struct consumers *state)
-{
-    if ((state->life != 0 && state->cursor.origin == state->life) || MUTANT(consumer_any_origin))
-        return true;
-    for (uint32_t slot = 0; slot < state->scan.end; slot++) {
-        const struct command_consumer *wanted = &state->wanted[slot];
-        if (wanted->stated.index > 0 && (wanted->since_index != 0 || state->cursor.origin != FEED_FROM_NOW))
-            return false;
+    const struct consumer *stated = &state->command.stated;
+    for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
+        uint64_t confirmed = consumer_confirmed(stored, state->cluster, slot);
+        if (slot == 0 && confirmed > 0 && confirmed >= state->all.run_after)
+            confirmed = MAX(confirmed, state->all.run_last);
+        if (stated->indexes[slot] > confirmed)
+            return true;
     }
+    return false;
+}
+
+static bool is_applied_here(struct request *req, const struct consumer *stated)
+{
+    for (uint32_t slot = 0; slot < stated->slots_count; slot++)
+        if (stated->indexes[slot] > node_applied_index(http_node(req->http), slot))
+            return MUTANT(consumer_in_future);
     return true;
 }
 
-static void put_planned(struct request *req)
+/* Completes the command, and says whether it is needed. Only a feed from the stored cursor can move it: another one may
+ * have skipped deletes. A consumer that is new, or from before a restore, can begin with the cursor of a new feed. */
+static enum err plan_put(struct request *req, struct consumers_state *state, bool *ret_is_needed, struct why *why)
 {
-    struct why why;
-    if (may_confirm(req->state))
-        slot_commands_send_each(req, make_command, check_result, put_done);
-    else
-        reply_problem(req, explain(req, ERR_NOT_FOUND, &why), &why);
+    const struct consumer *stated = &state->command.stated;
+    const struct consumer_state *stored = NULL;
+    for (uint32_t i = 0; i < state->all.count; i++)
+        stored = bytes_is_equal(state->all.items[i].stated.name, req->name) ? &state->all.items[i] : stored;
+    enum err err = stored != NULL                      ? consumer_check_same(&stored->stated, stated)
+                   : state->all.count == CONSUMERS_MAX ? ERR_TOO_LARGE
+                                                       : OK;
+    if (err != OK)
+        return explain(req, err, why);
+    if (stored == NULL && owns_too_many(req, &state->all, stated->owner))
+        return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d consumers: remove one",
+                       LIMITED_CONSUMERS_MAX);
+    bool is_right_feed = state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
+    *ret_is_needed = stored == NULL || stated->slots_count > 0;
+    if (stored != NULL && stored->stated.cluster == state->cluster) {
+        is_right_feed = state->origin == origin_of(stored);
+        *ret_is_needed = is_ahead(state, &stored->stated);
+        state->command.since_index = stored->since_index;
+    }
+    return is_right_feed || !*ret_is_needed || MUTANT(consumer_any_origin) ? OK : explain(req, ERR_NOT_FOUND, why);
 }
 
-static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers *state, struct why *why)
+static void put_read(struct request *req)
+{
+    struct consumers_state *state = req->state;
+    struct why why = {.err = OK};
+    bool is_needed = false;
+    if (!take_consumers(req, state))
+        return;
+    enum err err = plan_put(req, state, &is_needed, &why);
+    if (err != OK)
+        reply_problem(req, err, &why);
+    else if (!is_needed)
+        read_slots(req, state, show);
+    else if (is_applied_here(req, &state->command.stated))
+        send_command(req);
+    else
+        read_slots(req, state, send_command);
+}
+
+static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers_state *state,
+                            struct why *why)
 {
     const struct jvalue *text = jvalue_find(body, "cursor");
-    struct feed_filter filter = feed_filter_of(&state->stated);
+    struct consumer *stated = &state->command.stated;
+    struct feed_cursor cursor;
     struct bytes encoded;
-    uint64_t cluster = node_history(http_node(req->http));
-    state->cursor = feed_cursor_new(cluster, filter, state->scan.end, &req->arena);
-    if (cluster == 0)
+    stated->cluster = state->cluster;
+    state->origin = FEED_FROM_START;
+    if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");
     if (text == NULL)
         return OK;
     if (text->kind != JVALUE_STRING || !base64url_decode(text->string, &req->arena, &encoded))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
-    enum err err = feed_cursor_decode(encoded, state->scan.end, &req->arena, &state->cursor, why);
-    if (err == OK && state->cursor.filter != feed_filter_hash(filter))
+    enum err err = feed_cursor_decode(encoded, node_slot_count(http_node(req->http)), &req->arena, &cursor, why);
+    if (err != OK)
+        return err;
+    if (cursor.filter != feed_filter_hash(feed_filter_of(stated)))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made with another 'channel_type' or 'channel_prefix'");
-    if (err == OK && state->cursor.cluster != cluster)
-        return why_set(why, ERR_CONFLICT,
-                       "'cursor' is from before a restore, or of another cluster: read the feed from the stored "
-                       "cursor of the consumer");
-    return err;
+    if (cursor.cluster != state->cluster)
+        return why_set(why, ERR_UNKNOWN_HISTORY,
+                       "'cursor' is from before a restore, or of another cluster: empty your copy and start again");
+    uint64_t *indexes = arena_alloc(&req->arena, cursor.slot_count * sizeof(*indexes));
+    for (uint32_t slot = 0; slot < cursor.slot_count; slot++)
+        indexes[slot] = cursor.slots[slot].is_included ? cursor.slots[slot].index : 0;
+    stated->indexes = indexes;
+    stated->slots_count = cursor.slot_count;
+    state->origin = cursor.origin;
+    return OK;
 }
 
-static enum err read_body(struct request *req, struct consumers *state, struct why *why)
+static enum err read_body(struct request *req, struct consumers_state *state, struct why *why)
 {
     const struct jvalue *body = NULL;
+    struct consumer *stated = &state->command.stated;
     uint64_t type = UINT64_MAX;
     enum err err = json_fields_parse(req, &body, why);
     if (err == OK)
         err = json_fields_number(body, "channel_type", 0, UINT8_MAX, &type, NULL, why);
     if (err == OK)
-        err = json_fields_name(body, "channel_prefix", &state->stated.channel_prefix, why);
-    state->stated.channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
-    struct selection filter = consumer_filter(&state->stated);
+        err = json_fields_name(body, "channel_prefix", &stated->channel_prefix, why);
+    stated->channel_types = type == UINT64_MAX ? 0 : (uint32_t)type + 1;
+    struct selection filter = consumer_filter(stated);
     if (err == OK)
-        err = consumer_check(&state->stated, why);
+        err = consumer_check(stated, why);
     if (err == OK)
         err = access_check_selection(req, &filter, why);
     return err == OK ? read_cursor(req, body, state, why) : err;
@@ -390,47 +430,31 @@ static enum err read_body(struct request *req, struct consumers *state, struct w
 void consumer_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct consumers *state = prepare_change(req, put_planned);
-    state->plan = plan_put;
-    start(req, read_body(req, state, &why), &why);
+    start(req, read_body(req, prepare_change(req), &why), &why, put_read);
 }
 
-/* Each slot gets the filter that it has: two requests that created the consumer at once can have left different ones. */
-static enum err plan_delete(struct request *req, const struct msg_consumers *all, const struct consumer_state *stored,
-                            struct why *why)
+static void delete_read(struct request *req)
 {
-    struct consumers *state = req->state;
-    struct command_consumer *wanted = &state->wanted[state->scan.at];
-    (void)all;
-    if (stored == NULL || !is_visible(req, &stored->stated))
-        return OK;
-    *wanted = (struct command_consumer){.stated = stored->stated, .removes = true};
-    wanted->stated.owner = state->stated.owner;
-    keep(req, &wanted->stated);
-    return explain(req, consumer_check_same(&stored->stated, &wanted->stated), why);
-}
-
-static void delete_done(struct request *req)
-{
-    log_change(req, "removed a consumer");
-    buf_put_u8(&req->out, '{');
-    jwrite_member_string(&req->out, "name", req->name);
-    buf_put_u8(&req->out, '}');
-    reply_send(req, 200, MEDIA_JSON);
-}
-
-static void delete_planned(struct request *req)
-{
-    if (!is_missing(req, req->state))
-        slot_commands_send_each(req, make_command, check_result, delete_done);
+    struct consumers_state *state = req->state;
+    struct why why = {.err = OK};
+    if (!take_consumers(req, state) || is_missing(req, state))
+        return;
+    const struct consumer *stored = &state->shown[0]->stated;
+    state->command.stated.channel_types = stored->channel_types;
+    state->command.stated.channel_prefix = stored->channel_prefix;
+    enum err err = explain(req, consumer_check_same(stored, &state->command.stated), &why);
+    if (err == OK)
+        send_command(req);
+    else
+        reply_problem(req, err, &why);
 }
 
 void consumer_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct consumers *state = prepare_change(req, delete_planned);
-    state->plan = plan_delete;
+    struct consumers_state *state = prepare_change(req);
+    state->command.removes = true;
     if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
-        state->stated.owner = BYTES_NONE; /* whoever owns it */
-    start(req, consumer_check_name(req->name, &why), &why);
+        state->command.stated.owner = BYTES_NONE; /* whoever owns it */
+    start(req, consumer_check_name(req->name, &why), &why, delete_read);
 }

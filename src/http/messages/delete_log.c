@@ -25,9 +25,7 @@ struct status_state {
     enum status_wait wait;
     uint64_t until_ms; /* monotonic time */
     struct msg_delete_record record;
-    struct msg_query consumers_query;
     struct confirmations confirmations;
-    struct certificate_consumers attested; /* what the members must have signed */
 };
 
 enum { STATUS_POLL_MS = 50 };
@@ -108,35 +106,23 @@ static void replicas_ask(struct request *req)
     request_wait_calls(req, &req->call, 1, status_look);
 }
 
+/* Only a certificate needs slot 0. The state of a delete says that its consumers are not known. */
 static void consumers_look(struct request *req)
 {
     struct status_state *state = req->state;
-    struct selection channel = selection_of_channel(state->record.channel);
+    const struct confirmable deletes = {selection_of_channel(state->record.channel), &state->log_index, req->slot,
+                                        .slots_count = 1};
     struct why why = {.err = OK};
-    if (reply_calls_error(req))
-        return;
-    struct msg_answer answer;
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
-    state->confirmations = (struct confirmations){.count = 0};
-    if (err == OK && state->is_certificate) /* it has all, whatever the token may see */
-        certificate_add_slot_consumers(&state->attested, &answer.consumers, &channel, state->log_index, &req->arena);
-    else if (err == OK)
-        confirmations_add(req, &state->confirmations, &answer.consumers, &channel, state->log_index);
-    if (err == OK)
-        replicas_ask(req);
-    else
+    enum err err = confirmations_take(req, &deletes, &state->confirmations, &why);
+    if (err != OK && state->is_certificate)
         reply_problem(req, err, &why);
+    else
+        replicas_ask(req);
 }
 
 static void status_ask(struct request *req)
 {
-    struct status_state *state = req->state;
-    state->consumers_query = (struct msg_query){.kind = MSG_QUERY_CONSUMERS, .slot = req->slot};
-    request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    req->call.read.queries = &state->consumers_query;
-    req->call.read.queries_count = 1;
-    req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
-    request_wait_calls(req, &req->call, 1, consumers_look);
+    confirmations_ask(req, consumers_look);
 }
 
 static void status_look(struct request *req)
@@ -146,7 +132,7 @@ static void status_look(struct request *req)
         return;
     const struct msg_delete_record *record = &state->record;
     if (state->is_certificate) {
-        certificate_reply(req, record, &state->attested, req->call.admin);
+        certificate_reply(req, record, &state->confirmations, req->call.admin);
         free(req->call.admin);
         return;
     }
@@ -165,7 +151,7 @@ static void status_look(struct request *req)
     bool is_reached = write_replicas(req, state, req->call.admin);
     confirmations_write(out, &state->confirmations);
     if (state->wait == WAIT_CONFIRMED)
-        is_reached = !state->confirmations.has_pending;
+        is_reached = state->confirmations.is_confirmed;
     buf_put_u8(out, '}');
     uint64_t now_ms = clock_mono_ms();
     if (!is_reached && state->wait != WAIT_NONE && now_ms < state->until_ms && !http_is_stopping(req->http))

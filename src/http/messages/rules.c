@@ -223,7 +223,7 @@ static void changed(struct request *req)
     }
     log_info("http", state->removes ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
              (int)req->name.len, (const char *)req->name.data, req->caller.name == NULL ? "-" : req->caller.name);
-    slot_commands_send_each(req, make_copy, NULL, copied);
+    slot_commands_send_each(req, make_copy, copied);
 }
 
 static enum err check_room(struct request *req, const struct retention_rules *all, struct why *why)
@@ -276,7 +276,7 @@ static void change(struct request *req)
     } else if (state->is_dry_run) {
         count(req, state);
     } else if (state->removes && !is_own) { /* it may repeat a request whose copies have not arrived */
-        slot_commands_send_each(req, make_copy, NULL, copied);
+        slot_commands_send_each(req, make_copy, copied);
     } else {
         edit(req, state, at, exists);
         const struct command command = {.kind = COMMAND_RULES, .rules.rules = state->all};

@@ -10,44 +10,50 @@
 
 enum { DEFAULT_WAIT_MS = 30000 };
 
-/* NULL: there is no room. Slots have different consumers only while some are created or removed. */
-static struct confirmation *item_of(struct confirmations *sum, struct bytes name)
+void confirmations_ask(struct request *req, request_handler *next)
 {
-    for (uint32_t i = 0; i < sum->count; i++)
-        if (bytes_is_equal(bytes_of_string(sum->items[i].name), name))
-            return &sum->items[i];
-    if (sum->count == CONSUMERS_MAX)
-        return NULL;
-    assert(name.len <= CONSUMER_NAME_MAX_BYTES);
-    memcpy(sum->items[sum->count].name, name.data, name.len);
-    return &sum->items[sum->count++];
+    static const struct msg_query query = {.kind = MSG_QUERY_CONSUMERS};
+    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
+    req->call.no_forward = false; /* a redirect is for the slot of the request */
+    req->call.read.queries = &query;
+    req->call.read.queries_count = 1;
+    /* A request can wait longer than its timeout, so each call gets its own deadline. */
+    req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+    request_wait_calls(req, &req->call, 1, next);
 }
 
-void confirmations_add(struct request *req, struct confirmations *sum, const struct msg_consumers *consumers,
-                       const struct selection *selection, uint64_t index)
+static bool has_confirmed(const struct consumer *consumer, uint64_t cluster, const struct confirmable *deletes)
 {
-    for (uint32_t i = 0; i < consumers->count; i++) {
-        const struct consumer_state *state = &consumers->items[i].state;
-        struct selection filter = consumer_filter(&state->stated);
-        bool is_concerned = consumer_is_concerned(state, selection, index);
-        bool is_pending = is_concerned && state->stated.index < index;
-        bool is_visible = access_check_selection(req, &filter, NULL) == OK;
-        struct confirmation *item = is_visible ? item_of(sum, state->stated.name) : NULL;
-        sum->has_pending |= is_pending;
-        if (item != NULL) {
-            item->slots += !is_pending;
-            item->is_concerned |= is_concerned;
-        }
+    for (uint32_t i = 0; i < deletes->slots_count; i++)
+        if (consumer_confirmed(consumer, cluster, deletes->first_slot + i) < deletes->indexes[i])
+            return false;
+    return !deletes->is_incomplete;
+}
+
+enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
+                            struct why *why)
+{
+    struct msg_answer answer;
+    *ret = (struct confirmations){.count = 0};
+    if (req->call.err != OK)
+        return why_set(why, req->call.err, "the consumers cannot be read from slot 0: %s", req->call.why.text);
+    enum err err = request_answer(req, &req->call, 0, &answer, why);
+    if (err != OK)
+        return err;
+    ret->is_known = true;
+    ret->is_confirmed = !deletes->is_incomplete;
+    for (uint32_t i = 0; i < answer.consumers.count; i++) {
+        const struct consumer *consumer = &answer.consumers.items[i].stated;
+        struct selection filter = consumer_filter(consumer);
+        if (!consumer_filter_meets(filter, &deletes->selection))
+            continue;
+        struct confirmation *item = &ret->items[ret->count++];
+        memcpy(item->name, consumer->name.data, consumer->name.len);
+        item->is_confirmed = has_confirmed(consumer, node_history(http_node(req->http)), deletes);
+        item->is_visible = access_check_selection(req, &filter, NULL) == OK;
+        ret->is_confirmed &= item->is_confirmed;
     }
-    sum->slots++;
-    for (uint32_t i = 0; i < sum->count; i++) /* also if a slot does not have it */
-        sum->has_pending |= sum->items[i].is_concerned && sum->items[i].slots < sum->slots;
-}
-
-void confirmations_doubt(struct confirmations *sum)
-{
-    sum->has_pending = true;
-    sum->slots++;
+    return OK;
 }
 
 json_t *confirmations_json(const struct confirmations *sum)
@@ -55,13 +61,13 @@ json_t *confirmations_json(const struct confirmations *sum)
     json_t *list = json_array();
     for (uint32_t i = 0; i < sum->count; i++) {
         const struct confirmation *item = &sum->items[i];
-        if (!item->is_concerned)
-            continue;
-        json_array_append_new(list,
-                              JTREE_OBJECT({"name", jtree_text(item->name)},
-                                           {"state", jtree_text(item->slots < sum->slots ? "pending" : "confirmed")}));
+        if (item->is_visible)
+            json_array_append_new(list,
+                                  JTREE_OBJECT({"name", jtree_text(item->name)},
+                                               {"state", jtree_text(item->is_confirmed ? "confirmed" : "pending")}));
     }
-    return JTREE_OBJECT({"consumers", list}, {"confirmed_everywhere", json_boolean(!sum->has_pending)});
+    return JTREE_OBJECT({"consumers", list},
+                        {"confirmed_everywhere", sum->is_known ? json_boolean(sum->is_confirmed) : json_null()});
 }
 
 void confirmations_write(struct buf *out, const struct confirmations *sum)

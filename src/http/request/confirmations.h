@@ -7,22 +7,31 @@
 
 struct json_t;
 
-/* Begins as zeros. */
+/* The deletes that consumers must confirm. */
+struct confirmable {
+    struct selection selection; /* of their channels */
+    const uint64_t *indexes;    /* the last log index to confirm, for each slot from first_slot on */
+    uint32_t first_slot, slots_count;
+    bool is_incomplete; /* more deletes may follow, so no consumer has confirmed all */
+};
+
+/* The consumers that may have had the messages, ascending by name. */
 struct confirmations {
     struct confirmation {
         char name[CONSUMER_NAME_MAX_BYTES + 1];
-        uint32_t slots;     /* in which it has confirmed, or has nothing to confirm */
-        bool is_concerned;  /* in any slot; otherwise it is not shown */
-    } items[CONSUMERS_MAX]; /* those that the caller may see */
-    uint32_t count, slots;
-    bool has_pending; /* also among those that it may not see */
+        bool is_confirmed;
+        bool is_visible; /* to the caller */
+    } items[CONSUMERS_MAX];
+    uint32_t count;
+    bool is_known;     /* false: slot 0 could not be read */
+    bool is_confirmed; /* they are known, and all have confirmed */
 };
 
-/* Adds the consumers of a slot that read channels of the selection. They must confirm the log up to index. */
-void confirmations_add(struct request *req, struct confirmations *sum, const struct msg_consumers *consumers,
-                       const struct selection *selection, uint64_t index);
-/* Makes all of them pending: not all deletes are known. */
-void confirmations_doubt(struct confirmations *sum);
+/* Reads the consumers from slot 0 with req->call, and then runs next. */
+void confirmations_ask(struct request *req, request_handler *next);
+/* Call this in `next`. Errors: those of the read; *ret is then filled too, as not known */
+enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
+                            struct why *why);
 /* Returns an object with the members `consumers` and `confirmed_everywhere`. */
 struct json_t *confirmations_json(const struct confirmations *sum);
 /* Appends these members to an object that has others. */

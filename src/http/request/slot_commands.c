@@ -7,9 +7,8 @@
 
 struct slot_commands {
     slot_command_maker *make;
-    slot_result_checker *check; /* may be NULL */
-    void *outer;                /* req->state of the caller */
-    uint32_t at, end;           /* the slots that have not got the command yet */
+    void *outer;      /* req->state of the caller */
+    uint32_t at, end; /* the slots that have not got the command yet */
     struct node_call *calls;
     request_handler *next;
 };
@@ -36,8 +35,6 @@ static void group_done(struct request *req)
 {
     struct slot_commands *state = req->state;
     const struct node_call *failed = NULL;
-    struct why why = {.err = OK};
-    enum err refusal = OK;
     uint32_t applied = state->at - req->calls_count;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
@@ -49,16 +46,10 @@ static void group_done(struct request *req)
             continue;
         }
         applied++;
-        req->state = state->outer;
-        if (refusal == OK && state->check != NULL)
-            refusal = state->check(req, call->result, &why);
-        req->state = state;
         node_call_free_result(call);
     }
     if (failed != NULL)
         refuse(req, failed, applied);
-    else if (refusal != OK)
-        reply_problem(req, refusal, &why);
     else
         send_group(req);
 }
@@ -82,11 +73,10 @@ static void send_group(struct request *req)
     request_wait_calls(req, state->calls, count, group_done);
 }
 
-void slot_commands_send_each(struct request *req, slot_command_maker *make, slot_result_checker *check,
-                             request_handler *next)
+void slot_commands_send_each(struct request *req, slot_command_maker *make, request_handler *next)
 {
     struct slot_commands *state = arena_alloc(&req->arena, sizeof(*state));
-    *state = (struct slot_commands){.make = make, .check = check, .outer = req->state, .next = next};
+    *state = (struct slot_commands){.make = make, .outer = req->state, .next = next};
     state->end = node_slot_count(http_node(req->http));
     state->calls = arena_alloc(&req->arena, HTTP_COMMAND_SLOTS_AT_ONCE * sizeof(*state->calls));
     req->state = state;
@@ -103,5 +93,5 @@ static bool make_same(struct request *req, uint32_t slot, struct command *ret)
 void slot_commands_send(struct request *req, const struct command *command, request_handler *next)
 {
     req->state = (void *)(uintptr_t)command;
-    slot_commands_send_each(req, make_same, NULL, next);
+    slot_commands_send_each(req, make_same, next);
 }

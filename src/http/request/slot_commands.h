@@ -13,10 +13,7 @@ void slot_commands_send(struct request *req, const struct command *command, requ
 
 /* Makes the command of a slot. Returns false if the slot gets none. */
 typedef bool slot_command_maker(struct request *req, uint32_t slot, struct command *ret);
-/* An error ends the request with it. */
-typedef enum err slot_result_checker(struct request *req, const struct msg_result *result, struct why *why);
-/* Like slot_commands_send, with a command for each slot. The three functions see the req->state of the caller. */
-void slot_commands_send_each(struct request *req, slot_command_maker *make, slot_result_checker *check,
-                             request_handler *next);
+/* Like slot_commands_send, with a command for each slot. Both functions see the req->state of the caller. */
+void slot_commands_send_each(struct request *req, slot_command_maker *make, request_handler *next);
 
 #endif

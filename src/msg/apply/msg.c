@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "msg/apply/consumers.h"
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 

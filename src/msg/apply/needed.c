@@ -2,7 +2,6 @@
 /* Reads the rows that a command needs, on any thread. It reads as the functions that apply commands do, but in a
  * state machine of its own that never writes. All rows are from one snapshot, because entries are applied meanwhile: rows
  * of different states could seem to be damaged. */
-#include "msg/apply/consumers.h"
 #include "msg/apply/expiry.h"
 #include "msg/apply/users.h"
 
@@ -41,7 +40,6 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     struct slot slot = {.id = id, .applied = {.index = UINT64_MAX}};
     struct consumers consumers;
     struct head *head;
-    enum err err = OK;
     switch ((enum command_kind)command->kind) {
     case COMMAND_APPEND:
         return append_check(reader, &slot, &command->append, why);
@@ -50,13 +48,11 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_SET_RETENTION:
         return head_get(reader, &slot, command->set_retention.channel, &head, why);
     case COMMAND_USER_DELETION:
-        if (command->user_deletion.step == USER_DELETION_END || command->user_deletion.step == USER_DELETION_CANCEL)
-            err = consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
-        return err == OK ? check_job(reader, id, &command->user_deletion, why) : err;
+        return check_job(reader, id, &command->user_deletion, why);
     case COMMAND_FORGET:
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:
-        return consumers_read(reader->store, reader->snapshot, id, &reader->arena, &consumers, why);
+        return msg_list_consumers(reader, &reader->arena, &consumers, why);
     case COMMAND_EDIT:
         return edit_check(reader, &slot, &command->edit, &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:

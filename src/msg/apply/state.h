@@ -279,4 +279,7 @@ MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct e
 void retention_decode(struct bytes stored, struct msg_channel *ret);
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
+/* consumers.c */
+MUST_USE enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
+
 #endif

@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "msg/apply/consumers.h"
 #include "wire/limits.h"
 
 enum {
@@ -430,20 +429,6 @@ void user_deletion_withhold(struct row_user_deletion *row)
         row->selection.from_uid = from_uid;
 }
 
-/* Without the names of its channels, a job would concern the consumers of all others, too. */
-static enum err note_consumers(struct msg *msg, uint32_t slot, struct selection *selection, struct why *why)
-{
-    struct consumers consumers;
-    struct selection left = *selection;
-    selection_withhold(&left);
-    if ((left.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
-        return OK;
-    enum err err = consumers_read(msg->store, NULL, slot, &msg->arena, &consumers, why);
-    if (err == OK)
-        consumers_note_readers(consumers.items, consumers.count, selection, &msg->arena);
-    return err;
-}
-
 static void end_block(struct msg *msg, struct slot *slot, const struct entry *entry, struct row_user_deletion *row)
 {
     struct row_user_deletion old = *row;
@@ -466,12 +451,9 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
         return OK;                            /* a repeated command */
     }
     struct row_user_deletion old = *row;
-    enum err err = note_consumers(msg, slot->id, &row->selection, why);
-    if (err != OK)
-        return err;
     if (is_done) {
         struct hash128 gone;
-        err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
+        enum err err = user_channels_remove(msg->store, msg->batch, slot->id, row, &gone, why);
         if (err != OK) {
             store_batch_clear(msg->batch); /* nothing else is in it */
             return err;

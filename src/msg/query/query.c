@@ -68,12 +68,12 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
         err = msg_list_user_deletions(msg, query->slot, query->names_count == 0 ? BYTES_NONE : query->names[0], arena,
                                       &ret->user_deletions, why);
         ret->applied_index = ret->user_deletions.applied_index;
-        if (err == OK && query->names_count > 0)
-            err = msg_list_consumers(msg, query->slot, false, arena, &ret->consumers, why);
         return err;
     case MSG_QUERY_CONSUMERS:
-        err = msg_list_consumers(msg, query->slot, query->number != 0, arena, &ret->consumers, why);
-        ret->applied_index = ret->consumers.applied_index;
+        return msg_list_consumers(msg, arena, &ret->consumers, why);
+    case MSG_QUERY_LAGS:
+        err = msg_find_lags(msg, query->slot, &query->lags, arena, &ret->lags, why);
+        ret->applied_index = ret->lags.applied_index;
         return err;
     case MSG_QUERY_RULES:
         return msg_get_rules(msg, query->slot, &query->rules, arena, &ret->rules, why);

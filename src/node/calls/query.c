@@ -228,7 +228,8 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
     }
     const struct msg_query *query = &call->read.queries[at];
     if (!is_sound || msg_decode_answer(block, query->kind, arena, ret, NULL) != OK ||
-        (query->kind == MSG_QUERY_CHANGES && ret->changes.count > query->changes.readers_count)) {
+        (query->kind == MSG_QUERY_CHANGES && ret->changes.count > query->changes.readers_count) ||
+        (query->kind == MSG_QUERY_LAGS && ret->err == OK && ret->lags.count != query->lags.count)) {
         *ret = (struct msg_answer){.err = ERR_UNREADY};
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }

@@ -53,9 +53,11 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
         return query->deletes.slot;
     case MSG_QUERY_DELETE:
     case MSG_QUERY_USER_DELETIONS:
-    case MSG_QUERY_CONSUMERS:
+    case MSG_QUERY_LAGS:
     case MSG_QUERY_RULES:
         return query->slot;
+    case MSG_QUERY_CONSUMERS:
+        return 0;
     case MSG_QUERY_FEED:
         return query->feed.slot;
     case MSG_QUERY_CHANGES:

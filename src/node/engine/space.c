@@ -118,8 +118,8 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind)
            (group->node->space->is_exhausted || are_most_exhausted(group));
 }
 
-/* One request for a consumer or a job writes an entry in every slot, so such requests would soon fill the disk. Those that
- * begin or confirm a delete are accepted down to the hard mark. The removal of a consumer needs a creation before it. */
+/* Clients can repeat requests for consumers and jobs until the disk is full. Those that begin or confirm a delete are
+ * accepted down to the hard mark. The removal of a consumer needs a creation before it. */
 bool space_refuses(const struct group *group, struct bytes encoded)
 {
     struct node *node = group->node;

@@ -34,19 +34,6 @@ static struct certificate_statement begin_statement(const struct node *node)
                                           .removed_count = node->removed_count};
 }
 
-static enum err add_consumers(const struct group *group, const struct selection *selection, uint64_t index,
-                              struct arena *arena, struct certificate_statement *statement)
-{
-    struct msg_consumers consumers;
-    struct arena own; /* a job has many slots */
-    arena_init(&own);
-    enum err err = msg_list_consumers(group->node->msg, group->slot, false, &own, &consumers, NULL);
-    if (err == OK)
-        certificate_add_slot_consumers(&statement->consumers, &consumers, selection, index, arena);
-    arena_done(&own);
-    return err;
-}
-
 void purge_attest(struct group *group, raft_index delete_index, struct node_admin_item *item)
 {
     struct node *node = group->node;
@@ -57,10 +44,6 @@ void purge_attest(struct group *group, raft_index delete_index, struct node_admi
     arena_init(&arena);
     struct certificate_statement statement = begin_statement(node);
     enum err err = msg_get_delete(node->msg, group->slot, delete_index, &arena, &record, NULL);
-    if (err == OK) {
-        struct selection channel = selection_of_channel(record.channel);
-        err = add_consumers(group, &channel, delete_index, &arena, &statement);
-    }
     if (err == OK) {
         const struct certificate_slot slot = {.slot = group->slot, .replicas = replicas_of(group)};
         statement.purged_ms = item->purged_ms;
@@ -86,8 +69,6 @@ void purge_read_for_status(struct node *node, slot_id slot, uint64_t delete_inde
     enum err err = store_find_purge_time(node->store, slot, delete_index, &(struct row_mark){0});
     if (err == OK)
         err = msg_get_delete(node->msg, slot, delete_index, &arena, &(struct msg_delete_record){0}, NULL);
-    if (err == OK)
-        err = msg_list_consumers(node->msg, slot, false, &arena, &(struct msg_consumers){0}, NULL);
     (void)err; /* the loop meets it again */
     arena_done(&arena);
 }
@@ -164,7 +145,6 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
         *ret_reason = "installing";
         return OK;
     }
-    enum err err = OK;
     struct store_iter *iter = store_iter_user_deletions(view->node->store, NULL, group->slot);
     store_iter_newest_first(iter); /* most certificates are for recent jobs, and the loop reads this */
     while (!is_known && store_iter_next(iter)) {
@@ -172,13 +152,9 @@ static enum err look_at_slot(struct job_view *view, struct group *group, struct 
         is_known = bytes_is_equal(row->job, job);
         if (is_known)
             *ret_reason = judge(view, group, row);
-        if (is_known && *ret_reason == NULL)
-            err = add_consumers(group, &row->selection, MAX(row->log_index, row->last_index), view->arena,
-                                &view->statement);
     }
     view->unknown += !is_known;
-    enum err done = store_iter_done(iter);
-    return err == OK ? done : err;
+    return store_iter_done(iter);
 }
 
 static enum err look_at_slots(struct job_view *view, struct bytes job, struct why *why)
@@ -194,14 +170,11 @@ static enum err look_at_slots(struct job_view *view, struct bytes job, struct wh
         if (err != OK)
             return why_set(why, err, "cannot read slot %u", i);
     }
-    certificate_end_slot_consumers(&view->statement.consumers);
     bool is_known = reason != NULL || view->statement.slots_count > 0;
     if (view->unknown > 0 && !is_known)
         return why_set(why, ERR_NOT_FOUND, "there is no such job");
     if (reason == NULL && view->unknown > 0)
         return why_set(why, ERR_CONFLICT, "%u slots do not know the job", view->unknown);
-    if (reason == NULL && view->statement.consumers.count > CONSUMERS_MAX)
-        reason = "consumers are being created and removed";
     reason = reason == NULL ? view->leftover : reason;
     return reason == NULL ? OK : why_set(why, ERR_CONFLICT, "%s", reason);
 }
@@ -230,8 +203,6 @@ void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
     for (uint32_t i = 0; i < node->groups_count && !store_would_have_waited(); i++) {
         if (!atomic_load(&node->groups[i].holds))
             continue;
-        struct arena arena;
-        arena_init(&arena);
         struct store_iter *iter = store_iter_user_deletions(node->store, NULL, i);
         store_iter_newest_first(iter);
         raft_index end = 0;
@@ -240,11 +211,8 @@ void purge_read_for_job(struct node *node, slot_id slot, uint64_t job_hash)
                 end = MAX(end_of(store_iter_user_deletion(iter)), 1);
         enum err err = store_iter_done(iter); /* purge_attest_job meets it again */
         if (err == OK)
-            err = msg_list_consumers(node->msg, i, false, &arena, &(struct msg_consumers){0}, NULL);
-        if (err == OK)
             err = store_find_purge_time(node->store, i, end, &(struct row_mark){0});
         (void)err;
-        arena_done(&arena);
     }
 }
 

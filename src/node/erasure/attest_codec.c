@@ -23,13 +23,6 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
                   &slot->ended_ms);
 }
 
-static void named_consumer_fields(struct codec *codec, struct certificate_consumer *consumer)
-{
-    codec_block(codec, &consumer->name, CONSUMER_NAME_MAX_BYTES);
-    codec_check(codec, consumer_check_name(consumer->name, NULL) == OK);
-    codec_u32(codec, &consumer->confirmations, SLOTS_MAX);
-}
-
 static void attested_fields(struct codec *codec, struct attested *attested)
 {
     struct certificate_job *job = &attested->job;
@@ -45,8 +38,6 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));
     codec_fixed(codec, attested->part.signature, sizeof(attested->part.signature));
     CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields);
-    CODEC_ARRAY(codec, statement->consumers.items, statement->consumers.count, CONSUMERS_MAX, named_consumer_fields);
-    codec_u32(codec, &statement->consumers.sources, SLOTS_MAX);
 }
 
 void attested_encode(struct buf *buf, const struct certificate_part *part)

@@ -1,58 +1,142 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader of a slot measures how long its consumers leave deletes unconfirmed. It only reports this: no work of a node
- * waits for a consumer. */
+/* Measures how long consumers leave the deletes of the slots that this node leads unconfirmed. It reads the consumers
+ * from slot 0, at another node if necessary, and then the delete logs in the background. The result is only reported: no
+ * work of a node waits for a consumer. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "node/calls/calls.h"
 #include "node/engine/limits.h"
 #include "node/upkeep/state.h"
 
-static void read_consumers(struct node *node, slot_id slot, uint64_t unused)
+/* The oldest delete that a consumer must confirm. */
+struct oldest {
+    uint64_t since_ms; /* cluster time; 0: there is none */
+    slot_id slot;
+};
+
+struct consumer_lag {
+    struct node *node;
+    struct msg_query query;
+    struct node_call call;
+    struct node_background_job job;
+    bool is_busy; /* the call or the job is open, and owns `found` and `is_measured` */
+    bool is_measured;
+    struct oldest found, shown;
+    uint64_t looked_ms;
+};
+
+/* Thread: background */
+static void measure_slot(struct consumer_lag *lag, const struct consumers *consumers, slot_id slot)
 {
+    struct consumer_place places[CONSUMERS_MAX];
+    struct msg_answer answer;
     struct arena arena;
-    (void)unused;
+    for (uint32_t i = 0; i < consumers->count; i++)
+        places[i] = consumer_place_in(&consumers->items[i].stated, node_history(lag->node), slot);
+    const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {places, consumers->count}};
     arena_init(&arena);
-    enum err err = msg_list_consumers(node->msg, slot, true, &arena, &(struct msg_consumers){0}, NULL);
-    (void)err; /* the look meets it again */
+    enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* it reports damage itself */
+    for (uint32_t i = 0; err == OK && i < consumers->count; i++) {
+        uint64_t since_ms = consumer_pending_since(&consumers->items[i], answer.lags.since_ms[i]);
+        if (since_ms != 0 && (lag->found.since_ms == 0 || since_ms < lag->found.since_ms))
+            lag->found = (struct oldest){since_ms, slot};
+    }
     arena_done(&arena);
 }
 
-void consumer_lag_second(struct group *group)
+/* Thread: background */
+static void measure(struct node_background_job *job)
 {
-    struct node *node = group->node;
-    struct slot_upkeep *upkeep = upkeep_of(group);
-    if (group->role != RAFT_LEADER) {
-        upkeep->unconfirmed_since_ms = 0;
-        return;
-    }
-    if (node->now_ms - upkeep->consumers_ms < NODE_CONSUMERS_LOOK_MS ||
-        !reads_pass(&upkeep->consumers_gate, group, read_consumers, 0)) {
-        return;
-    }
-    upkeep->consumers_ms = node->now_ms;
+    struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
+    struct node *node = lag->node;
+    struct msg_answer answer;
     struct arena arena;
-    struct msg_consumers found = {0};
-    struct why why = {0};
     arena_init(&arena);
-    enum err err = msg_list_consumers(node->msg, group->slot, true, &arena, &found, &why);
-    if (err == ERR_CORRUPT)
-        damage_found(node, group->slot);
-    else if (err != OK)
-        node_fail(node, err, why.text);
+    lag->found = (struct oldest){0};
+    lag->is_measured = node_answer(node, &lag->call, 0, &arena, &answer, NULL) == OK;
+    for (slot_id slot = 0; lag->is_measured && answer.consumers.count > 0 && slot < node->groups_count; slot++)
+        if (node->groups[slot].role == RAFT_LEADER)
+            measure_slot(lag, &answer.consumers, slot);
+    arena_done(&arena);
+}
+
+static void end_look(struct node_background_job *job)
+{
+    struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
+    node_call_free_result(&lag->call);
+    lag->is_busy = false;
+}
+
+/* While slot 0 cannot be read, the last result stays. */
+static void measured(struct node_background_job *job)
+{
+    struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
+    if (lag->is_measured)
+        lag->shown = lag->found;
+    end_look(job);
+}
+
+static void may_read(struct node_call *call, void *arg)
+{
+    struct consumer_lag *lag = arg;
+    lag->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_CHECK, .run = measure, .done = measured, .forget = end_look};
+    if (call->err == OK)
+        background_submit(lag->node, &lag->job);
     else
-        upkeep->unconfirmed_since_ms = 0;
-    for (uint32_t i = 0; err == OK && i < found.count; i++) {
-        uint64_t since_ms = found.items[i].pending_since_ms;
-        if (since_ms != 0 && (upkeep->unconfirmed_since_ms == 0 || since_ms < upkeep->unconfirmed_since_ms))
-            upkeep->unconfirmed_since_ms = since_ms;
-    }
-    arena_done(&arena);
+        end_look(&lag->job);
 }
 
-void consumer_lag_offer(const struct group *group, struct node_metrics *ret)
+static bool leads_any(const struct node *node)
 {
-    uint64_t since_ms = upkeep_of(group)->unconfirmed_since_ms;
-    if (since_ms == 0)
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (node->groups[i].role == RAFT_LEADER)
+            return true;
+    return false;
+}
+
+void consumer_lag_second(struct node *node)
+{
+    struct consumer_lag *lag = node->upkeep->consumer_lag;
+    if (lag->is_busy || node->now_ms - lag->looked_ms < NODE_CONSUMERS_LOOK_MS)
         return;
-    int64_t lag_ms = (int64_t)(node_time_ms(group->node) - since_ms);
-    overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)group->slot, lag_ms, "unconfirmed");
-    if (lag_ms > 0)
-        ret->consumer_lag_s = MAX(ret->consumer_lag_s, (uint64_t)lag_ms / 1000);
+    lag->looked_ms = node->now_ms;
+    if (!leads_any(node)) {
+        lag->shown = (struct oldest){0};
+        return;
+    }
+    lag->node = node;
+    lag->is_busy = true;
+    lag->call = (struct node_call){.kind = NODE_CALL_READ,
+                                   .deadline_ms = node->now_ms + NODE_CONSUMERS_LOOK_MS,
+                                   .on_done = may_read,
+                                   .arg = lag,
+                                   .read = {.queries = &lag->query, .queries_count = 1}};
+    if (replica_may(&node->groups[0], REPLICA_READ) || MUTANT(lag_needs_slot_0))
+        may_read(&lag->call, lag); /* cursors that are a moment old will do */
+    else if (node_submit(node, &lag->call, NULL) != OK)
+        lag->is_busy = false;
+}
+
+void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
+{
+    const struct oldest *shown = &node->upkeep->consumer_lag->shown;
+    int64_t lag_ms = shown->since_ms == 0 ? 0 : (int64_t)(node_time_ms(node) - shown->since_ms);
+    ret->consumer_lag_s = lag_ms > 0 ? (uint64_t)lag_ms / 1000 : 0;
+    if (shown->since_ms != 0)
+        overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)shown->slot, lag_ms, "unconfirmed");
+}
+
+struct consumer_lag *consumer_lag_new(void)
+{
+    struct consumer_lag *lag = alloc_zero(sizeof(*lag));
+    lag->query.kind = MSG_QUERY_CONSUMERS;
+    return lag;
+}
+
+void consumer_lag_free(struct consumer_lag *lag)
+{
+    assert(!lag->is_busy);
+    free(lag);
 }

@@ -30,10 +30,7 @@ struct slot_upkeep {
     uint64_t generation_ms; /* last look of dedup_generation.c */
     uint64_t future_ms;     /* since when all its looks have found a generation in the future; 0: the last has not */
     uint64_t collected_ms;  /* last look of delete_log_collection.c */
-    struct reads_gate generation_gate, collection_gate, consumers_gate;
-
-    uint64_t consumers_ms;         /* last look of consumer_lag.c */
-    uint64_t unconfirmed_since_ms; /* cluster time of the oldest delete that a consumer must confirm; 0: none */
+    struct reads_gate generation_gate, collection_gate;
 
     struct owed raft_log, delete_log;
 };
@@ -41,11 +38,12 @@ struct slot_upkeep {
 struct upkeep {
     struct slot_upkeep *slots; /* owned */
     uint32_t slots_count;
-    struct flush *flush;             /* owned, flush.c */
-    struct expiry *expiry;           /* owned, expiry.c */
-    struct rule_copies *rule_copies; /* owned, rule_copies.c */
-    uint32_t next;                   /* slot that is looked at next */
-    uint64_t entries_bytes;          /* of the logs of all slots */
+    struct flush *flush;               /* owned, flush.c */
+    struct expiry *expiry;             /* owned, expiry.c */
+    struct rule_copies *rule_copies;   /* owned, rule_copies.c */
+    struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
+    uint32_t next;                     /* slot that is looked at next */
+    uint64_t entries_bytes;            /* of the logs of all slots */
 };
 
 static inline struct slot_upkeep *upkeep_of(const struct group *group)
@@ -67,13 +65,15 @@ void rule_copies_set(struct node *node, const struct retention_rules *rules); /*
 void rule_copies_second(struct node *node);
 void rule_copies_offer(const struct node *node, struct node_metrics *ret);
 
+struct consumer_lag *consumer_lag_new(void);
+void consumer_lag_free(struct consumer_lag *lag); /* no call and no background work may be open */
+void consumer_lag_second(struct node *node);
+void consumer_lag_offer(const struct node *node, struct node_metrics *ret);
+
 /* Each looks at one slot, at most once per second. */
 void raft_log_second(struct group *group, uint64_t now_ms);
 void current_second(struct group *group, uint64_t time_ms); /* current.c; time_ms: the cluster time */
 void dedup_generation_second(struct group *group, uint64_t now_ms);
 void delete_log_second(struct group *group);
-void consumer_lag_second(struct group *group);
-
-void consumer_lag_offer(const struct group *group, struct node_metrics *ret);
 
 #endif

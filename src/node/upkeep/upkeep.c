@@ -16,6 +16,7 @@ struct upkeep *upkeep_new(uint32_t slots, uint64_t now_ms)
     upkeep->flush = flush_new(now_ms);
     upkeep->expiry = expiry_new(slots);
     upkeep->rule_copies = rule_copies_new(slots);
+    upkeep->consumer_lag = consumer_lag_new();
     return upkeep;
 }
 
@@ -26,6 +27,7 @@ void upkeep_free(struct upkeep *upkeep)
     flush_free(upkeep->flush);
     expiry_free(upkeep->expiry, upkeep->slots_count);
     rule_copies_free(upkeep->rule_copies);
+    consumer_lag_free(upkeep->consumer_lag);
     free(upkeep->slots);
     free(upkeep);
 }
@@ -63,15 +65,15 @@ void upkeep_second(struct node *node)
         dedup_generation_second(group, now_ms);
         delete_log_second(group);
         current_second(group, now_ms);
-        consumer_lag_second(group);
     }
     expiry_second(node);
     rule_copies_second(node);
+    consumer_lag_second(node);
 }
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
 {
-    ret->consumer_lag_s = 0;
+    consumer_lag_offer(node, ret);
     rule_copies_offer(node, ret);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_upkeep *slot = &node->upkeep->slots[i];
@@ -79,7 +81,6 @@ void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
         if (node->groups[i].role == RAFT_LEADER) {
             overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)i, &slot->delete_log, node->now_ms);
             expiry_offer(&node->groups[i], ret);
-            consumer_lag_offer(&node->groups[i], ret);
         }
     }
 }

@@ -110,7 +110,9 @@ def after_a_restore(context):
     new = context.extra_node("new", 1, {"cluster": {"slot_count": 2}})
     old.start().wait_ready(60)
     send(old, (2, "known"), "kept")
-    wait_until(lambda: old.ask("PUT", "/v1/consumers/unconfirmed", {}, timeout=50).status == 200, 60, "a consumer")
+    catch_up(copy, old)
+    wait_until(lambda: old.ask("PUT", "/v1/consumers/search", {"cursor": copy.state["cursor"]},
+                               timeout=50).json.get("state") == "confirmed", 60, "a consumer")
     backup = rescue.back_up(old, "b1")
     send(old, (2, "known"), "lost")
     send(old, (2, "unknown"), "lost")
@@ -122,20 +124,17 @@ def after_a_restore(context):
     rescue.lethed("restore", "--from", backup, "--data-dir", new.data_dir, "--node-id", "1", "--journal", journal, code=0)
     new.start().wait_ready(60)
     send(new, (2, "known"), "new")
-    from_start = Copy()  # it is sent no 'lost', so its cursor says nothing about an old copy
-    catch_up(from_start, new)
-    wait_until(lambda: new.ask("PUT", "/v1/consumers/unconfirmed", {"cursor": from_start.state["cursor"]},
-                               timeout=50).status == 409, 60, "a cursor of from=start is refused")
-    consumer = Copy()  # it has stored the same messages, and was killed before its first confirmation
-    consumer.messages = dict(copy.messages)
-    consumer.state = wait_until(lambda: new.ask("GET", "/v1/consumers/unconfirmed", timeout=50, expect=200).json, 60,
-                                "the stored cursor", ignore=Failure)
-    for one in copy, consumer:
+    stored = wait_until(lambda: new.ask("GET", "/v1/consumers/search", timeout=50, expect=200).json, 60, "the consumer",
+                        ignore=Failure)
+    expect(stored["state"] == "pending", f"after the restore: {stored}")
+    new.ask("PUT", "/v1/consumers/search", {"cursor": stored["cursor"]}, timeout=50, expect=410)
+    from_start = Copy()
+    for one in copy, from_start:
         catch_up(one, new)
         expect(not one.of((2, "unknown")) and one.of((2, "known")) == rescue.whole_channel(new, (2, "known"))[0],
                f"after the restore: {one.messages}")
-    wait_until(lambda: new.ask("PUT", "/v1/consumers/unconfirmed", {"cursor": consumer.state["cursor"]},
-                               timeout=50).status == 200, 60, "the consumer confirms")
+    wait_until(lambda: new.ask("PUT", "/v1/consumers/search", {"cursor": from_start.state["cursor"]},
+                               timeout=50).json.get("state") == "confirmed", 60, "the consumer starts again")
     old.start().wait_ready(60)
     wait_until(lambda: old.get(copy.target())[0] == 410, 60, "the old cluster refuses the cursor of the new one")
 

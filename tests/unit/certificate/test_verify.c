@@ -435,50 +435,25 @@ START_TEST(the_largest_job_fits)
 }
 END_TEST
 
-/* Returns the consumers of a certificate that the insider issues, as "name:state " for each. */
-static const char *issued_consumers(struct sample *sample, struct arena *arena)
+START_TEST(the_issuer_signs_the_consumers)
 {
-    struct buf document = BUF_INIT, text = BUF_INIT;
-    struct certificate read;
-    sample_sign(sample);
-    certificate_write(&sample->certificate, sample->keys[2], &document);
-    ck_assert_int_eq(certificate_verify(buf_bytes(&document), arena, &read, NULL), OK);
-    ck_assert_ptr_nonnull(strstr(buf_string(&document), "the consumer's own statement"));
-    struct certificate_consumers sum = certificate_sum_consumers(&read, arena);
-    for (uint32_t i = 0; i < sum.count; i++)
-        buf_printf(&text, "%.*s:%s ", (int)sum.items[i].name.len, (const char *)sum.items[i].name.data,
-                   certificate_is_confirmed(&sum, i) ? "confirmed" : "pending");
-    const char *ret = arena_string(arena, buf_bytes(&text));
-    buf_done(&document);
-    buf_done(&text);
-    return ret;
-}
-
-/* The insider has the last key. */
-START_TEST(an_insider_cannot_confirm_for_a_consumer)
-{
+    const struct certificate_consumer consumers[] = {{bytes_of_string("archive"), true},
+                                                     {bytes_of_string("search"), false}};
     struct sample sample;
     struct arena arena;
-    struct certificate_consumers truth = {.sources = 1}, lie = {.sources = 1}, none = {.sources = 1};
+    struct certificate read;
+    struct buf document = BUF_INIT;
     arena_init(&arena);
     sample_init(&sample);
-    certificate_add_consumer(&truth, bytes_of_string("search"), false, &arena);
-    certificate_add_consumer(&truth, bytes_of_string("archive"), true, &arena);
-    certificate_add_consumer(&lie, bytes_of_string("search"), true, &arena);
-    certificate_add_consumer(&lie, bytes_of_string("archive"), true, &arena);
-    certificate_add_consumer(&lie, bytes_of_string("made-up"), true, &arena);
-    for (int i = 0; i < SAMPLE_MEMBERS; i++)
-        sample.parts[i].statement.consumers = truth;
-    ck_assert_str_eq(issued_consumers(&sample, &arena), "archive:confirmed search:pending ");
-    sample.parts[2].statement.consumers = none;
-    ck_assert_str_eq(issued_consumers(&sample, &arena), "archive:pending search:pending ");
-    sample.parts[2].statement.consumers = lie;
-    ck_assert_str_eq(issued_consumers(&sample, &arena), "archive:confirmed made-up:pending search:pending ");
-
-    sample.parts[0].statement.consumers = lie;
-    expect_refusal(&sample, "the signature of node 1 is not valid");
-    sample.parts[0].statement.consumers = none;
-    expect_refusal(&sample, "the signature of node 1 is not valid");
+    sample_sign(&sample);
+    sample.certificate.consumers = consumers;
+    sample.certificate.consumers_count = 2;
+    certificate_write(&sample.certificate, sample.keys[2], &document);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), OK);
+    ck_assert(read.consumers_count == 2 && read.consumers[0].is_confirmed && !read.consumers[1].is_confirmed);
+    memcpy(strstr(buf_string(&document), "\"search\""), "\"church", 7);
+    ck_assert_int_eq(certificate_verify(buf_bytes(&document), &arena, &read, NULL), ERR_BAD_FORMAT);
+    buf_done(&document);
     sample_done(&sample);
     arena_done(&arena);
 }
@@ -489,7 +464,7 @@ Suite *suite_verify(void)
     return UNIT_SUITE("verify", 60, a_written_certificate_can_be_read, a_written_certificate_of_a_job_can_be_read,
                       no_changed_certificate_is_accepted, no_changed_certificate_of_a_job_is_accepted,
                       an_issuer_cannot_change_what_members_signed, an_insider_cannot_hide_a_node,
-                      an_insider_cannot_confirm_for_a_consumer, an_insider_cannot_change_when_a_job_ran,
+                      the_issuer_signs_the_consumers, an_insider_cannot_change_when_a_job_ran,
                       a_key_that_nodes_share_counts_once, the_certificate_of_a_job_has_every_replica_of_every_slot,
                       errors_say_what_is_wrong, the_largest_delete_fits, the_largest_job_fits);
 }

@@ -56,7 +56,7 @@ struct node {
     uint64_t started; /* calls */
     enum err fails[NODE_CALL_KINDS], slot_fails[FAKE_SLOTS], refuses;
     node_id fail_leader;
-    struct msg_consumer consumers[FAKE_SLOTS]; /* without a name: none */
+    struct consumer_state consumer; /* without a name: none */
     uint32_t delay_ms;
     raft_index follower_applied;
     uint32_t slots_full, slots_replaying;
@@ -277,16 +277,6 @@ static void user_deletion(struct node *node, const struct command_user_deletion 
     node->user_jobs = job;
 }
 
-/* There is only one, and it has no filter. */
-static void set_consumer(struct node *node, const struct command_consumer *command, uint32_t slot)
-{
-    struct consumer_state *state = &node->consumers[slot].state;
-    if (state->stated.name.len > 0 && command->stated.index == 0)
-        return;
-    state->stated =
-        (struct consumer){.name = arena_copy(&node->arena, command->stated.name), .index = command->stated.index};
-}
-
 static void apply(struct node *node, struct node_call *call)
 {
     struct arena arena;
@@ -311,8 +301,6 @@ static void apply(struct node *node, struct node_call *call)
         delete_(node, &command.delete_, call->slot, result);
     } else if (command.kind == COMMAND_USER_DELETION) {
         user_deletion(node, &command.user_deletion, call->slot);
-    } else if (command.kind == COMMAND_CONSUMER) {
-        set_consumer(node, &command.consumer, call->slot);
     }
     result->has_set_rules = command.kind == COMMAND_RULES;
     call->result = result;
@@ -1066,10 +1054,10 @@ void fake_node_set_full(struct node *node, uint32_t slots)
     mutex_unlock(&node->lock);
 }
 
-void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_consumer *part)
+void fake_node_set_consumer(struct node *node, const struct consumer_state *consumer)
 {
     mutex_lock(&node->lock);
-    node->consumers[slot] = *part;
+    node->consumer = *consumer;
     mutex_unlock(&node->lock);
 }
 
@@ -1319,9 +1307,11 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_FEED:
         return why_set(why, ERR_NOT_SUPPORTED, "the fake node has no feed");
     case MSG_QUERY_CONSUMERS:
-        ret->consumers = (struct msg_consumers){.items = &node->consumers[query->slot],
-                                                .count = node->consumers[query->slot].state.stated.name.len > 0,
-                                                .applied_index = node->log_index};
+        ret->consumers = (struct consumers){.items = &node->consumer, .count = node->consumer.stated.name.len > 0};
+        return OK;
+    case MSG_QUERY_LAGS:
+        ret->lags =
+            (struct msg_lags){arena_zero(arena, CONSUMERS_MAX * sizeof(uint64_t)), query->lags.count, node->log_index};
         return OK;
     case MSG_QUERY_RULES: /* it has none, and accepts every change */
         return OK;

@@ -38,8 +38,8 @@ void fake_node_set_follower(struct node *node, raft_index applied_index);
 void fake_node_set_slot_leader(struct node *node, node_id leader);
 /* Makes this node's store unreadable, so that node `id` reads for it. 0 ends this. */
 void fake_node_read_elsewhere(struct node *node, node_id id);
-/* Makes this slot, and no other, have one consumer. part is borrowed. */
-void fake_node_set_consumer(struct node *node, uint32_t slot, const struct msg_consumer *part);
+/* Sets the only consumer, which no command changes. Its strings and indexes are borrowed. */
+void fake_node_set_consumer(struct node *node, const struct consumer_state *consumer);
 void fake_node_set_replaying(struct node *node, uint32_t slots);
 void fake_node_set_full(struct node *node, uint32_t slots); /* refuse appends */
 uint64_t fake_node_started(struct node *node);              /* number of calls, also those in progress */

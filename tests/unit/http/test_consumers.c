@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The stored cursor of a consumer whose slots differ. */
+/* Which cursors a consumer may confirm, and what its confirmation needs. */
+#include <stdio.h>
 #include <string.h>
 
 #include "client.h"
@@ -9,87 +10,121 @@
 #include "suites.h"
 #include "text/base64.h"
 
-static struct client client;
-static const struct msg_consumer search = {.state = {.stated.name = {(const uint8_t *)"search", 6}, .since_index = 1}};
+enum { CLUSTER = 7 }; /* of the fake node */
 
-/* Asks for it, or with a body, confirms it. Only slot 3 has it. Returns the status. */
-static int ask(const struct msg_consumer *part, const char *body)
+static struct client client;
+static struct node *node;
+static struct http *http;
+static struct arena arena;
+
+static void set_consumer(uint64_t cluster, uint64_t since_index)
 {
-    struct node *node = fake_node_new();
+    const struct consumer stated = {.name = bytes_of_string("search"), .cluster = cluster};
+    fake_node_set_consumer(node, &(struct consumer_state){stated, .since_index = since_index});
+}
+
+/* All slots then have the log index 1. */
+static void start(void)
+{
     struct http_options options;
-    struct http *http;
     struct why why;
-    fake_node_set_consumer(node, 3, part);
+    arena_init(&arena);
+    node = fake_node_new();
     http_options_init(&options);
     options.listen = "127.0.0.1:0";
     client_set_options(&options);
     ck_assert_int_eq(http_start(&options, node, &http, &why), OK);
     client_open(&client, http_address(http));
-    const char *headers = body == NULL ? NULL : "Content-Type: application/json\r\n";
-    if (body != NULL) /* its entry gives the slots a log index */
-        ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/2/a/messages", headers, "{\"payload\":\"hi\"}"),
-                         201);
-    int status = client_ask(&client, body == NULL ? "GET" : "PUT", "/v1/consumers/search", headers, body);
+    ck_assert_int_eq(client_ask(&client, "POST", "/v1/channels/2/a/messages", "Content-Type: application/json\r\n",
+                                "{\"payload\":\"hi\"}"),
+                     201);
+}
+
+static void stop(void)
+{
     client_close(&client);
     http_stop(http, 1000);
     fake_node_free(node);
-    return status;
+    arena_done(&arena);
 }
 
-static struct feed_cursor stored_cursor(const struct msg_consumer *part, const char *body, struct arena *arena)
+static struct feed_cursor stored_cursor(void)
 {
-    struct why why;
-    ck_assert_int_eq(ask(part, body), 200);
+    ck_assert_int_eq(client_ask(&client, "GET", "/v1/consumers/search", NULL, NULL), 200);
     const char *text = strstr(client.body, "\"cursor\":\"");
     ck_assert_ptr_nonnull(text);
     text += strlen("\"cursor\":\"");
     struct bytes encoded;
     struct feed_cursor cursor;
-    ck_assert(base64url_decode(bytes_of(text, strcspn(text, "\"")), arena, &encoded));
-    ck_assert_int_eq(feed_cursor_decode(encoded, FAKE_SLOTS, arena, &cursor, &why), OK);
+    ck_assert(base64url_decode(bytes_of(text, strcspn(text, "\"")), &arena, &encoded));
+    ck_assert_int_eq(feed_cursor_decode(encoded, FAKE_SLOTS, &arena, &cursor, NULL), OK);
     return cursor;
 }
 
-START_TEST(a_consumer_drops_what_it_has_not_confirmed)
+/* Confirms this index in all slots. Returns the status. */
+static int confirm(struct feed_cursor cursor, uint64_t index)
 {
-    struct arena arena;
-    arena_init(&arena);
-    struct feed_cursor cursor = stored_cursor(&search, NULL, &arena);
-    ck_assert_uint_eq(cursor.ancestor, cursor.cluster);
-    for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
-        ck_assert(cursor.slots[slot].is_restored && cursor.slots[slot].index == 0);
-    arena_done(&arena);
-}
-END_TEST
-
-START_TEST(a_worker_confirms_only_its_slots_and_its_consumer)
-{
-    struct arena arena;
     struct buf encoded = BUF_INIT, body = BUF_INIT;
-    arena_init(&arena);
-    struct feed_cursor cursor = feed_cursor_new(7, (struct feed_filter){.type = -1}, FAKE_SLOTS, &arena);
-    cursor.origin = stored_cursor(&search, NULL, &arena).origin;
-    cursor.slots[3] = (struct feed_slot){.index = 1, .is_included = true};
+    for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++)
+        cursor.slots[slot].index = index;
     feed_cursor_encode(&encoded, &cursor);
     buf_append_string(&body, "{\"cursor\":\"");
     base64url_append(&body, buf_bytes(&encoded));
     buf_append_string(&body, "\"}");
-    struct msg_consumer created_again = search;
-    created_again.state.since_index++;
-    ck_assert_int_eq(ask(&created_again, buf_string(&body)), 409);
-    cursor = stored_cursor(&search, buf_string(&body), &arena);
-    for (uint32_t slot = 0; slot < FAKE_SLOTS; slot++) {
-        ck_assert_uint_eq(feed_cursor_get(&cursor, slot).ancestor, slot == 3 ? 0 : cursor.cluster);
-        ck_assert_uint_eq(cursor.slots[slot].index, slot == 3);
-    }
+    int status =
+        client_ask(&client, "PUT", "/v1/consumers/search", "Content-Type: application/json\r\n", buf_string(&body));
     buf_done(&encoded);
     buf_done(&body);
-    arena_done(&arena);
+    return status;
+}
+
+START_TEST(a_confirmation_is_one_command_from_the_stored_cursor)
+{
+    start();
+    set_consumer(CLUSTER, 1);
+    struct feed_cursor cursor = stored_cursor();
+    uint64_t commands = fake_node_commands(node);
+    ck_assert_int_eq(confirm(cursor, 1000), 400);
+    ck_assert_int_eq(confirm(cursor, 1), 200);
+    set_consumer(CLUSTER, 2); /* it was removed, and created again */
+    ck_assert_int_eq(confirm(cursor, 1), 409);
+    ck_assert_uint_eq(fake_node_commands(node), commands + 1);
+    stop();
+}
+END_TEST
+
+START_TEST(a_restored_consumer_must_start_again)
+{
+    start();
+    set_consumer(CLUSTER + 1, 1);
+    struct feed_cursor cursor = stored_cursor();
+    ck_assert_uint_eq(cursor.cluster, CLUSTER + 1); /* the feed refuses it */
+    ck_assert_int_eq(confirm(cursor, 1), 410);
+    cursor.cluster = CLUSTER;
+    ck_assert_int_eq(confirm(cursor, 1), 409);
+    cursor.origin = FEED_FROM_START;
+    ck_assert_int_eq(confirm(cursor, 1), 200);
+    stop();
+}
+END_TEST
+
+START_TEST(a_delete_has_a_state_without_slot_0)
+{
+    char path[64];
+    start();
+    ck_assert_int_eq(client_ask(&client, "DELETE", "/v1/channels/2/a/messages?start_seq=1&end_seq=1", NULL, NULL), 200);
+    const char *id = strstr(client.body, "\"delete_id\":\"") + strlen("\"delete_id\":\"");
+    ck_assert_int_ne(id[0], '0');
+    (void)snprintf(path, sizeof(path), "/v1/deletes/%.*s", (int)strcspn(id, "\""), id);
+    fake_node_fail_slot(node, 0, ERR_NO_LEADER);
+    ck_assert_int_eq(client_ask(&client, "GET", path, NULL, NULL), 200);
+    ck_assert_ptr_nonnull(strstr(client.body, "\"confirmed_everywhere\":null"));
+    stop();
 }
 END_TEST
 
 Suite *suite_consumers(void)
 {
-    return UNIT_SUITE("consumers", 60, a_consumer_drops_what_it_has_not_confirmed,
-                      a_worker_confirms_only_its_slots_and_its_consumer);
+    return UNIT_SUITE("consumers", 60, a_confirmation_is_one_command_from_the_stored_cursor,
+                      a_restored_consumer_must_start_again, a_delete_has_a_state_without_slot_0);
 }

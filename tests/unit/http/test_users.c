@@ -230,9 +230,13 @@ END_TEST
 
 START_TEST(a_slow_node_is_not_called_down)
 {
+    char job[64], target[96];
     start();
+    ck_assert_int_eq(ask("DELETE", ANN "/messages"), 202);
+    take_job(job);
+    snprintf(target, sizeof(target), "%s/certificate", job);
     fake_node_fail(node, NODE_CALL_JOB, ERR_BUSY, 0);
-    ck_assert_int_eq(ask("GET", "/v1/jobs/user-0123456789abcdef/certificate"), 409);
+    ck_assert_int_eq(ask("GET", target), 409);
     ck_assert_msg(client_has(&client, "node 1 (told to fail)"), "%s", client.body);
     stop();
 }

@@ -570,64 +570,6 @@ START_TEST(a_job_covers_the_deletes_of_others)
 }
 END_TEST
 
-static void confirm(struct rig *rig, const char *name, uint64_t index)
-{
-    const struct consumer stated = {
-        .name = bytes_of_string(name), .channel_prefix = bytes_of_string("a"), .index = index};
-    msg_result_free(rig_apply(rig, 0, &(struct command){.kind = COMMAND_CONSUMER, .consumer.stated = stated}));
-}
-
-/* For a job that has withheld its channel, and has noted no consumer. */
-static bool is_concerned(struct rig *rig, uint32_t at, uint64_t job_index)
-{
-    const struct selection selection = {.withheld = SELECTION_CHANNEL_ID, .consumers = bytes_of_string(" ")};
-    struct msg_consumers found;
-    rig_flush(rig);
-    ck_assert_ok(msg_list_consumers(rig->msg, 0, false, &rig->arena, &found, why));
-    ck_assert_uint_lt(at, found.count);
-    return consumer_is_concerned(&found.items[at].state, &selection, job_index);
-}
-
-START_TEST(a_job_concerns_later_consumers_until_they_confirm)
-{
-    enum { EARLIER, LATER };
-    struct rig rig = {0};
-    rig_open_memory(&rig);
-    confirm(&rig, "earlier", 0);
-    uint64_t job = ++rig.index[0];
-    ck_assert_ok(msg_apply_nothing(rig.msg, 0, job, 1, why));
-    confirm(&rig, "later", job - 1);
-    ck_assert(!is_concerned(&rig, EARLIER, job) && is_concerned(&rig, LATER, job));
-    confirm(&rig, "later", job);
-    ck_assert(!is_concerned(&rig, LATER, job));
-    rig_close(&rig);
-}
-END_TEST
-
-START_TEST(a_confirmation_does_not_outlive_its_consumer)
-{
-    struct rig rig = {0};
-    struct msg_consumers found;
-    const struct consumer stated = {.name = bytes_of_string("search"), .channel_prefix = bytes_of_string("a")};
-    rig_open_memory(&rig);
-    confirm(&rig, "search", 0);
-    struct command late = {.kind = COMMAND_CONSUMER, .consumer = {.stated = stated, .since_index = rig.index[0]}};
-    late.consumer.stated.index = rig.index[0];
-    msg_result_free(rig_apply(
-        &rig, 0, &(struct command){.kind = COMMAND_CONSUMER, .consumer = {.stated = stated, .removes = true}}));
-    for (int i = 0; i < 2; i++) { /* while it is removed, and when it was created again */
-        struct msg_result *result = rig_apply(&rig, 0, &late);
-        ck_assert_int_eq(result->consumer_err, ERR_NOT_FOUND);
-        msg_result_free(result);
-        confirm(&rig, "search", 0);
-    }
-    rig_flush(&rig);
-    ck_assert_ok(msg_list_consumers(rig.msg, 0, true, &rig.arena, &found, why));
-    ck_assert(found.count == 1 && found.items[0].state.stated.index == 0);
-    rig_close(&rig);
-}
-END_TEST
-
 START_TEST(a_job_counts_its_collected_deletes)
 {
     struct rig rig = {0};
@@ -669,6 +611,5 @@ Suite *suite_delete(void)
         a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
         the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
         retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message, a_job_covers_its_collected_deletes,
-        a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others,
-        a_job_concerns_later_consumers_until_they_confirm, a_confirmation_does_not_outlive_its_consumer);
+        a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
 }

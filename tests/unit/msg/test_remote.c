@@ -99,10 +99,11 @@ static const struct msg_query queries[] = {
                  .wants_records = true,
                  .max_bytes = 5,
                  .through_index = 6}},
-    {.kind = MSG_QUERY_CONSUMERS, .slot = 18, .number = 1},
+    {.kind = MSG_QUERY_CONSUMERS},
     {.kind = MSG_QUERY_RULES,
      .slot = 19,
      .rules = {.counts = true, .rule = {.name = {(const uint8_t *)"r", 1}, .limits = {1, 2, 3, 4}}}},
+    {.kind = MSG_QUERY_LAGS, .slot = 20, .lags = {&(const struct consumer_place){3, {(const uint8_t *)"a", 1}, 9}, 1}},
 };
 enum { QUERIES = sizeof(queries) / sizeof(queries[0]) };
 
@@ -512,11 +513,15 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
         SAME(rules.idle_channels);
     } else if (kind == MSG_QUERY_CONSUMERS) {
         SAME(consumers.count);
-        SAME(consumers.applied_index);
-        SAME_BYTES(consumers.items[0].state.stated.name);
-        SAME(consumers.items[0].state.stated.index);
-        SAME(consumers.items[0].state.since_index);
-        SAME(consumers.items[0].pending_since_ms);
+        SAME(consumers.run_last);
+        SAME_BYTES(consumers.items[0].stated.name);
+        SAME(consumers.items[0].stated.cluster);
+        SAME(consumers.items[0].stated.indexes[1]);
+        SAME(consumers.items[0].since_index);
+    } else if (kind == MSG_QUERY_LAGS) {
+        SAME(lags.count);
+        SAME(lags.since_ms[1]);
+        SAME(lags.applied_index);
     } else {
         same_preview(&got->preview, &want->preview);
     }
@@ -545,10 +550,12 @@ static struct msg_answer whole_answer(void)
     answer.feed = (struct feed_step){.events = &event, .count = 1, .needs_scan = true};
     answer.channel = channels[0];
     answer.record = records[0];
-    static const struct msg_consumer consumer = {
-        .state = {.stated = {.name = {(const uint8_t *)"search", 6}, .index = 7}, .since_index = 3},
-        .pending_since_ms = 8};
-    answer.consumers = (struct msg_consumers){&consumer, 1, 9};
+    static const uint64_t numbers[] = {6, 7};
+    static struct consumer_state consumer = {
+        .stated = {.name = {(const uint8_t *)"search", 6}, .cluster = 5, .indexes = numbers, .slots_count = 2},
+        .since_index = 3};
+    answer.consumers = (struct consumers){&consumer, 1, 8, 9};
+    answer.lags = (struct msg_lags){numbers, 2, 9};
     answer.rules = (struct msg_rules){.rules.revision = 3, .messages = 4, .channels = 5, .idle_channels = 6};
     return answer;
 }

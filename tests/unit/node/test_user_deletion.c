@@ -344,9 +344,16 @@ static void confirm_all(struct world *world, const char *name, const char *prefi
     world_run(world, 200); /* until the node shows its applied index */
     ck_assert(node_get_slot(world_node(world, 1), 0, &slot));
     ck_assert_uint_gt(slot.applied_index, 0);
-    const struct consumer stated = {
-        .name = bytes_of_string(name), .channel_prefix = bytes_of_string(prefix), .index = slot.applied_index};
-    run_command(world, command_encode(&(struct command){.kind = COMMAND_CONSUMER, .consumer.stated = stated}));
+    struct command command = {.kind = COMMAND_CONSUMER,
+                              .consumer.stated = {.name = bytes_of_string(name),
+                                                  .channel_prefix = bytes_of_string(prefix),
+                                                  .cluster = node_history(world_node(world, 1)),
+                                                  .indexes = &slot.applied_index,
+                                                  .slots_count = 1}};
+    command.consumer.removes = true; /* so that it begins at this cursor */
+    run_command(world, command_encode(&command));
+    command.consumer.removes = false;
+    run_command(world, command_encode(&command));
 }
 
 START_TEST(a_consumer_that_does_not_confirm_becomes_overdue)

@@ -263,7 +263,9 @@ void gen_command(struct rng *rng, struct arena *arena, struct command *ret)
         ret->consumer.stated = (struct consumer){.name = bytes_of_string("search"), .owner = bytes_of_string("app")};
         ret->consumer.stated.channel_prefix = gen_channel(rng, arena).id;
         ret->consumer.stated.channel_types = (uint32_t)rng_below(rng, UINT8_MAX + 2);
-        ret->consumer.stated.index = gen_number(rng);
+        ret->consumer.stated.cluster = gen_number(rng);
+        ret->consumer.stated.indexes = (const void *)arena_copy(arena, bytes_of(&(uint64_t){gen_number(rng)}, 8)).data;
+        ret->consumer.stated.slots_count = 1;
         ret->consumer.since_index = gen_number(rng);
         ret->consumer.removes = gen_bool(rng);
         break;
@@ -616,7 +618,9 @@ bool same_command(const struct command *a, const struct command *b)
         return bytes_is_equal(a->consumer.stated.name, b->consumer.stated.name) &&
                consumer_check_same(&a->consumer.stated, &b->consumer.stated) == OK &&
                a->consumer.since_index == b->consumer.since_index &&
-               a->consumer.stated.index == b->consumer.stated.index && a->consumer.removes == b->consumer.removes;
+               consumer_confirmed(&a->consumer.stated, a->consumer.stated.cluster, 0) ==
+                   consumer_confirmed(&b->consumer.stated, a->consumer.stated.cluster, 0) &&
+               a->consumer.removes == b->consumer.removes;
     case COMMAND_EDIT:
         return channel_is_equal(a->edit.channel, b->edit.channel) && a->edit.seq == b->edit.seq &&
                a->edit.expected_version == b->edit.expected_version &&
