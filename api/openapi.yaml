@@ -1803,7 +1803,7 @@ paths:
         Streams new messages, edits and deletes of a channel, until the client disconnects or the node stops.
       description: >-
         Begins at `position`, after `after_seq`, or now. Only a position also brings the deletes of messages that the
-        client has already, however old it is, and the seqs that a restore has lost. Messages come in the order of their
+        client has already, however old it is. Messages come in the order of their
         seqs. A delete can come before older messages, but never before a message that it deletes. The first read is
         linearizable unless `consistency` says otherwise. After that, any node continues the stream from its own state,
         also without a leader. The id of each event is a position. To continue after a disconnect, send the last one in
@@ -1861,7 +1861,7 @@ paths:
         Streams the messages, edits and deletes of all channels that match, until the client disconnects or the node stops.
       description: >-
         A client that applies the events in their order has the same messages as the cluster, however old its cursor
-        was. Only a restore can break this, if it loses a delete or an edit that the client got ahead of its cursor.
+        was.
         Events come at least once: store a message in place of any with the same channel and seq. The messages of a
         channel come in the order of their seqs. A delete can come before older messages. A message is not sent if its
         delete was acknowledged before the node read it, and never after its delete. The stream continues at any node.
@@ -1901,7 +1901,7 @@ paths:
         in: query
         description: >-
           Continues after the `cursor` event that had it. The filter must be the same. Errors: 400 `bad_parameter`;
-          410 `unknown_history`: the cursor is of another cluster, so drop your copy and begin with `from=start`.
+          410 `unknown_history`: the cursor is from before a restore, or of another cluster. Drop your copy and begin with `from=start`.
         schema:
           type: string
       - $ref: '#/components/parameters/pretty'
@@ -3671,7 +3671,7 @@ components:
         seq_not_found: '404: no message has this seq yet'
         seq_deleted: '410: this message was deleted'
         collected: '404: the record of this delete has expired'
-        unknown_history: '410: the position is of another cluster'
+        unknown_history: '410: the position is from before a restore, or of another cluster'
         conflict: '409: the request conflicts with the current state'
         seq_mismatch: '412: expected_last_seq is not the last seq'
         version_mismatch: '412: expected_version is not the version of the message'
@@ -4185,7 +4185,7 @@ components:
           type: integer
           description: >-
             200, or the status of an error of this channel alone. 400 `bad_position`: the position is damaged or of
-            another channel. 410 `unknown_history`: it is of another cluster, or after an edit that a restore has lost.
+            another channel. 410 `unknown_history`: it is from before a restore, or of another cluster.
             After both, drop your copy of the channel and sync without a position. 403: the token does not allow the
             channel. 503: try again later.
         position:
@@ -4201,7 +4201,7 @@ components:
         deleted:
           type: array
           description: >-
-            Drop the messages in these ranges `[start_seq, end_seq]`. They were deleted, or a restore has lost them.
+            Drop the messages in these ranges `[start_seq, end_seq]`.
             Ranges can be long, and can have seqs that you never had.
           items:
             $ref: '#/components/schemas/SeqRange'
@@ -4215,8 +4215,7 @@ components:
         messages:
           type: array
           description: >-
-            In ascending order. Store them after you have dropped `deleted`. After a restore, one can have the seq of a
-            message that you have, and replaces it.
+            In ascending order. Store them after you have dropped `deleted`.
           items:
             $ref: '#/components/schemas/Message'
         gap:
@@ -6304,14 +6303,12 @@ components:
           - edit
           - delete
           - forget
-          - lost
           - cursor
         data:
           oneOf:
           - $ref: '#/components/schemas/FeedMessage'
           - $ref: '#/components/schemas/FeedDelete'
           - $ref: '#/components/schemas/FeedForget'
-          - $ref: '#/components/schemas/FeedLost'
           - $ref: '#/components/schemas/FeedCursor'
       example:
         event: delete
@@ -6331,8 +6328,8 @@ components:
       - channel_number
       - slot
       description: >-
-        A Message with its channel. Store `slot`, `channel_number` and `message_id` with it, for the events `forget` and
-        `lost`. In the event `edit` it is an earlier message as it is now: replace it if you have it.
+        A Message with its channel. Store `slot` and `channel_number` with it, for the event `forget`.
+        In the event `edit` it is an earlier message as it is now: replace it if you have it.
       properties:
         message_seq:
           type: integer
@@ -6423,19 +6420,6 @@ components:
             items:
               type: integer
               format: int64
-        slot:
-          type: integer
-    FeedLost:
-      type: object
-      required:
-      - after_message_id
-      - slot
-      description: >-
-        The cluster was restored from a backup. Drop the messages of this slot that
-        have a higher `message_id`, as a number. Those that still exist are sent again.
-      properties:
-        after_message_id:
-          type: string
         slot:
           type: integer
     FeedCursor:

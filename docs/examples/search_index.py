@@ -26,7 +26,7 @@ JSON = json.JSONDecoder(parse_int=lambda digits: int(digits) if len(digits) <= 1
 SCHEMA = """
 BEGIN; CREATE TABLE place (id INTEGER PRIMARY KEY, cursor);
 CREATE TABLE messages (id INTEGER PRIMARY KEY, channel_type, channel_id, seq, slot, channel_number,
-                       message_id, text, expires_at, UNIQUE (channel_type, channel_id, seq));
+                       text, expires_at, UNIQUE (channel_type, channel_id, seq));
 CREATE INDEX by_number ON messages (slot, channel_number);
 CREATE INDEX by_expiry ON messages (expires_at) WHERE expires_at NOT NULL;
 CREATE VIRTUAL TABLE words USING fts5 (text, content=messages, content_rowid=id);
@@ -89,17 +89,15 @@ def apply(db, event, data):
         text = str(data["payload"].get("text", "") if isinstance(data["payload"], dict) else data["payload"])
         db.execute("DELETE FROM messages WHERE channel_type = ? AND channel_id = ? AND seq = ? AND text != ?",
                    (data["channel_type"], data["channel_id"], data["message_seq"], text))
-        db.execute("INSERT OR IGNORE INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?)",
+        db.execute("INSERT OR IGNORE INTO messages VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)",
                    (data["channel_type"], data["channel_id"], data["message_seq"], data["slot"],
-                    data["channel_number"], int(data["message_id"]), text, data.get("expires_at")))
+                    data["channel_number"], text, data.get("expires_at")))
     elif event == "delete":
         db.executemany("DELETE FROM messages WHERE channel_type = ? AND channel_id = ? AND seq BETWEEN ? AND ?",
                        [(data["channel_type"], data["channel_id"], *seqs) for seqs in data["ranges"]])
     elif event == "forget":  # the names of these channels are gone
         db.executemany("DELETE FROM messages WHERE slot = ? AND channel_number BETWEEN ? AND ?",
                        [(data["slot"], *numbers) for numbers in data["channel_numbers"]])
-    elif event == "lost":  # in a restore. Those that still exist follow again
-        db.execute("DELETE FROM messages WHERE slot = ? AND message_id > ?", (data["slot"], int(data["after_message_id"])))
     else:
         raise ValueError(f"unknown event '{event}': to skip it could keep deleted messages")
 

@@ -35,7 +35,7 @@
     X(SEQ_NOT_FOUND, "seq_not_found", STATE, "no message has this seq yet")                                            \
     X(SEQ_DELETED, "seq_deleted", STATE, "this message was deleted")                                                   \
     X(COLLECTED, "collected", STATE, "the record of this delete has expired")                                          \
-    X(UNKNOWN_HISTORY, "unknown_history", STATE, "the position is of another cluster")                                 \
+    X(UNKNOWN_HISTORY, "unknown_history", STATE, "the position is from before a restore, or of another cluster")       \
     X(CONFLICT, "conflict", STATE, "the request conflicts with the current state")                                     \
     X(SEQ_MISMATCH, "seq_mismatch", STATE, "expected_last_seq is not the last seq")                                    \
     X(VERSION_MISMATCH, "version_mismatch", STATE, "expected_version is not the version of the message")               \

@@ -7,10 +7,8 @@
  * to drop seqs that it does not hold.
  *
  * A history is the life of a cluster between two restores. Its number is a part of the identity of the cluster
- * (node_history). Log indexes and seqs of different histories cannot be compared. A restore records in each slot the
- * histories that it descends from, and up to which log index it shares each one. A position of such a history is moved
- * back to that index: each later seq of the reader is dropped, or sent again. A position of any other history is an
- * error. So is that of a reader with an edit that the restore may have lost: nothing tells which message it was.
+ * (node_history). Log indexes and seqs of different histories cannot be compared, so a position of another history is an
+ * error.
  *
  * Plain values. Slices and arrays of answers are in the arena that the caller passes. Thread: any. */
 #ifndef MSG_CHANGES_H
@@ -25,18 +23,16 @@ struct msg_position {
     uint64_t history; /* 0: the reader holds nothing, and needs no earlier delete. All fields are then 0 */
     uint64_t index;   /* it has dropped everything that was deleted or replaced up to this log index */
     uint64_t seq;     /* it needs no message up to this seq */
-    /* After a restore: what it holds above seq and up to this seq may be wrong. 0: nothing */
-    uint64_t doubted_seq;
     /* The delete log lacks records after index, so the reader gets all deleted intervals and edits. It has those up to
      * scan_seq, as they were at scan_index or later. scan_seq 0: no scan has begun. In both cases the reader has no
-     * edit after scan_index, which shows whether a replica or a restore lacks one of its edits */
+     * edit after scan_index, which shows whether a replica lacks one of its edits */
     uint64_t scan_seq, scan_index;
 };
 
 /* Check each position that comes from outside. */
 static inline bool msg_position_is_valid(const struct msg_position *position)
 {
-    uint64_t all = position->index | position->seq | position->doubted_seq | position->scan_seq | position->scan_index;
+    uint64_t all = position->index | position->seq | position->scan_seq | position->scan_index;
     return position->history == 0 ? all == 0 : all <= INT64_MAX;
 }
 
@@ -51,8 +47,7 @@ struct msg_reader {
 enum {
     MSG_READERS_MAX = 1024,
     MSG_CHANGE_RANGES_MAX = 65536, /* `deleted` of one channel has fewer */
-    MSG_CHANGE_EDITS_MAX = 1000,   /* `edited` of one channel */
-    MSG_HISTORIES_MAX = 256        /* a restore forgets the oldest one if there are more */
+    MSG_CHANGE_EDITS_MAX = 1000    /* `edited` of one channel */
 };
 
 /* The channels of one slot, in one snapshot. */
@@ -75,7 +70,7 @@ struct msg_message;
 struct msg_delete_record;
 
 struct msg_change {
-    /* OK, or ERR_UNKNOWN_HISTORY: another cluster, or a lost edit. All other fields are then 0 */
+    /* OK, or ERR_UNKNOWN_HISTORY: the position is of another history. All other fields are then 0 */
     enum err err;
     /* This replica has not applied the position's index yet, so it could return a message that the reader has dropped.
      * Nothing is returned. After a linearizable read, it means that the position is false */
@@ -119,21 +114,7 @@ static inline struct msg_position msg_change_after(const struct msg_change *chan
 {
     struct msg_position ret = change->next;
     ret.seq = seq;
-    ret.doubted_seq = change->start.doubted_seq > seq ? change->start.doubted_seq : 0;
     return ret;
 }
-
-/* A history that a slot descends from. */
-struct msg_ancestor {
-    uint64_t history;
-    uint64_t shared_index;   /* both have the same entries up to here */
-    uint64_t known_index;    /* the restore had all its deletes and edits up to here; at least shared_index */
-    uint64_t restored_index; /* the restore that ended it has written its channels below this index */
-};
-
-struct msg_ancestors {
-    struct msg_ancestor items[MSG_HISTORIES_MAX]; /* oldest first */
-    uint32_t count;
-};
 
 #endif

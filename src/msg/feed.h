@@ -15,10 +15,9 @@
 
 enum { FEED_ITEMS_MAX = 1024, FEED_EVENTS_MAX = 4 * FEED_ITEMS_MAX };
 
-/* Where a reader is in a slot. A cursor has the first three fields. The others only save work, and may be zero. */
+/* Where a reader is in a slot. A cursor has the first two fields. The others only save work, and may be zero. */
 struct feed_place {
     uint64_t index;
-    uint64_t ancestor; /* the history that index belongs to, if FEED_LOST is due; otherwise 0 */
     struct feed_scan scan;
     uint64_t sent_id;  /* the messages of the entry after index were sent up to this message id */
     struct channel at; /* the name of the channel scan.number */
@@ -40,7 +39,6 @@ enum feed_event_kind {
     FEED_DELETE,  /* channel, ranges of seqs. From the delete log: number is its log index, and deleted_at_ms is set */
     FEED_EDIT,    /* like FEED_MESSAGE, for a message that the reader may hold: as it is now */
     FEED_FORGET,  /* ranges of channel numbers: drop the messages that were sent with one of them */
-    FEED_LOST /* number: drop the slot's messages with a higher id, which may be lost. Those that exist come again */
 };
 
 struct msg_message;

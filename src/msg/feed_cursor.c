@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, le64 cluster, le64 filter, v ancestor, v origin, v slot count, the slots, the scan, le32 CRC32C.
+/* Format: u8 version, le64 cluster, le64 filter, v origin, v slot count, the slots, the scan, le32 CRC32C.
  *
  * The slots are varints. An even one skips half as many slots, which are not included. An odd one is an included slot:
- * bit 1 is is_restored, and the higher bits are the difference from the index of the last included slot, with the sign
+ * the higher bits are the difference from the index of the last included slot, with the sign
  * in their lowest bit. The scan is u8 phase and, unless that is 0, u8 repairs, v slot, v target, v number, and
  * the position. */
 #include "msg/feed.h"
@@ -46,7 +46,7 @@ static void write_slots(struct buf *buf, const struct feed_cursor *cursor)
         if (skipped > 0)
             buf_put_varint(buf, skipped << 1);
         uint64_t step = slot->index >= last ? (slot->index - last) << 1 : (last - slot->index) << 1 | 1;
-        buf_put_varint(buf, step << 2 | (uint64_t)slot->is_restored << 1 | 1);
+        buf_put_varint(buf, step << 1 | 1);
         last = slot->index;
         skipped = 0;
     }
@@ -64,15 +64,14 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
             i += word >> 1;
             continue;
         }
-        last = (word & 4) != 0 ? last - (word >> 3) : last + (word >> 3);
-        codec_check(codec, last <= INDEX_MAX && ((word & 2) == 0 || cursor->ancestor != 0));
-        cursor->slots[i++] = (struct feed_slot){.index = last, .is_included = true, .is_restored = (word & 2) != 0};
+        last = (word & 2) != 0 ? last - (word >> 2) : last + (word >> 2);
+        codec_check(codec, last <= INDEX_MAX);
+        cursor->slots[i++] = (struct feed_slot){.index = last, .is_included = true};
     }
 }
 
 static void head_fields(struct codec *codec, struct feed_cursor *cursor)
 {
-    codec_u64(codec, &cursor->ancestor, UINT64_MAX);
     codec_u64(codec, &cursor->origin, UINT64_MAX);
     codec_u32(codec, &cursor->slot_count, SLOTS_MAX);
 }
@@ -137,42 +136,15 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     return OK;
 }
 
-static bool has_restored(const struct feed_cursor *cursor)
-{
-    for (uint32_t i = 0; i < cursor->slot_count; i++)
-        if (cursor->slots[i].is_restored)
-            return true;
-    return false;
-}
-
-/* A cursor has room for one ancestor. If it has one, the indexes that it got since then cannot count as that
- * ancestor's: their cluster may have left it at an earlier point than the present one. These slots begin again. */
-void feed_cursor_restore(struct feed_cursor *cursor, uint64_t cluster)
-{
-    if (!has_restored(cursor))
-        cursor->ancestor = cursor->cluster;
-    bool has_two_histories = cursor->ancestor != cursor->cluster && !MUTANT(feed_mixes_histories);
-    cursor->cluster = cluster;
-    cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
-    for (uint32_t i = 0; i < cursor->slot_count; i++) {
-        struct feed_slot *slot = &cursor->slots[i];
-        if (has_two_histories && !slot->is_restored)
-            slot->index = 0;
-        slot->is_restored = slot->is_included;
-    }
-}
-
 struct feed_place feed_cursor_get(const struct feed_cursor *cursor, uint32_t slot)
 {
-    const struct feed_slot *part = &cursor->slots[slot];
-    return (struct feed_place){.index = part->index,
-                               .ancestor = part->is_restored ? cursor->ancestor : 0,
+    return (struct feed_place){.index = cursor->slots[slot].index,
                                .scan = cursor->scan.slot == slot ? cursor->scan : (struct feed_scan){0}};
 }
 
 void feed_cursor_set(struct feed_cursor *cursor, uint32_t slot, const struct feed_place *place)
 {
-    cursor->slots[slot] = (struct feed_slot){place->index, .is_included = true, .is_restored = place->ancestor != 0};
+    cursor->slots[slot] = (struct feed_slot){place->index, .is_included = true};
     if (place->scan.phase != FEED_NO_SCAN || cursor->scan.slot == slot)
         cursor->scan = place->scan;
 }

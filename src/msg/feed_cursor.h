@@ -19,7 +19,6 @@ struct feed_filter {
 struct feed_slot {
     uint64_t index;   /* the reader has all changes up to this log index */
     bool is_included; /* false: the feed does not read this slot */
-    bool is_restored; /* the event 'lost' is due, as after a restore. At index 0, it drops all messages */
 };
 
 enum feed_phase {
@@ -42,10 +41,9 @@ struct feed_scan {
 enum { FEED_FROM_START, FEED_FROM_NOW };
 
 struct feed_cursor {
-    uint64_t cluster;  /* the 16 hex digits of the cluster's identity, which changes with a restore */
-    uint64_t ancestor; /* the cluster of the indexes with is_restored, which can be the present one; 0: none */
-    uint64_t filter;   /* feed_filter_hash */
-    uint64_t origin;   /* where its feed began: one of FEED_FROM_*, or a hash that stands for one life of a consumer */
+    uint64_t cluster; /* the 16 hex digits of the cluster's identity, which changes with a restore */
+    uint64_t filter;  /* feed_filter_hash */
+    uint64_t origin;  /* where its feed began: one of FEED_FROM_*, or a hash that stands for one life of a consumer */
     uint32_t slot_count;
     struct feed_slot *slots; /* slot_count of them */
     struct feed_scan scan;
@@ -64,13 +62,10 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor);
  * Errors: ERR_BAD_PARAMETER  damaged, from another version, or for another number of slots */
 MUST_USE enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena,
                                      struct feed_cursor *ret, struct why *why);
-/* Makes it a cursor of the cluster that was restored from its own. */
-void feed_cursor_restore(struct feed_cursor *cursor, uint64_t cluster);
 /* Writes or reads a scan inside another format. */
 void feed_scan_fields(struct codec *codec, struct feed_scan *scan);
 
-/* Whether the reader was sent the changes of the slot up to this log index. A restore never uses an index again, so
- * this stays true after it. */
+/* Whether the reader was sent the changes of the slot up to this log index. */
 bool feed_cursor_covers(const struct feed_cursor *cursor, uint32_t slot, uint64_t log_index);
 
 #endif

@@ -66,10 +66,6 @@ MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes en
 MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes encoded,
                                    const struct msg_missing *missing, uint32_t share, uint32_t shares, struct why *why);
 
-/* Replaces the histories that the slot descends from. Only for a store without other replicas. */
-MUST_USE enum err msg_set_ancestors(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term,
-                                    const struct msg_ancestors *ancestors, struct why *why);
-
 /* ---- queries: any thread. Slices and arrays of answers are in arena ------------------------------ */
 MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena,
                                struct msg_page *ret, struct why *why);
@@ -79,7 +75,6 @@ MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_quer
 /* See msg/feed.h. Errors: ERR_BAD_PARAMETER  the place is ahead of the slot, or made up; ERR_UNKNOWN_HISTORY */
 MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
                                struct feed_step *ret, struct why *why);
-MUST_USE enum err msg_get_ancestors(struct msg *msg, uint32_t slot, struct msg_ancestors *ret, struct why *why);
 /* Errors: ERR_SEQ_NOT_FOUND  seq is above the last seq
  *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if its record was removed */
 MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,

@@ -90,8 +90,8 @@ static void user_query_fields(struct codec *codec, struct msg_user_query *query)
 
 void msg_position_fields(struct codec *codec, struct msg_position *position)
 {
-    CODEC_NUMBERS(codec, &position->history, &position->index, &position->seq, &position->doubted_seq,
-                  &position->scan_seq, &position->scan_index);
+    CODEC_NUMBERS(codec, &position->history, &position->index, &position->seq, &position->scan_seq,
+                  &position->scan_index);
     codec_check(codec, msg_position_is_valid(position));
 }
 
@@ -126,7 +126,7 @@ static void changes_query_fields(struct codec *codec, struct msg_changes_query *
 static void place_fields(struct codec *codec, struct feed_place *place)
 {
     codec_u64(codec, &place->index, ((uint64_t)1 << MESSAGE_ID_INDEX_BITS) - 1);
-    CODEC_NUMBERS(codec, &place->ancestor, &place->sent_id);
+    codec_u64(codec, &place->sent_id, UINT64_MAX);
     feed_scan_fields(codec, &place->scan);
     codec_channel(codec, &place->at, true);
 }
@@ -372,14 +372,14 @@ static void changes_fields(struct codec *codec, struct msg_changes *changes)
 
 static void event_fields(struct codec *codec, struct feed_event *event)
 {
-    codec_u8(codec, &event->kind, FEED_LOST);
-    codec_channel(codec, &event->channel, event->kind == FEED_FORGET || event->kind == FEED_LOST);
+    codec_u8(codec, &event->kind, FEED_FORGET);
+    codec_channel(codec, &event->channel, event->kind == FEED_FORGET);
     CODEC_NUMBERS(codec, &event->number, &event->deleted_at_ms);
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         if (codec_is_reading(codec))
             event->message = arena_zero(codec->arena, sizeof(*event->message));
         found_message_fields(codec, (struct msg_message *)event->message);
-    } else if (event->kind != FEED_LOST) {
+    } else {
         codec_ranges(codec, &event->ranges, &event->ranges_count, MSG_CHANGE_RANGES_MAX);
         codec_check(codec, event->ranges_count > 0);
     }

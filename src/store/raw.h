@@ -12,8 +12,8 @@
 /* The values of a slot that are equal on all replicas, in ascending order. An install copies them, and all but
  * STORE_SLOT_STATE count towards the digest. */
 static const enum store_slot_key store_replicated_keys[] = {
-    STORE_SLOT_FLOOR,    STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,     STORE_SLOT_MEMBERS,   STORE_SLOT_ERASE,
-    STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_ANCESTORS, STORE_SLOT_CONSUMERS, STORE_SLOT_RULES};
+    STORE_SLOT_FLOOR,    STORE_SLOT_GENERATIONS, STORE_SLOT_STATE,     STORE_SLOT_MEMBERS, STORE_SLOT_ERASE,
+    STORE_SLOT_SEQ_BASE, STORE_SLOT_FORGOTTEN,   STORE_SLOT_CONSUMERS, STORE_SLOT_RULES};
 bool store_is_replicated_key(uint64_t key);
 
 /* A decoded row. Its struct bytes members refer to the encoded key and value. */

@@ -162,7 +162,6 @@ enum store_slot_key {
     STORE_SLOT_PURGED,        /* see store_put_purged */
     STORE_SLOT_SUSPECT,       /* the log may have lost promises that the promise file lacks, too */
     STORE_SLOT_PREDECESSOR,   /* slot 0: the cluster that a restore has replaced, as STORE_SLOT_CLUSTER */
-    STORE_SLOT_ANCESTORS,     /* the histories before the restores of the slot */
     STORE_SLOT_CONSUMERS,     /* slot 0: the named readers of the feed; see msg/apply/consumers.c */
     STORE_SLOT_RULES,         /* the retention rules; see msg/apply/expiry.c */
     STORE_SLOT_CURRENT,       /* when this replica was last known to be up to date: struct row_current */

@@ -81,7 +81,7 @@ static void probe_feed(struct bytes bytes, struct arena *arena)
 {
     enum { SLOTS = 4, HEAD_BYTES = 13 };
     struct buf raw = BUF_INIT, first = BUF_INIT, second = BUF_INIT;
-    struct feed_cursor cursor = {.cluster = 1, .ancestor = 2, .slot_count = SLOTS};
+    struct feed_cursor cursor = {.cluster = 1, .slot_count = SLOTS};
     cursor.slots = arena_zero(arena, SLOTS * sizeof(*cursor.slots));
     feed_cursor_encode(&raw, &cursor);
     raw.len = HEAD_BYTES;

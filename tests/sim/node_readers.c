@@ -6,8 +6,7 @@
  *   feed    keeps only a log index between two complete syncs, and may stop at an index
  *   worker  takes a few steps at the same node whenever `feed` asks, with one cursor for each slot
  *
- * A reader is offline whenever no command names it. Its copy is compared with the witness, or with the pages of a
- * restored store, which I42 compares with the witness. */
+ * A reader is offline whenever no command names it. Its copy is compared with the witness. */
 #include "node_readers.h"
 
 #include <stdlib.h>
@@ -51,7 +50,6 @@ struct asked {
 struct worker {
     uint8_t cursor[FEED_CURSOR_MAX_BYTES]; /* encoded */
     size_t cursor_len;                     /* 0: it has not begun */
-    uint64_t index, seen_index;            /* before a restore: of its cursor, and the highest applied one of a step */
 };
 
 struct readers {
@@ -59,8 +57,6 @@ struct readers {
     struct copy copies[READERS][CHANNELS];
     struct asked asked[READERS][WORLD_SLOTS_MAX];
     struct worker workers[WORLD_SLOTS_MAX];
-    struct msg *restored; /* borrowed; NULL: they read the simulated cluster */
-    uint64_t history;     /* of the restored store */
 };
 
 /* An entry that was never committed can have the message id of another one, so the payload counts too. */
@@ -128,24 +124,6 @@ struct readers *readers_new(struct world *world)
     return readers;
 }
 
-struct readers *readers_copy(const struct readers *readers)
-{
-    struct readers *ret = readers_new(readers->world);
-    memcpy(ret->workers, readers->workers, sizeof(ret->workers));
-    for (int kind = 0; kind < READERS; kind++) {
-        for (int i = 0; i < CHANNELS; i++) {
-            const struct copy *from = &readers->copies[kind][i];
-            struct copy *to = &ret->copies[kind][i];
-            to->reader = from->reader;
-            for (uint32_t k = 0; k < from->held.count; k++)
-                messages_add(&to->held, from->held.items[k]);
-            for (size_t k = 0; k < from->unwanted.count; k++)
-                ranges_add(&to->unwanted, from->unwanted.items[k].start, from->unwanted.items[k].end);
-        }
-    }
-    return ret;
-}
-
 void readers_free(struct readers *readers)
 {
     for (int kind = 0; kind < READERS; kind++) {
@@ -174,19 +152,6 @@ static const struct witness_message *witnessed(const struct readers *readers, st
     return held_of(held.seq, message->id, held.version, payload).hash == held.hash ? message : NULL;
 }
 
-static void add_restored(const struct readers *readers, struct channel name, struct messages *ret)
-{
-    const struct msg_page_query query = {.channel = name, .limit = MSG_PAGE_MAX_MESSAGES};
-    struct arena arena;
-    struct msg_page page;
-    arena_init(&arena);
-    enum err err = msg_get_page(readers->restored, &query, &arena, &page, NULL);
-    assert(err == OK && !page.more);
-    for (uint32_t i = 0; i < page.messages_count; i++)
-        messages_add(ret, held_of_message(&page.messages[i]));
-    arena_done(&arena);
-}
-
 /* The messages that were stored up to one index, and not deleted up to another, as they were there. The caller frees ret.items. */
 static struct messages visible(const struct readers *readers, struct channel name, uint64_t stored, uint64_t deleted)
 {
@@ -194,9 +159,7 @@ static struct messages visible(const struct readers *readers, struct channel nam
     const struct witness_channel *channel =
         witness_channel(world->sim->witness, channel_slot(name, world->slots), name);
     struct messages ret = {0};
-    if (readers->restored != NULL)
-        add_restored(readers, name, &ret);
-    for (uint64_t seq = 1; readers->restored == NULL && channel != NULL && seq <= channel->last_seq; seq++) {
+    for (uint64_t seq = 1; channel != NULL && seq <= channel->last_seq; seq++) {
         const struct witness_message *message = &channel->messages[seq - 1];
         struct witness_text text = witness_text(message, deleted);
         if (message->append_index <= stored && (message->delete_index == 0 || message->delete_index > deleted))
@@ -219,9 +182,8 @@ struct answered {
 
 static void fail(const struct answered *it, const char *what, uint64_t number)
 {
-    world_fail(it->readers->world, "%s %llu (the %s, channel '%c', index %llu%s)", what, LLU(number), kinds[it->kind],
-               it->copy->reader.channel.id.data[0], LLU(it->applied_index),
-               it->readers->restored != NULL ? ", after a restore" : "");
+    world_fail(it->readers->world, "%s %llu (the %s, channel '%c', index %llu)", what, LLU(number), kinds[it->kind],
+               it->copy->reader.channel.id.data[0], LLU(it->applied_index));
 }
 
 static void check_counts(const struct answered *it)
@@ -238,23 +200,12 @@ static void check_counts(const struct answered *it)
         const struct witness_message *known = witnessed(it->readers, it->copy->reader.channel, sent);
         if (!messages_has(&all, sent))
             fail(it, "I61: a reader gets a message that is not visible: seq", sent.seq);
-        if (it->readers->restored == NULL && known != NULL && known->delete_index != 0 &&
-            known->delete_index <= it->copy->reader.position.index)
+        if (known != NULL && known->delete_index != 0 && known->delete_index <= it->copy->reader.position.index)
             fail(it, "I61: a reader gets a message after its delete: seq", sent.seq);
     }
     free(all.items);
 }
 
-/* A restore cannot know which edits a feed has got ahead of its cursor. */
-static bool knows_edits(const struct answered *it)
-{
-    const struct worker *worker =
-        &it->readers->workers[channel_slot(it->copy->reader.channel, it->readers->world->slots)];
-    return it->readers->restored != NULL &&
-           (it->kind == WORKER ? worker->seen_index <= worker->index : it->kind != FEED);
-}
-
-/* A restore that lacks a delete may bring its message back, but no reader needs it. */
 static void check_copy(const struct answered *it)
 {
     const struct copy *copy = it->copy;
@@ -267,10 +218,8 @@ static void check_copy(const struct answered *it)
         bool is_last = now != NULL && messages_has(&needed, *now); /* otherwise its last change is still to come */
         if (is_last && held.version < now->version)
             fail(it, "I73: after a complete sync, a reader has a replaced text of seq", held.seq);
-        else if (now != NULL && held.version > now->version && knows_edits(it))
-            fail(it, "I73: after a complete sync, a reader has a lost edit of seq", held.seq);
         else if (now == NULL || (held.version == now->version && held.hash != now->hash))
-            fail(it, "I61: after a complete sync, a reader has the deleted or lost seq", held.seq);
+            fail(it, "I61: after a complete sync, a reader has the deleted seq", held.seq);
     }
     for (uint32_t i = 0; i < needed.count; i++) {
         const struct witness_message *known = witnessed(it->readers, name, needed.items[i]);
@@ -288,7 +237,7 @@ static void check_order(const struct answered *it, struct held sent)
 {
     const struct held *old = messages_find(&it->copy->held, sent);
     bool is_ordered = it->kind == PHONE || it->kind == TAIL || it->applied_index >= it->copy->seen_index;
-    if (old != NULL && old->version > sent.version && is_ordered && it->readers->restored == NULL)
+    if (old != NULL && old->version > sent.version && is_ordered)
         fail(it, "I73: a reader gets an older version than it has of seq", sent.seq);
     it->copy->seen_index = MAX(it->copy->seen_index, it->applied_index);
 }
@@ -353,13 +302,8 @@ static void take(const struct answered *it, uint64_t events)
     const struct msg_change *change = it->change;
     struct msg_reader *reader = &it->copy->reader;
     count_events(it);
-    if (change->err != OK && (it->readers->restored == NULL || reader->position.scan_index == 0))
+    if (change->err != OK)
         fail(it, "I62: a position is refused: history", reader->position.history);
-    if (change->err != OK) {
-        tally_add(&it->readers->world->sim->events, "READER_LOST_EDIT", 1);
-        *reader = (struct msg_reader){.channel = reader->channel};
-        it->copy->held.count = 0;
-    }
     if (change->err != OK || change->is_behind)
         return;
     if (change->more && !reader->is_by_index && memcmp(&reader->position, &change->next, sizeof(change->next)) == 0)
@@ -403,7 +347,7 @@ static bool take_all(struct readers *readers, enum reader_kind kind, const struc
 
 static bool is_dropped(const struct feed_event *event, struct held held)
 {
-    bool ret = event->kind == FEED_LOST && held.message_id > event->number;
+    bool ret = false;
     for (uint32_t i = 0; event->kind == FEED_FORGET && i < event->ranges_count; i++)
         ret |= event->ranges[i].start <= held.channel_number && held.channel_number <= event->ranges[i].end;
     return ret;
@@ -439,7 +383,7 @@ static void apply_event(const struct answered *it, const struct feed_event *even
 /* A consumer confirms the edits up to the index of its cursor. */
 static void check_confirmed(const struct answered *it, uint64_t index)
 {
-    for (uint32_t i = 0; i < it->copy->held.count && it->readers->restored == NULL; i++) {
+    for (uint32_t i = 0; i < it->copy->held.count; i++) {
         struct held held = it->copy->held.items[i];
         const struct witness_message *known = witnessed(it->readers, it->copy->reader.channel, held);
         if (known != NULL && witness_text(known, index).version > held.version)
@@ -463,13 +407,11 @@ static void take_step(struct readers *readers, slot_id slot, const struct feed_s
     }
 }
 
-/* Asks the restored store, or any node that has applied everything. */
+/* Asks any node that has applied everything. */
 static bool ask(struct readers *readers, slot_id slot, const struct msg_query *query, struct arena *arena,
                 struct msg_answer *ret)
 {
     struct world *world = readers->world;
-    if (readers->restored != NULL)
-        return msg_ask(readers->restored, query, arena, ret, NULL) == OK;
     for (node_id id = 1; id <= world->nodes; id++)
         if (machine_is_live(&world->machines[id]) &&
             node_ask(world->machines[id].node, query, arena, ret, NULL) == OK &&
@@ -492,11 +434,8 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
                                            : feed_cursor_decode(bytes_of(worker->cursor, worker->cursor_len),
                                                                 cursor.slot_count, &arena, &cursor, NULL);
     assert(err == OK);
-    if (readers->restored != NULL && cursor.cluster != readers->history)
-        feed_cursor_restore(&cursor, readers->history);
-    struct msg_query query = {
-        .kind = MSG_QUERY_FEED,
-        .feed = {slot, readers->history, filter, feed_cursor_get(&cursor, slot), .may_scan = true}};
+    struct msg_query query = {.kind = MSG_QUERY_FEED,
+                              .feed = {slot, 0, filter, feed_cursor_get(&cursor, slot), .may_scan = true}};
     bool more = true;
     for (uint32_t i = 0; more && i < steps && cursor.cluster != 0; i++) {
         struct msg_answer answer;
@@ -506,10 +445,6 @@ static bool follow_feed(struct readers *readers, slot_id slot, struct node *node
                          : node_ask(node, &query, &arena, &answer, NULL) != OK)
             break; /* such as a replica that is behind the cursor */
         take_step(readers, slot, &answer.feed);
-        if (readers->restored == NULL) {
-            worker->index = answer.feed.next.index;
-            worker->seen_index = MAX(worker->seen_index, answer.feed.applied_index);
-        }
         more = answer.feed.more;
         query.feed.place = answer.feed.next;
         feed_cursor_set(&cursor, slot, &answer.feed.next);
@@ -529,7 +464,6 @@ static struct msg_changes_query make_query(struct readers *readers, enum reader_
 {
     struct asked *asked = &readers->asked[kind][slot];
     struct msg_changes_query ret = {.slot = slot,
-                                    .history = readers->history,
                                     .readers = asked->readers,
                                     .limit = kind == PHONE ? NEWEST : 20,
                                     .newest = kind == PHONE,
@@ -625,12 +559,4 @@ void readers_finish(struct readers *readers)
     for (int kind = 0; kind < WORKER; kind++)
         for (slot_id slot = 0; slot < readers->world->slots && has_synced(readers, (enum reader_kind)kind); slot++)
             sync_slot(readers, (enum reader_kind)kind, slot);
-}
-
-bool readers_move(struct readers *readers, struct msg *restored, uint64_t history)
-{
-    readers->restored = restored;
-    readers->history = history;
-    readers_finish(readers);
-    return has_synced(readers, PHONE) || has_synced(readers, TAIL) || has_synced(readers, FEED);
 }

@@ -10,7 +10,6 @@ struct readers;
 struct op;
 
 struct readers *readers_new(struct world *world);
-struct readers *readers_copy(const struct readers *readers);
 void readers_free(struct readers *readers);
 /* Fills the query of op from the words of a `sync` command. The reader then waits for readers_answered. */
 enum step readers_ask(struct readers *readers, struct op *op, const struct words *words);
@@ -18,7 +17,5 @@ enum step readers_ask(struct readers *readers, struct op *op, const struct words
 void readers_answered(struct readers *readers, const struct op *op, const struct msg_changes *changes);
 /* Each reader syncs completely with a replica of the simulated cluster, which has converged. */
 void readers_finish(struct readers *readers);
-/* Each reader syncs completely with a store that a restore has built. Returns false if none has ever synced. */
-bool readers_move(struct readers *readers, struct msg *restored, uint64_t history);
 
 #endif

@@ -83,11 +83,8 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
 
 static void write_event(struct request *req, uint32_t slot, const struct feed_event *event)
 {
-    static const char *const names[] = {[FEED_MESSAGE] = "message",
-                                        [FEED_DELETE] = "delete",
-                                        [FEED_EDIT] = "edit",
-                                        [FEED_FORGET] = "forget",
-                                        [FEED_LOST] = "lost"};
+    static const char *const names[] = {
+        [FEED_MESSAGE] = "message", [FEED_DELETE] = "delete", [FEED_EDIT] = "edit", [FEED_FORGET] = "forget"};
     struct buf *out = event_begin(req, names[event->kind], BYTES_NONE);
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         payload_write_message(out, event->message);
@@ -101,8 +98,6 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
         write_delete(out, slot, event);
     else if (event->kind == FEED_FORGET)
         delete_reply_write_ranges(out, "channel_numbers", event->ranges, event->ranges_count);
-    else if (event->kind == FEED_LOST)
-        jwrite_member_digits(out, "after_message_id", event->number);
     jwrite_member_u64(out, "slot", slot);
     buf_put_u8(out, '}');
     event_end(req);
@@ -462,10 +457,11 @@ static enum err read_cursor(struct request *req, struct feed *feed, struct bytes
     if (!base64url_decode(text, &req->arena, &encoded))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
     enum err err = feed_cursor_decode(encoded, fresh.slot_count, &req->arena, &feed->cursor, why);
+    if (err == OK && feed->cursor.cluster != fresh.cluster && !MUTANT(feed_of_any_history))
+        return why_set(why, ERR_UNKNOWN_HISTORY,
+                       "'cursor' is from before a restore, or of another cluster: empty your copy and start again");
     if (err == OK && feed->cursor.filter != fresh.filter)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' was made with another 'channel_type' or 'channel_prefix'");
-    if (err == OK && feed->cursor.cluster != fresh.cluster)
-        feed_cursor_restore(&feed->cursor, fresh.cluster);
     return err;
 }
 

@@ -182,8 +182,7 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
 {
     struct msg_position *at = &reader->position;
     codec_channel(codec, &reader->channel, false);
-    CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->doubted_seq, &at->scan_seq, &at->scan_index,
-                  &reader->read_seq);
+    CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->scan_seq, &at->scan_index, &reader->read_seq);
 }
 
 /* Does nothing if there is more to keep: an error, which soon ends the wait, or a slot that is polled. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints doubted_seq, scan_seq
- * and scan_index unless all three are 0, and le32 CRC-32C. */
+/* Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq
+ * and scan_index unless both are 0, and le32 CRC-32C. */
 #include "http/request/position.h"
 
 #include "base/crc.h"
@@ -17,7 +17,7 @@ static uint32_t hash_of(struct channel channel, uint64_t history)
 
 static bool is_midway(const struct msg_position *position)
 {
-    return position->doubted_seq != 0 || position->scan_seq != 0 || position->scan_index != 0;
+    return position->scan_seq != 0 || position->scan_index != 0;
 }
 
 void position_append(struct buf *buf, struct channel channel, const struct msg_position *position)
@@ -30,7 +30,6 @@ void position_append(struct buf *buf, struct channel channel, const struct msg_p
     buf_put_varint(&raw, position->index);
     buf_put_varint(&raw, position->seq);
     if (is_midway(position)) {
-        buf_put_varint(&raw, position->doubted_seq);
         buf_put_varint(&raw, position->scan_seq);
         buf_put_varint(&raw, position->scan_index);
     }
@@ -54,7 +53,6 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     position.seq = reader_varint(&reader);
     bool has_rest = reader_left(&reader) > 0;
     if (has_rest) {
-        position.doubted_seq = reader_varint(&reader);
         position.scan_seq = reader_varint(&reader);
         position.scan_index = reader_varint(&reader);
     }
@@ -83,7 +81,7 @@ enum err position_check(const struct msg_change *change, struct why *why)
 {
     if (change->err != OK)
         return why_set(why, change->err,
-                       "the position is of another cluster, of a restore that was replaced, or after an edit that a "
-                       "restore has lost: drop the copy of this channel, and read it without a position");
+                       "the position is from before a restore, or of another cluster: "
+                       "drop the copy of this channel, and read it without a position");
     return change->is_behind ? why_set(why, ERR_BAD_POSITION, "the position is ahead of the channel's slot") : OK;
 }

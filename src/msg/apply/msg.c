@@ -192,20 +192,6 @@ enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t t
     return err;
 }
 
-enum err msg_set_ancestors(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term,
-                           const struct msg_ancestors *ancestors, struct why *why)
-{
-    struct slot *slot;
-    enum err err = slot_open(msg, slot_id, &slot, why);
-    if (err != OK)
-        return err;
-    assert(index > slot->applied.index);
-    err = ancestors_put(msg, slot, ancestors, why);
-    if (err == OK)
-        err = finish_entry(msg, slot, index, term, why);
-    return err == OK ? msg_apply_flush(msg, why) : err;
-}
-
 enum err msg_apply_nothing(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct why *why)
 {
     struct slot *slot;

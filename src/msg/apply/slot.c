@@ -9,7 +9,6 @@
  *   ERASE        the log index of the last delete that asked for an immediate purge, le64. Absent: 0.
  *   SEQ_BASE     the first message of a channel gets the seq after this one, le64. A restore raises it. Absent: 0.
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
- *   ANCESTORS    the histories before the restores of the slot (ancestors.c). Absent: none.
  *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: there never was one.
  *   RULES        the retention rules (expiry.c). Absent: there never was one.
  *   STATE        counts, and the digest of each dedup generation, so that a generation can be dropped

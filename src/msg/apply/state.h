@@ -152,13 +152,6 @@ MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, str
 /* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. */
 void slot_forget(struct msg *msg, uint32_t id);
 
-/* ancestors.c */
-MUST_USE enum err ancestors_put(struct msg *msg, struct slot *slot, const struct msg_ancestors *ancestors,
-                                struct why *why);
-/* Errors: ERR_UNKNOWN_HISTORY, which does not set why */
-MUST_USE enum err ancestor_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                uint64_t history, struct msg_ancestor *ret, struct why *why);
-
 /* head.c */
 MUST_USE enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, struct head **ret,
                            struct why *why);

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What has changed in a channel since a position; see msg/changes.h. Each step below moves the position forward.
  *
- *   1. A position of an earlier history goes back to the last message that both histories have.
- *   2. Deletes come from the delete log. If records after the position were collected, they come from the deleted
+ *   1. Deletes come from the delete log. If records after the position were collected, they come from the deleted
  *      intervals, which are permanent. The records of a forgotten channel have lost its name, but all their seqs are in
  *      the interval that starts at 1, or the channel is gone. Edits come the same way: from their delete records, or
  *      from the index of edited messages. A message is sent only for its last edit, so the position is never older than
  *      what the reader has.
- *   3. Messages come from a page.
+ *   2. Messages come from a page.
  *
  * The channel row is written by each delete and edit. So two point reads show that a channel has not changed. */
 #include <stdlib.h>
@@ -37,7 +36,6 @@ struct asking {
     /* The current reader: */
     struct msg_change *change;
     struct msg_position at;
-    bool is_restored;
     struct msg_message *edited; /* change->edited */
     uint32_t edited_capacity;
     struct pile deleted, recorded; /* the latter: ranges of change->records */
@@ -138,35 +136,10 @@ static enum err find_seq(struct asking *asking, struct why *why)
     struct range interval;
     bool is_deleted = false;
     enum err err = last_stored_by(&asking->view, MSG_SEQ_MAX, at->index, &at->seq, why);
-    if (err == OK) /* the reader knows of these deletes, or gets them in step 2 */
+    if (err == OK) /* the reader knows of these deletes, or gets them in step 1 */
         err = view_find_interval(&asking->view, at->seq + 1, &is_deleted, &interval, why);
     if (is_deleted)
         at->seq = interval.end;
-    return err;
-}
-
-/* Above the last shared message, the reader may hold messages that the restore has lost. If the restore has applied
- * entries that were never committed, or its margin was too small, other messages have their seqs now. */
-static enum err go_back(struct asking *asking, const struct msg_reader *reader, uint64_t shared_index, struct why *why)
-{
-    struct view *view = &asking->view;
-    struct msg_position *at = &asking->at;
-    uint64_t held = MAX(at->seq, at->doubted_seq);
-    *at = (struct msg_position){.history = asking->query->history,
-                                .index = MUTANT(changes_keep_index) ? at->index : MIN(at->index, shared_index),
-                                .seq = at->seq,
-                                .doubted_seq = held};
-    enum err err = OK;
-    if (reader->is_by_index)
-        err = last_stored_by(view, MSG_SEQ_MAX, at->index, &at->seq, why);
-    else if (!MUTANT(changes_keep_seq))
-        err = last_stored_by(view, at->seq, shared_index, &at->seq, why);
-    for (uint32_t i = 0; i < skipped_count(view->row.skipped) && !MUTANT(changes_keep_lost); i++) {
-        struct range skipped = skipped_at(view->row.skipped, i);
-        drop(asking, MAX(skipped.start, at->seq + 1), skipped.end);
-    }
-    drop(asking, view->last_seq + 1, held);
-    at->doubted_seq = MIN(held, view->last_seq);
     return err;
 }
 
@@ -195,20 +168,19 @@ static enum err need_state(struct asking *asking, struct why *why)
     return err;
 }
 
-/* The channel has no seq. It may have had some before it was forgotten, or lost in a restore. */
+/* The channel has no seq. It may have had some before it was forgotten. */
 static enum err drop_all(struct asking *asking, struct why *why)
 {
     struct msg_position *at = &asking->at;
     struct view *view = &asking->view;
     enum err err = need_state(asking, why);
-    if (err != OK || (asking->state.forgotten <= at->index && !asking->is_restored) || MUTANT(changes_keep_gone))
+    if (err != OK || asking->state.forgotten <= at->index || MUTANT(changes_keep_gone))
         return err;
     struct msg reader = {.store = view->store, .snapshot = view->snapshot};
     uint64_t base = 0; /* an application also holds the messages that it has sent, whatever its position is */
-    err = msg_get_seq_base(&reader, view->slot, view->channel, asking->is_restored ? asking->state.seq_base : 0, &base,
-                           why);
-    drop(asking, 1, MAX(base, MAX(at->seq, at->doubted_seq)));
-    at->seq = at->doubted_seq = 0;
+    err = msg_get_seq_base(&reader, view->slot, view->channel, 0, &base, why);
+    drop(asking, 1, MAX(base, at->seq));
+    at->seq = 0;
     return err;
 }
 
@@ -416,19 +388,13 @@ static enum err leave_gap(struct asking *asking, struct why *why)
 static enum err read_messages(struct asking *asking, struct why *why)
 {
     struct view *view = &asking->view;
-    struct msg_change *change = asking->change;
     uint64_t to = view->last_seq;
     enum err err = OK;
     if (asking->through_index < view->applied.index)
         err = last_stored_by(view, to, asking->through_index, &to, why);
-    if (err != OK || !asking->query->newest)
-        return err == OK ? read_page(asking, to, why) : err;
-    if (!MUTANT(changes_gap_hides)) /* a gap would leave the reader with its wrong messages */
-        err = read_page(asking, MIN(asking->at.doubted_seq, to), why);
-    change->more |= change->messages_count > 0 && asking->at.seq < to;
-    if (err == OK && !change->more)
+    if (err == OK && asking->query->newest)
         err = leave_gap(asking, why);
-    return err == OK && !change->more ? read_page(asking, to, why) : err;
+    return err == OK ? read_page(asking, to, why) : err;
 }
 
 /* Reads the deleted intervals on the shorter side of read_seq. Each counts as a byte, which limits the work of a query. */
@@ -491,7 +457,6 @@ static enum err finish(struct asking *asking, const struct msg_reader *reader, s
     pile_merge(&asking->recorded);
     if (asking->recorded.count > 0)
         asking->deleted = pile_without(&asking->deleted, &asking->recorded, asking->arena);
-    at->doubted_seq = at->doubted_seq > at->seq ? at->doubted_seq : 0;
     if (at->scan_seq == 0)
         at->scan_index = last_edit_held(asking);
     if (change->start.scan_seq == 0)
@@ -510,13 +475,10 @@ static enum err finish(struct asking *asking, const struct msg_reader *reader, s
     return count_unread(asking, reader->read_seq, &change->unread, why);
 }
 
-static enum err read_changes(struct asking *asking, const struct msg_reader *reader, uint64_t shared_index,
-                             struct why *why)
+static enum err read_changes(struct asking *asking, const struct msg_reader *reader, struct why *why)
 {
     enum err err = view_load_bounds(&asking->view, why);
-    if (err == OK && asking->is_restored)
-        err = go_back(asking, reader, shared_index, why);
-    else if (err == OK && reader->is_by_index && reader->position.history != 0)
+    if (err == OK && reader->is_by_index && reader->position.history != 0)
         err = find_seq(asking, why);
     if (err == OK)
         err = read_deletes(asking, why);
@@ -531,33 +493,24 @@ static enum err answer_reader(struct asking *asking, const struct msg_reader *re
     struct view *view = &asking->view;
     const struct msg_position *given = &reader->position;
     uint64_t history = asking->query->history;
-    struct msg_ancestor ancestor = {0};
     if (channel_slot(reader->channel, asking->msg->slot_count) != view->slot)
         return why_set(why, ERR_BAD_PARAMETER, "a channel is not in slot %u", view->slot);
+    if (given->history != history && given->history != 0 && !MUTANT(changes_of_any_history)) {
+        *ret = (struct msg_change){.err = ERR_UNKNOWN_HISTORY};
+        return OK;
+    }
     *ret = (struct msg_change){.start = *given, .next = *given};
     asking->change = ret;
     asking->deleted = asking->recorded = (struct pile){0};
     asking->edited = NULL;
     asking->edited_capacity = 0;
-    asking->is_restored = given->history != history && given->history != 0;
     asking->at = given->history != 0 ? *given : (struct msg_position){history, .index = asking->through_index};
-    ret->is_behind =
-        asking->is_restored ? view->applied.index == 0 : MAX(given->index, given->scan_index) > view->applied.index;
+    ret->is_behind = MAX(given->index, given->scan_index) > view->applied.index;
     if (ret->is_behind && !MUTANT(changes_go_back))
         return OK;
     ret->is_behind = false;
-    enum err err = OK;
-    if (asking->is_restored)
-        err = ancestor_find(view->store, view->snapshot, view->slot, given->history, &ancestor, why);
-    if (err == OK && asking->is_restored && given->scan_index > ancestor.known_index && !MUTANT(changes_keep_lost_edit))
-        err = ERR_UNKNOWN_HISTORY;
-    if (err == ERR_UNKNOWN_HISTORY) {
-        *ret = (struct msg_change){.err = err};
-        return OK;
-    }
     bool is_same = false;
-    if (err == OK)
-        err = view_move(view, reader->channel, why);
+    enum err err = view_move(view, reader->channel, why);
     if (err == OK && given->history == history && !reader->is_by_index)
         err = is_unchanged(asking, &is_same, why);
     if (is_same) {
@@ -565,7 +518,7 @@ static enum err answer_reader(struct asking *asking, const struct msg_reader *re
                                                        .seq = given->seq, .scan_index = given->scan_index};
         return OK;
     }
-    return err == OK ? read_changes(asking, reader, ancestor.shared_index, why) : err;
+    return err == OK ? read_changes(asking, reader, why) : err;
 }
 
 enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,

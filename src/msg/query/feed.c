@@ -387,34 +387,10 @@ static enum err follow_or_begin_scan(struct walk *walk, struct why *why)
     return scan_records(walk, why);
 }
 
-/* A reader at index 0 is sent all messages, so it drops all that it has, from whichever history they are.
- * So does one that is further than the restore knows: any of its messages may have an edit that was lost. */
-static enum err go_back(struct walk *walk, struct why *why)
-{
-    struct view *view = &walk->view;
-    struct msg_ancestor ancestor = {0};
-    enum err err = OK;
-    if (walk->at.index > 0 || walk->at.ancestor != walk->query->history)
-        err = ancestor_find(view->store, view->snapshot, view->slot, walk->at.ancestor, &ancestor, why);
-    if (err != OK || walk->query->max_items == 0)
-        return err;
-    uint64_t shared = ancestor.shared_index;
-    if ((walk->at.index == 0 && !MUTANT(feed_start_keeps_copy)) ||
-        (walk->at.index > ancestor.known_index && !MUTANT(feed_keeps_lost_edit)))
-        shared = 0;
-    if (!MUTANT(feed_keeps_lost))
-        add_event(walk, (struct feed_event){.kind = FEED_LOST,
-                                            .number = message_id_of(view->slot, shared, ENTRY_MESSAGES_MAX - 1)});
-    walk->at = (struct feed_place){.index = MUTANT(feed_keeps_index) ? walk->at.index : MIN(walk->at.index, shared)};
-    return OK;
-}
-
 static enum err take_step(struct walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     const struct feed_scan *scan = &walk->at.scan;
-    if (walk->at.ancestor != 0)
-        return go_back(walk, why);
     if (MAX(walk->at.index, scan->target) > view->applied.index)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is ahead of slot %u", view->slot);
     if (walk->query->max_items == 0 || (walk->at.index == view->applied.index && scan->phase == FEED_NO_SCAN))
@@ -447,7 +423,7 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
     err = take_step(&walk, why);
     uint64_t applied_index = walk.view.applied.index;
     view_close(&walk.view);
-    bool more = walk.at.index < applied_index || walk.at.scan.phase != FEED_NO_SCAN || walk.at.ancestor != 0;
+    bool more = walk.at.index < applied_index || walk.at.scan.phase != FEED_NO_SCAN;
     if (err == OK)
         *ret = (struct feed_step){walk.events, walk.count, walk.at, more, walk.needs_scan, applied_index};
     return err;

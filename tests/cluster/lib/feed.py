@@ -37,8 +37,6 @@ class Copy:
         elif kind == "forget":
             self.drop(lambda one: one["slot"] == data["slot"] and
                       any(a <= one["channel_number"] <= b for a, b in data["channel_numbers"]))
-        elif kind == "lost":
-            self.drop(lambda one: one["slot"] == data["slot"] and int(one["message_id"]) > int(data["after_message_id"]))
         else:
             expect(kind == "cursor", f"an unknown event: {kind}")
             self.state = data

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A reader with a copy follows one slot through random histories: with restarts, collected delete logs, forgotten
- * channels and restores. It also goes back to older cursors. After each step, its copy must be what its cursor says. */
+/* A reader with a copy follows one slot through random histories: with restarts, collected delete logs and forgotten
+ * channels. It also goes back to older cursors. After each step, its copy must be what its cursor says. */
 #include "rig.h"
 
 #include <stdio.h>
@@ -13,7 +13,7 @@
 
 Suite *suite_feed(void);
 
-enum { CHANNELS = 6, MATCHING = 5, OPERATIONS = 150, ITEMS_MAX = 8 * OPERATIONS, RESTORE_GAP = 1000 };
+enum { CHANNELS = 6, MATCHING = 5, OPERATIONS = 150, ITEMS_MAX = 8 * OPERATIONS, HISTORY = 1 };
 
 struct item {
     uint32_t channel;
@@ -32,8 +32,6 @@ struct scene {
     struct rng rng;
     char names[CHANNELS][16];
     struct items stored, copy;
-    struct blob *log[OPERATIONS + 1]; /* of the first history, by index */
-    uint64_t history;
     struct feed_filter filter;
     struct arena arena;
     struct feed_cursor cursor;
@@ -51,10 +49,7 @@ static bool chance(struct scene *scene, uint64_t one_in)
 static struct msg_result *apply(struct scene *scene, struct command command)
 {
     command.time_ms = scene->rig.time_ms;
-    struct msg_result *result = rig_apply(&scene->rig, 0, &command);
-    if (scene->history == 1)
-        scene->log[result->log_index] = command_encode(&command);
-    return result;
+    return rig_apply(&scene->rig, 0, &command);
 }
 
 static void send_some(struct scene *scene)
@@ -137,32 +132,6 @@ static void open_rig(struct scene *scene)
     rig_open_memory(&scene->rig);
 }
 
-/* The backup has the first entries. The journal has all deletes. Lost seqs are used again, as with too small a margin. */
-static void restore(struct scene *scene)
-{
-    uint64_t end = scene->rig.index[0], shared = end - rng_below(&scene->rng, end / 2);
-    struct msg_ancestors ancestors = {.items = {{scene->history++, shared, end, end}}, .count = 1};
-    rig_flush(&scene->rig);
-    rig_close(&scene->rig);
-    open_rig(scene);
-    for (uint64_t i = 1; i <= shared; i++)
-        ck_assert_ok(msg_apply(scene->rig.msg, 0, i, 1, blob_bytes(scene->log[i]), NULL, why));
-    scene->rig.index[0] = shared;
-    while (scene->stored.count > 0 && message_id_log_index(scene->stored.at[scene->stored.count - 1].id) > shared)
-        scene->stored.count--;
-    for (struct item *item = scene->stored.at; item < scene->stored.at + scene->stored.count; item++) {
-        if (item->deleted_index <= shared)
-            continue;
-        item->deleted_index = 0;
-        delete_range(scene, item->channel, (struct range){item->seq, item->seq});
-    }
-    send_some(scene); /* an entry that was never committed */
-    scene->rig.index[0] += RESTORE_GAP;
-    ck_assert_ok(msg_set_ancestors(scene->rig.msg, 0, scene->rig.index[0], 1, &ancestors, why));
-    rig_flush(&scene->rig);
-    rig_reopen(&scene->rig);
-}
-
 /* ---- the reader --------------------------------------------------------------------------------- */
 
 static const struct item *find(const struct items *items, uint32_t channel, uint64_t seq)
@@ -175,8 +144,6 @@ static const struct item *find(const struct items *items, uint32_t channel, uint
 
 static bool is_dropped(const struct item *item, const struct feed_event *event, uint32_t channel)
 {
-    if (event->kind == FEED_LOST)
-        return item->id > event->number;
     if (event->kind == FEED_MESSAGE)
         return item->channel == channel && item->seq == event->message->seq;
     uint64_t value = event->kind == FEED_FORGET ? item->number : item->seq;
@@ -218,7 +185,7 @@ static void check_copy(const struct scene *scene)
     for (const struct item *item = scene->copy.at; item < scene->copy.at + scene->copy.count; item++) {
         const struct item *stored = find(&scene->stored, item->channel, item->seq);
         if (stored == NULL || stored->id != item->id)
-            ck_abort_msg("the copy has a message that the restore has lost");
+            ck_abort_msg("the copy has a message that was never stored");
         if (stored->deleted_index != 0 && feed_cursor_covers(&scene->cursor, 0, stored->deleted_index))
             ck_abort_msg("the copy has a message whose delete the cursor covers");
     }
@@ -239,7 +206,7 @@ static struct feed_step ask(struct scene *scene, struct msg_query query)
     msg_encode_queries(&buf, &query, 1);
     ck_assert_ok(msg_decode_queries(buf_bytes(&buf), &scene->arena, &decoded, &count, why));
     query = *decoded;
-    query.feed.history = scene->history;
+    query.feed.history = HISTORY;
     ck_assert_ok(msg_ask(scene->rig.msg, &query, &scene->arena, &answer, why));
     buf_clear(&buf);
     msg_encode_answer(&buf, MSG_QUERY_FEED, &answer);
@@ -277,15 +244,12 @@ static void save_cursor(struct scene *scene)
 static void connect_again(struct scene *scene)
 {
     ck_assert_ok(feed_cursor_decode(buf_bytes(&scene->saved), RIG_SLOTS, &scene->arena, &scene->cursor, why));
-    if (scene->cursor.cluster != scene->history)
-        feed_cursor_restore(&scene->cursor, scene->history);
     scene->place = feed_cursor_get(&scene->cursor, 0);
 }
 
 static void open_scene(struct scene *scene, uint64_t seed)
 {
     scene->rng = rng_of(seed);
-    scene->history = 1;
     scene->filter = (struct feed_filter){chance(scene, 2) ? -1 : channel_of("a").type, bytes_of_string("room-")};
     arena_init(&scene->arena);
     buf_init(&scene->saved);
@@ -294,15 +258,13 @@ static void open_scene(struct scene *scene, uint64_t seed)
         i += rig_slot(channel_of(scene->names[i])) == 0;
     }
     open_rig(scene);
-    scene->cursor = feed_cursor_new(scene->history, scene->filter, RIG_SLOTS, &scene->arena);
+    scene->cursor = feed_cursor_new(HISTORY, scene->filter, RIG_SLOTS, &scene->arena);
     scene->cursor.slots[0].is_included = true;
     save_cursor(scene);
 }
 
 static void close_scene(struct scene *scene)
 {
-    for (size_t i = 0; i < ARRAY_LEN(scene->log); i++)
-        blob_unref(scene->log[i]);
     rig_close(&scene->rig);
     arena_done(&scene->arena);
     buf_done(&scene->saved);
@@ -313,7 +275,7 @@ static void run_scene(uint64_t seed)
 {
     struct scene *scene = alloc_zero(sizeof(*scene));
     open_scene(scene, seed);
-    uint64_t pace = 0, restored_at = rng_between(&scene->rng, OPERATIONS / 3, 3 * OPERATIONS / 2);
+    uint64_t pace = 0;
     for (uint32_t i = 0; i < OPERATIONS; i++) {
         change_slot(scene);
         if (chance(scene, 10)) /* away, slow or keeping up */
@@ -322,9 +284,7 @@ static void run_scene(uint64_t seed)
             k++;
         if (chance(scene, 8))
             save_cursor(scene);
-        if (i == restored_at)
-            restore(scene);
-        if (i == restored_at || chance(scene, 15))
+        if (chance(scene, 15))
             connect_again(scene);
     }
     for (uint32_t steps = 0; take_step(scene) || scene->place.index < scene->rig.index[0]; steps++)
@@ -352,16 +312,13 @@ START_TEST(cursors_have_any_slots_and_notice_damage)
     for (uint32_t i = 1; i < SLOTS_MAX - 2; i++)
         if (i % 100 != 0)
             cursor.slots[i] = (struct feed_slot){.index = rng_next(&rng) >> 24, .is_included = true};
-    feed_cursor_restore(&cursor, 8);
     feed_cursor_set(&cursor, 5, &(struct feed_place){.index = 9});
-    feed_cursor_restore(&cursor, 9);
     feed_cursor_encode(&buf, &cursor);
     ck_assert_ok(feed_cursor_decode(buf_bytes(&buf), SLOTS_MAX, &arena, &got, why));
     for (uint32_t i = 0; i < SLOTS_MAX; i++) {
         uint64_t index = cursor.slots[i].index;
         bool is_included = cursor.slots[i].is_included;
         ck_assert(feed_cursor_covers(&got, i, index) == is_included && !feed_cursor_covers(&got, i, index + 1));
-        ck_assert_uint_eq(feed_cursor_get(&got, i).ancestor, is_included ? 7 : 0);
     }
     ck_assert_int_eq(feed_cursor_decode(buf_bytes(&buf), 64, &arena, &got, NULL), ERR_BAD_PARAMETER);
     ck_assert_int_eq(feed_cursor_decode(bytes_of(buf.data, buf.len - 1), SLOTS_MAX, &arena, &got, NULL),
@@ -398,49 +355,8 @@ START_TEST(cursors_tell_filters_apart)
 }
 END_TEST
 
-START_TEST(a_reader_at_the_start_drops_all)
-{
-    enum { EARLIER = 1, PRESENT, FOREIGN };
-    struct rig rig = {0};
-    struct feed_step step;
-    const struct msg_ancestors ancestors = {.items = {{EARLIER, 5, 5, 9}}, .count = 1};
-    struct feed_query query = {.history = PRESENT, .filter.type = -1, .max_items = 1, .max_bytes = 1};
-    rig_open_memory(&rig);
-    ck_assert_ok(msg_set_ancestors(rig.msg, 0, rig.index[0] = 10, 1, &ancestors, why));
-    rig_flush(&rig);
-    for (query.place.ancestor = EARLIER; query.place.ancestor < FOREIGN; query.place.ancestor++) {
-        ck_assert_ok(msg_get_feed(rig.msg, &query, &rig.arena, &step, why));
-        ck_assert(step.count == 1 && step.events[0].kind == FEED_LOST && step.next.ancestor == 0);
-        ck_assert_uint_lt(step.events[0].number, message_id_of(0, 1, 0));
-    }
-    ck_assert_int_eq(msg_get_feed(rig.msg, &query, &rig.arena, &step, NULL), ERR_UNKNOWN_HISTORY);
-    rig_close(&rig);
-}
-END_TEST
-
-/* Two clusters were restored from the first. The indexes of one mean nothing in the other. */
-START_TEST(a_cursor_of_two_histories_begins_again)
-{
-    enum { FIRST = 1, SIBLING, PRESENT };
-    struct feed_slot slots[2] = {{.index = 5, .is_included = true}, {.index = 6, .is_included = true}};
-    struct feed_cursor cursor = {.cluster = FIRST, .slot_count = 2, .slots = slots};
-    feed_cursor_restore(&cursor, SIBLING);
-    feed_cursor_set(&cursor, 0, &(struct feed_place){.index = 1000});
-    feed_cursor_restore(&cursor, PRESENT);
-    ck_assert(feed_cursor_get(&cursor, 0).ancestor == FIRST && slots[0].index == 0);
-    ck_assert(feed_cursor_get(&cursor, 1).ancestor == FIRST && slots[1].index == 6);
-
-    /* A new consumer has only one history, although 'lost' is due. */
-    cursor.ancestor = cursor.cluster = FIRST;
-    feed_cursor_set(&cursor, 0, &(struct feed_place){.index = 5});
-    feed_cursor_restore(&cursor, PRESENT);
-    ck_assert(feed_cursor_get(&cursor, 0).ancestor == FIRST && slots[0].index == 5);
-}
-END_TEST
-
 Suite *suite_feed(void)
 {
     return UNIT_SUITE("feed", 120, a_copy_is_what_its_cursor_says, cursors_have_any_slots_and_notice_damage,
-                      cursors_tell_filters_apart, a_reader_at_the_start_drops_all,
-                      a_cursor_of_two_histories_begins_again);
+                      cursors_tell_filters_apart);
 }

@@ -26,7 +26,7 @@ static const struct channel named = {.type = 9, .id = {(const uint8_t *)"room", 
 
 static const struct bytes names[] = {{(const uint8_t *)"number", 6}, {(const uint8_t *)"n", 1}};
 
-static const struct msg_reader readers[] = {{{9, {(const uint8_t *)"room", 4}}, {MANY, 2, 3, 4, 5, 6}, true, 7}};
+static const struct msg_reader readers[] = {{{9, {(const uint8_t *)"room", 4}}, {MANY, 2, 3, 4, 5}, true, 7}};
 
 static const struct msg_query queries[] = {
     {.kind = MSG_QUERY_PAGE,
@@ -542,8 +542,8 @@ static struct msg_answer whole_answer(void)
                                  .first_seq = 3,
                                  .last_seq = 4,
                                  .unread = 5,
-                                 .start = {MANY, 2, 3, 4, 5, 6},
-                                 .next = {7, 8, 9, 10, 11, 12}};
+                                 .start = {MANY, 2, 3, 4, 5},
+                                 .next = {7, 8, 9, 10, 11}};
     struct msg_answer answer = whole;
     answer.changes = (struct msg_changes){&change, 1, 13, 14};
     static const struct feed_event event = {FEED_DELETE, {9, {(const uint8_t *)"room", 4}}, 1, NULL, ranges, 3, 2};
