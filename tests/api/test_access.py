@@ -248,7 +248,7 @@ def test_audit_of_reads(_daemon):
     with Guarded() as it:
         it.ask("ops", "GET", "/v1/admin/config", expect=200)
         it.ask("ops", "GET", "/v1/jobs", expect=200)
-        it.ask("ops", "GET", "/v1/admin/backups", expect=200)
+        it.ask("ops", "GET", "/v1/admin/config", expect=200)
         it.ask("app", "GET", "/v1/admin/config", expect=403)
         it.ask(None, "GET", "/v1/jobs", expect=401)
         it.ask("ops", "POST", "/v1/admin/compact-log", {}, expect=200)
@@ -432,8 +432,8 @@ def test_files_are_private(_daemon):
         daemon.restart()
         client = Client(daemon, record=False)
         client.send((2, "private"), SECRET)
-        backup = client.post("/v1/admin/backups", {"name": "b"}, expect=202).json
-        wait_job(client, f"/v1/jobs/{backup['id']}")
+        job = client.post("/v1/admin/compactions", {}, expect=202).json
+        wait_job(client, f"/v1/jobs/{job['id']}")
         check("other users can list the data directory" in daemon.log_text(), daemon.log_text())
         found = [os.path.join(top, name) for top, _, names in os.walk(data) for name in names]
         check(any(name.endswith(".sst") for name in found) and any(name.endswith(".log") for name in found), found)

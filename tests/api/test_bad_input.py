@@ -346,7 +346,7 @@ def extreme_requests(document):
     contract, largest = Contract(document), 2 ** 63 - 1
     any_id = f"65535-{largest}"
     names = {"channel_type": 255, "channel_id": "x" * 255, "message_seq": largest, "slot": 63, "node_id": 65535,
-             "delete_id": any_id, "job_id": any_id, "alarm_id": any_id, "backup_id": any_id}
+             "delete_id": any_id, "job_id": any_id, "alarm_id": any_id}
     for path, operations in document["paths"].items():
         target = concrete(path, **names)
         for method, operation in operations.items():

@@ -1,14 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """All forms of deletes, their replies and their results."""
-import contextlib
 import json
 import os
 import re
 import subprocess
-import tempfile
 import time
 
-from ..cluster.lib import LETHE_BENCH, Daemon, Failure, check, equal, wait_job, wait_until
+from ..cluster.lib import LETHE_BENCH, Daemon, Failure, check, equal, wait_until
 from .lib import Client, path_of, seqs
 
 
@@ -203,61 +201,6 @@ def test_erase(_daemon):
             equal((status["applied_everywhere"], status["purged_everywhere"]), (True, True), status)
             check(status["replicas"][0]["purged_at"] >= answer["deleted_at"], status)
             equal(found_in_files(folder, secrets), set(), name)
-
-
-def back_up(client, **body):
-    """Makes a backup, and returns the state in which its job ended."""
-    return wait_job(client, client.post("/v1/admin/backups", body, expect=202).headers["location"])["state"]
-
-
-def backups(client):
-    return {it["id"]: it["path"] for it in client.get("/v1/admin/backups", expect=200).json["backups"]}
-
-
-def erase_secret(client, secret):
-    """Stores a message, makes the backup 'before', and erases the message. Returns the id of the delete."""
-    client.post("/v1/channels/2/erase-backup/messages", {"payload": secret}, expect=201)
-    equal(back_up(client, name="before"), "done")
-    gone = client.delete("/v1/channels/2/erase-backup?erase=1", expect=200).json["delete_id"]
-    status = client.get(f"/v1/deletes/{gone}?wait=purged&timeout=45s", expect=200).json
-    equal(status["purged_everywhere"], True, status)
-    return gone
-
-
-def test_erase_leaves_backups(_daemon):
-    """A backup keeps an erased message until an administrator replaces the backups."""
-    with Daemon("--storage-ballast-bytes", "0") as daemon:
-        client, secret = Client(daemon), os.urandom(12).hex()
-        erase_secret(client, secret)
-        equal(list(backups(client)), ["before"])
-        equal(found_in_files(backups(client)["before"], [secret]), {secret})
-        equal(back_up(client, name="after", replace=True), "done")
-        equal(list(backups(client)), ["after"])
-        equal(found_in_files(daemon.data_dir, [secret]), set())
-        with open(os.path.join(backups(client)["after"], "manifest"), "w", encoding="utf-8") as file:
-            file.write("damaged")
-        equal(back_up(client, name="last", replace=True), "failed")  # one remains
-        equal(set(backups(client)), {"after", "last"})
-
-
-def test_nodes_share_a_backup_dir(_daemon):
-    """Two nodes with the same id, of clusters with the same id, remove neither each other's backups nor other files."""
-    with tempfile.TemporaryDirectory() as share:
-        foreign = [os.path.join(share, name, "precious") for name in ("dump", ".part-dump")]
-        for path in foreign:
-            os.mkdir(os.path.dirname(path))
-            with open(path, "w", encoding="utf-8"):
-                pass
-        flags = ("--storage-ballast-bytes", "0", "--storage-backup-dir", share)
-        with Daemon(*flags) as first, contextlib.ExitStack() as later:
-            one = Client(first)
-            erase_secret(one, "secret")
-            two = Client(later.enter_context(Daemon(*flags)))
-            erase_secret(two, "secret")
-            equal(back_up(one, name="after", replace=True), "done")
-            equal((list(backups(one)), list(backups(two))), (["after"], ["before"]))
-            two.ask("DELETE", "/v1/admin/backups/dump", expect=404)
-            check(all(map(os.path.exists, foreign)), os.listdir(share))
 
 
 def test_beside_each_other(_daemon):

@@ -72,7 +72,7 @@ def test_metrics(daemon):
                  "http_requests_total", "http_errors_total", "http_request_seconds", "fsync_seconds", "apply_seconds",
                  "commit_seconds", "append_seconds", "submit_queue_depth",
                  "rocksdb_memtable_bytes", "rocksdb_live_versions", "rocksdb_writes_stopped",
-                 "rocksdb_background_errors", "backup_failures_total",
+                 "rocksdb_background_errors",
                  "catchup_total", "replicas", "replicas_compared",
                  "deletes_pending", "deletes_pending_oldest_seconds", "slots_without_leader",
                  "slots_at_risk", "delete_log_floor", "replica_comparisons_total",
@@ -82,8 +82,7 @@ def test_metrics(daemon):
         check(f"# HELP {name} " in text, name)
         check(f"# TYPE {name} " in text, name)
         check(re.search(rf"^{name}(_bucket)?(\{{.*\}})? [0-9.e+]+$", text, re.M), name)
-    for name in ("rocksdb_oldest_snapshot_timestamp_seconds", "backup_last_success_timestamp_seconds"):
-        check(name not in text, f"{name} exists without a snapshot and a backup")
+    check("rocksdb_oldest_snapshot_timestamp_seconds" not in text, "its metric exists without a snapshot")
     labels = " ".join(re.findall(r"^[^#{]+\{(.*)\} ", re.sub(r'route="\w+"', "", text), re.M))
     check("channel" not in labels, "a label contains a channel")
     series = [line.rsplit(" ", 1)[0] for line in text.splitlines() if line and line[0] != "#"]
@@ -297,45 +296,6 @@ def test_log_operations(daemon):
     check(client.post(f"/v1/admin/slots/{slot}/full-sync", {"node": 2}).status in (404, 409))
     equal(client.post(f"/v1/admin/slots/{slot}/full-sync", {"node": 1}).status, 409)
     check(client.get("/v1/admin/config").status in (200, 501))
-
-
-def test_backups(daemon):
-    """A backup is created during writes, verified, listed and removed. Invalid, unknown and duplicate names are refused
-    and change nothing."""
-    client = Client(daemon)
-    client.fill((7, "kept"), 20)
-    equal(client.get("/v1/admin/backups", expect=200).json, {"backups": [], "more": False, "failed": []})
-    reply = client.post("/v1/admin/backups", {"name": "first"}, expect=202)
-    job = wait_job(client, reply.headers["location"])
-    equal((job["kind"], job["state"], job["backup"], len(job["items"])), ("backup", "done", "first", 64))
-    check(all(item["result"] == "ok" for item in job["items"]), job)
-    one, = client.get("/v1/admin/backups", expect=200).json["backups"]
-    equal((one["id"], one["state"], one["verified"], one["node"], one["holds_deleted"]),
-          ("first", "verified", True, 1, True))
-    check(one["expires_at"] == one["created_at"] + 30 * 86400000 and one["bytes"] > 0, one)
-    check(os.path.isdir(one["path"]), one["path"])
-    metrics = client.get("/metrics", expect=200).body.decode()
-    check(f"\nlethe_backup_last_success_timestamp_seconds {one['created_at'] // 1000}\n" in metrics, "time in the metrics")
-    check(f"\nlethe_backup_last_success_size_bytes {one['bytes']}\n" in metrics, "size in the metrics")
-    check("\nlethe_backup_failures_total 0\n" in metrics, "failures in the metrics")
-    check("first" in client.post("/v1/admin/backups", {"name": "first"}, expect=409).json["detail"], "which")
-    for name in ("", "a/b", ".hidden", "x" * 65, "a b"):
-        client.post("/v1/admin/backups", {"name": name}, expect=400)
-    unnamed = client.ask("POST", "/v1/admin/backups", expect=202)  # named after its job
-    equal(wait_job(client, unnamed.headers["location"])["backup"], unnamed.json["id"])
-    client.post("/v1/admin/backups", {"name": 5}, expect=400)
-    client.post("/v1/admin/backups", "[]", expect=400)
-    again = wait_job(client, client.post("/v1/admin/backups/first:verify", {},
-                                         expect=202).headers["location"])
-    equal((again["kind"], again["state"]), ("verify_backup", "done"))
-    client.post("/v1/admin/backups/never:verify", {}, expect=404)
-    client.post("/v1/admin/backups/never:download", {}, expect=404)
-    archive = client.post("/v1/admin/backups/first:download", {}, expect=200)
-    equal((archive.type, int(archive.headers["content-length"])), ("application/x-tar", len(archive.body)))
-    client.ask("DELETE", "/v1/admin/backups/never", expect=404)
-    client.ask("DELETE", "/v1/admin/backups/first", expect=200)
-    client.ask("DELETE", "/v1/admin/backups/first", expect=404)
-    equal(len(client.get("/v1/admin/backups", expect=200).json["backups"]), 1)
 
 
 def test_compactions(_daemon):

@@ -44,41 +44,6 @@ def test_forged_cursors(daemon):
     client.get(f"{lists[0]}&cursor={forged_cursor(cursor, [0, 2], b'x' * 256)}", expect=400)
 
 
-def test_journal(daemon):
-    """marks=1 adds a mark after the deletes of each slot, also over several pages."""
-    client, path = Client(daemon), "/v1/channels/3/journal"
-    client.fill((3, "journal"), 30)
-    for seq in range(1, 11):
-        client.delete(f"{path}/messages?start_seq={seq}&end_seq={seq}&reason=journal", expect=200)
-    client.ask("PUT", path + "/retention", {"max_messages": 1000}, expect=200)
-    job = client.delete("/v1/users/in-the-journal/messages?block=1", expect=202).json["id"]
-    ndjson = {"Accept": "application/x-ndjson"}
-    whole = client.get("/v1/deletes?marks=1&limit=10000", ndjson, expect=200).lines
-    equal([line["max_messages"] for line in whole if "max_messages" in line and line["channel_id"] == "journal"], [1000])
-    equal([line["selection"]["from_uid"] for line in whole if line.get("job_id") == job], ["in-the-journal"] * 64)
-    marks = [line for line in whole if "through_index" in line]
-    equal([line["slot"] for line in marks], list(range(64)))
-    known = {}  # each line starts where the previous one of its slot ends
-    for line in whole:
-        if "after_index" not in line:  # limits and jobs
-            continue
-        check(line["after_index"] <= known.get(line["slot"], 0), line)
-        known[line["slot"]] = line.get("through_index", line.get("log_index"))
-    pages, cursor = [], ""
-    while cursor is not None:
-        page = client.get("/v1/deletes?marks=1&limit=3" + cursor, ndjson, expect=200)
-        pages += page.lines
-        cursor = page.headers.get("lethe-next-cursor")
-        cursor = cursor and "&cursor=" + cursor
-    equal([line.get("delete_id") for line in pages], [line.get("delete_id") for line in whole])
-    mine = client.get("/v1/channels/3/journal/deletes", expect=200).json["deletes"]
-    equal([one["after_index"] for one in mine[1:]], [one["log_index"] for one in mine[:-1]])
-    client.get("/v1/deletes?marks=1", expect=400)
-    client.get("/v1/deletes?marks=maybe", ndjson, expect=400)
-    for name in ("reason=x", "operator=x", "since=0", "channel_type=3&channel_id=journal"):
-        client.get("/v1/deletes?marks=1&" + name, ndjson, expect=400)
-
-
 def test_by_slot(daemon):
     client = Client(daemon)
     slot = client.send((4, "by-slot"))["slot"]

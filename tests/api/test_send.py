@@ -198,7 +198,7 @@ def test_null(daemon):
                              ("/v1/channels/2/null/messages", {"payload": ""}, "expected_last_seq"),
                              ("/v1/channels/2/null/deletes", {"through_seq": 1}, "seqs"),
                              ("/v1/admin/delete-log/collect", {}, "slot"), ("/v1/admin/checks", {}, "slot"),
-                             ("/v1/admin/compactions", {}, "node"), ("/v1/admin/backups", {}, "name")]:
+                             ("/v1/admin/compactions", {}, "node")]:
         reply = client.post(path, {**body, name: None}, expect=400)
         check(f"'{name}' must not be null" in reply.json["detail"], reply.json)
     client.post("/v1/channels/2/null/messages", {"payload": None, "payload_encoding": "json"}, expect=201)

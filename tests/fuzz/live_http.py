@@ -118,7 +118,7 @@ def reads(rng):
         Form("GET", room + "/deletes?limit=3"), Form("GET", room + "/deletes", accept="text/csv"),
         Form("GET", "/v1/channels?prefix=room&limit=3"),
         Form("GET", "/v1/channels?type=2", accept="application/x-ndjson"),
-        Form("GET", "/v1/deletes?limit=3&marks=1", accept="application/x-ndjson"),
+        Form("GET", "/v1/deletes?limit=3", accept="application/x-ndjson"),
         Form("GET", "/v1/deletes/3-1", also={404, 410}),
     ]
 
@@ -153,7 +153,7 @@ def operations(rng):
         Form("GET", f"/v1/slots/{slot}"), Form("GET", f"/v1/slots/{slot}/local"),
         Form("GET", "/v1/jobs"), Form("GET", "/v1/jobs/1-1-1", also={404}),
         Form("GET", "/v1/alarms"), Form("GET", "/v1/admin/config", also={501}),
-        Form("GET", "/v1/admin/placement", also={404}), Form("GET", "/v1/admin/backups"),
+        Form("GET", "/v1/admin/placement", also={404}), Form("GET", "/v1/admin/snapshot?journal=true&slot=0"),
         Form("POST", "/v1/admin/checks", {"slot": slot}, also={409, 429}),
         Form("POST", "/v1/admin/compactions", {"family": "messages"}, also={409, 429}),
         Form("POST", "/v1/admin/compact-log", {"keep": 1000}),
@@ -164,8 +164,6 @@ def operations(rng):
         Form("POST", "/v1/admin/leaders/balance", {"dry_run": True}, also={409}),
         Form("POST", "/v1/admin/upgrade:finalize", {"dry_run": True}, also={409}),
         Form("POST", "/v1/jobs/1-1-1:cancel", {}, also={404, 409}),
-        Form("POST", "/v1/admin/backups/none:download", {}, also={404}),
-        Form("POST", "/v1/admin/backups/none:verify", {}, also={404, 409}),
         Form("POST", "/v1/alarms/1-disk:clear", {}, also={400, 404, 409}),
     ]
 

@@ -5,7 +5,7 @@
  *
  * Layout, little-endian, 8 bytes each: offset of the wall clock in ns; then three numbers for each kind of
  * call (opens of files and sockets, allocations, threads): calls so far, the first call that fails (0: none),
- * and how many fail in a row; then whether lstat waits for paths in a folder named "volume" (2: it has).
+ * and how many fail in a row.
  * If the variable PRELOAD_NO_IPV6 is set, there are no sockets for IPv6.
  * If PRELOAD_NO_BOOT_ID is set, the daemon cannot tell which start of which machine it runs on.
  * Thread: any. */
@@ -34,7 +34,6 @@ struct control {
     struct {
         int64_t calls, fail_from, fail_count;
     } kinds[KINDS];
-    int64_t volume_hangs;
 };
 
 static struct control *control;
@@ -93,16 +92,6 @@ OPENS_A_FILE(open, (const char *path, int flags, ...), AT_FDCWD, path, flags)
 OPENS_A_FILE(open64, (const char *path, int flags, ...), AT_FDCWD, path, flags)
 OPENS_A_FILE(openat, (int folder, const char *path, int flags, ...), folder, path, flags)
 OPENS_A_FILE(openat64, (int folder, const char *path, int flags, ...), folder, path, flags)
-
-int lstat(const char *restrict path, struct stat *restrict ret)
-{
-    while (control != NULL && __atomic_load_n(&control->volume_hangs, __ATOMIC_RELAXED) && strstr(path, "/volume/")) {
-        (void)__atomic_compare_exchange_n(&control->volume_hangs, &(int64_t){1}, 2, false, __ATOMIC_RELAXED,
-                                          __ATOMIC_RELAXED);
-        (void)usleep(10000);
-    }
-    return fstatat(AT_FDCWD, path, ret, AT_SYMLINK_NOFOLLOW);
-}
 
 int socket(int domain, int type, int protocol)
 {

@@ -125,12 +125,11 @@ def apply_changes(copy, edited=(), deleted=(), messages=()):
     copy.update({one["message_seq"]: one for one in messages})
 
 
-def marks_in(folder, skip=None):
-    """{mark: a file that has it}, without folders named `skip`. Tables are also searched as sst_dump shows them. The node
+def marks_in(folder):
+    """{mark: a file that has it}. Tables are also searched as sst_dump shows them. The node
     may be running."""
     found = {}
-    for at, folders, names in os.walk(folder):
-        folders[:] = [name for name in folders if name != skip]
+    for at, _, names in os.walk(folder):
         for path in (os.path.join(at, name) for name in names):
             try:
                 with open(path, "rb") as file:

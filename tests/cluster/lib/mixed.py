@@ -172,7 +172,7 @@ class Auditor(Caller):
         signers = {one["node"] for one in signers}
         check(len(signers) >= self.world.cluster.replica_count, f"too few nodes have signed {reply.body}")
         for node in [node for node in self.world.cluster.nodes if node.member in signers]:
-            found = marks_in(node.data_dir, "backups")
+            found = marks_in(node.data_dir)
             left = {mark: found[mark] for mark in marks if mark in found}
             check(not left, f"{path} has a certificate, but files have {left}: {reply.body}")
         if any(one["state"] == "confirmed" for one in reply.json.get("consumers", ())):

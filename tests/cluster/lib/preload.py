@@ -9,7 +9,7 @@ from .daemon import BUILD, Skip
 
 LIBRARY = os.path.join(BUILD, "tools", "preload.so")
 KINDS = ("open", "allocation", "thread")
-SIZE = 8 + len(KINDS) * 24 + 8
+SIZE = 8 + len(KINDS) * 24
 
 
 class Preload:
@@ -33,13 +33,6 @@ class Preload:
     def clock(self, seconds):
         """Sets the difference between the node's wall clock and the real one."""
         self.put(0, int(seconds * 1e9))
-
-    def hang_volume(self, hangs):
-        """While this is true, the node waits when it looks for a file below a folder named "volume"."""
-        self.put(SIZE - 8, int(hangs))
-
-    def has_hung(self):
-        return struct.unpack("<q", self.memory[SIZE - 8:SIZE])[0] == 2
 
     def calls(self, kind):
         at = 8 + 24 * KINDS.index(kind)

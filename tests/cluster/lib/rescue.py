@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Backups, journals, and new clusters from old data directories."""
-import json
+import datetime
+import os
+import re
 
 from .checks import PATIENCE, retry
 from .client import channel_path
 from .context import expect
-from .members import ask
 from .programs import LETHECTL, LETHED, free_port, run
-from .request import wait_job
 
 
 def served(node, method, path, body=None, status=None):
@@ -27,23 +27,25 @@ def lethed(*words, code=None, text=None):
     return got, out + err
 
 
-def back_up(node, name):
-    """Makes a backup through the API, waits until it is verified, and returns its folder."""
-    _, job = ask(node, "POST", "/v1/admin/backups", {"name": name}, 202)
-    state = wait_job(node, "/v1/jobs/" + job["id"])
-    expect(state["state"] == "done", f"the backup: {state}")
-    backups = ask(node, "GET", "/v1/admin/backups")[1]["backups"]
-    found = [one for one in backups if one["id"] == name]
-    expect(found and found[0]["verified"], f"backups: {backups}")
-    return found[0]["path"]
+def back_up(context, nodes, name="backup", command="backup"):
+    """Writes a backup through any of the nodes, and returns its path."""
+    path = os.path.join(context.directory, name)
+    words = [LETHECTL, command, "--file", path, "--server", ",".join(node.address for node in nodes)]
+    retry(lambda: run(words, 120), PATIENCE, f"a {command} is written")  # each slot needs a leader
+    return path
 
 
-def write_journal(nodes, path):
-    """Writes a journal, and returns its lines."""
-    words = [LETHECTL, "journal", "--file", path, "--server", ",".join(node.address for node in nodes)]
-    retry(lambda: run(words), PATIENCE, "a journal is written")  # each slot needs a leader
-    with open(path, encoding="utf-8") as file:
-        return [json.loads(line) for line in file]
+def write_journal(context, nodes, name="journal"):
+    return back_up(context, nodes, name, "journal")
+
+
+def restore(context, name, sources, slot_count, *flags, address=None):
+    """Returns the node of a new cluster, which is not started. It knows deletes up to `known_until`, in seconds since 1970."""
+    into = os.path.join(context.directory, name + "-data")
+    _, text = lethed("restore", "--from", *sources, "--data-dir", into, "--yes", *flags, code=0)
+    node = new_node(context, name, 1, into, address or f"127.0.0.1:{free_port()}", "test", slot_count)
+    node.known_until = datetime.datetime.fromisoformat(re.search(r"known up to (\S+)\.\s", text)[1]).timestamp()
+    return node
 
 
 def whole_channel(node, channel, consistency="linearizable"):
@@ -80,4 +82,3 @@ def joiner(context, name, node_id, first):
     node = context.extra_node(name, node_id, {"cluster": own})
     node.peer_address = f"127.0.0.1:{port}"
     return node
-

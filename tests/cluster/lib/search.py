@@ -41,11 +41,10 @@ def dump_of(table):
             return file.read()
 
 
-def read_files(folder, skip=None):
-    """{path: contents} of all files, except those in folders with the name `skip`. They must not change meanwhile."""
+def read_files(folder):
+    """{path: contents} of all files. They must not change meanwhile."""
     found = {}
-    for at, folders, names in os.walk(folder):
-        folders[:] = [name for name in folders if name != skip]
+    for at, _, names in os.walk(folder):
         for name in names:
             with open(os.path.join(at, name), "rb") as file:
                 found[os.path.join(at, name)] = file.read()

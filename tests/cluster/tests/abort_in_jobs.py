@@ -1,23 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
 """A node aborts at the failpoints that the test failpoints does not reach: while it removes uncommitted
-entries from its log, creates its data directory, writes a backup, or deletes slots that were moved away.
+entries from its log, creates its data directory, or deletes slots that were moved away.
 The next start completes the work or begins again. Nothing incomplete is used."""
-import http.client
-
 from lib.context import expect, wait_until
 from lib.history import slot_of
-from lib.members import add, ask, insist, make_joiner, wait_done
-from lib.rescue import back_up
+from lib.members import add, insist, make_joiner, wait_done
 
-TITLE = "abort while truncating the log, creating the data directory, writing a backup, or removing a slot"
+TITLE = "abort while truncating the log, creating the data directory, or removing a slot"
 CI_SECONDS = 0
 SECONDS = 60
 CHANNEL = (2, "alone")
 TRUNCATION = ["log.truncate"]
 MAKING = ["store.empty", "store.promise_made"]
-BACKUP = ["backup.copied", "backup.described"]
 LEAVING = ["leave.begin", "leave.gone"]
-PLACES = TRUNCATION + MAKING + BACKUP + LEAVING
+PLACES = TRUNCATION + MAKING + LEAVING
 LEFT = ("none", "left")
 
 
@@ -56,23 +52,6 @@ def first_starts(context, cluster):
     wait_done(cluster.nodes)
 
 
-def backups(cluster, node):
-    """An unfinished backup is not listed and does not prevent later ones."""
-    for name in BACKUP:
-        node.kill()
-        node.start(fail=name + ":abort").wait_ready(30)
-        try:
-            ask(node, "POST", "/v1/admin/backups", {"name": "one"})
-        except (OSError, http.client.HTTPException):
-            pass  # it exited before it replied
-        ends_there(node, name, 20)
-        node.start().wait_ready(30)
-        found = ask(node, "GET", "/v1/admin/backups", expect_status=200)[1]["backups"]
-        expect(found == [], f"{name}: unfinished backups are listed: {found}")
-    back_up(node, "one")
-    cluster.settle()
-
-
 def gives_up(context, cluster, node):
     """A drained node aborts while it deletes a slot. The next start deletes all of its slots."""
     for name in LEAVING:
@@ -95,7 +74,6 @@ def run(context):
     overwritten(context, cluster)
     context.load(cluster, {"W1": 1, "W2": 2}, rate=80)
     first_starts(context, cluster)
-    backups(cluster, context.random.choice(cluster.nodes))
     gives_up(context, cluster, context.random.choice(cluster.nodes))
     context.note(f"aborted at {len(PLACES)} places")
     context.finish(cluster)

@@ -40,7 +40,7 @@ JUDGED_FROM_S = 900  # shorter runs only report what grew or never happened: cac
 SLOTS, REPLICAS = 8, 3
 SETTINGS = {"cluster": {"raft_log_retention": dict(SNAP["raft_log_retention"], max_bytes="4MiB")},
             "delete_log": {"max_records": 2000}, "dedup": {"window_hours": 1}, "erasure": {"deadline": "60s"},
-            "storage": {"memory_bytes": "16MiB", "backup_keep": 2}}
+            "storage": {"memory_bytes": "16MiB"}}
 READERS = ("tail event", "feed", "confirm", "certificates of deletes", "certificates of jobs")
 FAULTS = ["kill", "backup", "lost volume", "members", "term", "pause", "cut", "lag", "left behind", "full sync", "check",
           "transfer", "drain", "journal", "compact", "collect"]
@@ -234,10 +234,10 @@ class Faults:
 
     # ---- the work of an operator -----------------------------------------------------------------
     def do_backup(self, _):
-        back_up(self.random.choice(self.cluster.nodes), f"backup-{self.counts['backup']}")
+        back_up(self.world.context, self.cluster.nodes)
 
     def do_journal(self, _):
-        write_journal(self.cluster.nodes, os.path.join(self.world.context.directory, "journal"))
+        write_journal(self.world.context, self.cluster.nodes)
 
     def do_check(self, _):
         self.admin("/v1/admin/checks", {})
@@ -351,9 +351,8 @@ class Run:
     def finish(self):
         """No request asks for the last purge: erasure.deadline must bring it."""
         live = self.end_load()
-        self.faults.until(lambda: check_marks([marks_in(node.data_dir, "backups") for node in self.cluster.nodes], live)
+        self.faults.until(lambda: check_marks([marks_in(node.data_dir) for node in self.cluster.nodes], live)
                           is None, "the nodes have purged their files", 8)
-        self.world.lethectl("backup", "replace", "--yes")
         self.check_replicas()
         check_marks([marks_in(node.data_dir) for node in self.cluster.nodes], live, REPLICAS)
         for node in self.watch.nodes:

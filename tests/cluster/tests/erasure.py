@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """1,000 messages are deleted in every way while node 3 is down. It returns by the log, by a delta and by a full copy.
-Afterwards no file of the three nodes has bytes of these messages, and the certificates of the deletes are valid. Backups
-from before the deletes stay until an administrator replaces them.
+Afterwards no file of the three nodes has bytes of these messages, and the certificates of the deletes are valid.
 
 Each payload begins and ends with the same random bytes. Compressed blocks of a table have at least the first of them
 unchanged."""
@@ -14,7 +13,6 @@ from lib import LETHECTL, Failure
 from lib.behind import SNAP, Behind
 from lib.client import channel_path
 from lib.context import PATIENCE, expect, wait_until
-from lib.rescue import back_up
 
 TITLE = "messages deleted with 'erase' while a node is down: no file has them, and certificates prove it"
 CI_SECONDS = 20
@@ -58,10 +56,9 @@ def delete(node, channel, number, erase):
     return reply["delete_id"]
 
 
-def files_with_marks(node, skip=None):
+def files_with_marks(node):
     found = []
-    for folder, folders, names in os.walk(node.directory):
-        folders[:] = [name for name in folders if name != skip]
+    for folder, _, names in os.walk(node.directory):
         for name in names:
             path = os.path.join(folder, name)
             try:
@@ -117,7 +114,6 @@ def run(context):
         cluster.settle()
         for node in cluster.nodes:
             expect(files_with_marks(node), f"the search does not find the messages of node {node.id}")
-            back_up(node, mode)
         behind.leave()
         # A purge removes the log entries that node 3 needs.
         deletes = [delete(first, channel, number, mode != "log") for number, channel in enumerate(channels)]
@@ -135,13 +131,9 @@ def run(context):
             expect(reply.status == 409, f"a certificate before the purge: {reply}")
             erase_later(first, channels)
         # No request reminds node 3 of the deletes that it got with a copy.
-        wait_until(lambda: not any(files_with_marks(node, "backups") for node in cluster.nodes), 90,
+        wait_until(lambda: not any(files_with_marks(node) for node in cluster.nodes), 90,
                    f"{mode}: the data files have no deleted messages", pause=0.5)
         if mode != "full":  # then the delete log has no records of them
             wait_purged(first, deletes)
             check_certificates(context, behind, deletes)
-        lethectl(behind, "backup", "replace", "--yes")
-        for node in cluster.nodes:
-            left = files_with_marks(node)
-            expect(not left, f"{mode}: node {node.id} still has deleted messages in {left}")
     context.note(f"{3 * len(FORMS) * PER_CHANNEL} messages deleted and purged")

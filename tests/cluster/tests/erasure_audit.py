@@ -1,18 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Five nodes, one of them drained and one down. Backups are made and downloaded before Ann writes, after that, and after
+"""Five nodes, one of them drained and one down. Backups are made before Ann writes, after that, and after
 her erasure. She retries her messages, also when she is blocked. One request erases her and forgets her direct channel.
 
 The certificate verifies. No file of a node has a
 payload, a hash of one, or the name of the channel. Her name goes with the block. The same holds after a restore
-from the oldest backups, and from those that have her messages."""
+from the oldest backup, and from the one that has her messages."""
 import os
-import tarfile
 
 from lib import LETHECTL, retry, run as run_program
 from lib.context import expect, wait_until
 from lib.members import insist, wait_done
-from lib.programs import free_port
-from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rescue import back_up, restore, write_journal
 from lib.rows import channel_of
 from lib.search import find, hashes_of, read_files
 
@@ -52,29 +50,20 @@ def save(context, name, text):
     return os.path.join(context.directory, name)
 
 
-def send_backups_away(context, nodes, name):
-    """Returns {(node, name): folder of the downloaded copy}."""
-    copies = {}
-    for node in nodes:
-        back_up(node, name)
-        folder = os.path.join(context.directory, "away", str(node.id))
-        archive = os.path.join(context.directory, "archive.tar")
-        lethectl([node], "backup", "download", name, "--file", archive)
-        with tarfile.open(archive) as tar:
-            tar.extractall(folder, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
-        copies[node.id, name] = os.path.join(folder, name)
-    return copies
-
-
 def search(node, wanted):
     """Searches its data, its configuration and its log."""
     node.pause()
     try:  # a file can vanish before the signal has arrived
-        files = wait_until(lambda: {**read_files(node.directory, "backups"), **read_files(node.data_dir, "backups")}, 60,
+        files = wait_until(lambda: {**read_files(node.directory), **read_files(node.data_dir)}, 60,
                            "the node has stopped", ignore=FileNotFoundError)
     finally:
         node.resume()
     return find(files, wanted)
+
+
+def search_file(path):
+    with open(path, "rb") as file:
+        return find({path: file.read()}, WANTED)
 
 
 def try_again(node):
@@ -110,35 +99,13 @@ def check_name_goes_with_block(context, nodes):
         expect(not found, f"node {node.id} has {found}")
 
 
-def journal_of(context, nodes):
-    def write():
-        lines = write_journal(nodes, path)
-        expect(all(line["backups"] is not None for line in lines if "backups" in line), "a node has not answered")
-        return lines
-    path = os.path.join(context.directory, "journal")
-    retry(write, 90, "a journal with the backups of all nodes")
-    with open(path, "rb") as file:
-        found = find({path: file.read()}, WANTED)
-    expect(not found, f"the journal has {found}")
-    return path
-
-
-def restore(context, copies, name, journal):
-    into, address = os.path.join(context.directory, "data-" + name), f"127.0.0.1:{free_port()}"
-    sources = [word for (_, its_name), folder in copies.items() if its_name == name for word in ("--from", folder)]
-    lethed("restore", *sources, "--data-dir", into, "--node-id", "1", "--address", address, "--journal", journal, code=0)
-    found = find(read_files(into), WANTED)
-    expect(not found, f"before its start, the restored node has {found}")
-    return new_node(context, "restored-" + name, 1, into, address, "test", SLOTS).start().wait_ready(60)
-
-
 def run(context):
     cluster = context.cluster(5, slot_count=SLOTS).start(timeout=90)
     nodes = cluster.nodes
     first, drained = nodes[0], nodes[4]
     send(first, ROOM, "bob", "hello", "1")
     cluster.settle()
-    copies = send_backups_away(context, nodes, "oldest")
+    backups = {"oldest": back_up(context, nodes, "oldest")}
     for path in (DIRECT, ROOM, DIRECT, ROOM):
         send(first, path, ANN, PAYLOADS[path], "1")
     cluster.settle()
@@ -148,8 +115,7 @@ def run(context):
     retry(lambda: ask(holder, "GET", "/v1/jobs/" + job["id"]).json["state"] == "done", 90, "the tables are compressed")
     found = search(holder, {"whole": [PAYLOADS[DIRECT].encode()]})
     expect(any(path.endswith(".sst") for path in found.get("whole", [])), f"the search does not read tables: {found}")
-    copies.update(send_backups_away(context, nodes, "later"))
-    ask(holder, "DELETE", "/v1/admin/backups/later")  # its copy remains
+    backups["later"] = back_up(context, nodes, "later")
 
     insist(context, cluster, "POST", f"/v1/admin/nodes/{drained.id}:drain", {})
     wait_done(nodes, 180)
@@ -159,25 +125,24 @@ def run(context):
               {"from_uid": ANN, "forget_channels": True, "block": True, "erase": True}).json
     retry(lambda: ask(first, "GET", DIRECT + "/messages").json["last_seq"] == 0, 90, "the channel is forgotten")
     try_again(first)
-    expect(find(read_files(down.data_dir, "backups"), WANTED), "the search finds nothing on the node that is down")
+    expect(find(read_files(down.data_dir), WANTED), "the search finds nothing on the node that is down")
     down.start().wait_ready(90)
-    with_messages = {key for key, folder in copies.items() if find(read_files(folder), WANTED)}
-    expect(len(with_messages) >= 3, f"the search finds her messages only in {with_messages}")
+    expect(search_file(backups["later"]), "the search does not find her in the backup")
     check_erased(context, nodes, job)
-    for key, folder in send_backups_away(context, nodes, "newest").items():
-        expect(not find(read_files(folder), WANTED), f"backup {key} has her messages")
-    check_erased(context, nodes, job)
-    journal = journal_of(context, nodes)
+    journal = write_journal(context, nodes)
+    for path in (back_up(context, nodes, "newest"), journal):
+        expect(not search_file(path), f"{path} has {search_file(path)}")
     check_name_goes_with_block(context, nodes)
     for node in nodes:
         node.stop()
 
-    for name in ("oldest", "later"):
-        node = restore(context, copies, name, journal)
-        try_again(node)
+    for name, backup in backups.items():
+        node = restore(context, "restored-" + name, [backup, journal], SLOTS)
+        found = find(read_files(node.data_dir), WANTED)
+        expect(not found, f"before its start, the restored node has {found}")
+        try_again(node.start().wait_ready(60))
         check_erased(context, [node], job)
         check_name_goes_with_block(context, [node])
         for path in (DIRECT, ROOM):
             expect(send(node, path, ANN, PAYLOADS[path], "1").json.get("deleted"), f"a retry is stored in {path}")
         node.stop()
-    context.note(f"{len(with_messages)} of 15 backups have her messages")

@@ -11,9 +11,8 @@ import sys
 
 from lib import ROOT, equal, retry
 from lib.context import expect
-from lib.daemon import free_port
 from lib.programs import LETHECTL, background, run as run_program
-from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rescue import back_up, restore, write_journal
 
 TITLE = "the example index and cache equal an export after kills and a restore"
 CI_SECONDS = 2
@@ -165,19 +164,14 @@ def run(context):
     confirmed = with_kills(context, cluster, copies)
 
     cluster.settle()
-    backup = back_up(cluster.node(1), "first")
+    backup = back_up(context, cluster.nodes)
     copies.send("unknown-to-the-backup")
     copies.change()
     copies.compare()
-    journal, into = (os.path.join(context.directory, name) for name in ("journal", "restored"))
-    write_journal(cluster.nodes, journal)
+    journal = write_journal(context, cluster.nodes)
     for node in cluster.nodes:
         node.stop()
-    address = f"127.0.0.1:{free_port()}"
-    lethed("restore", "--from", backup, "--journal", journal, "--data-dir", into, "--node-id", "1", "--address", address,
-           code=0)
-    node = new_node(context, "restored-node", 1, into, address, "test", cluster.slot_count)
-    node.start().wait_ready(60)
+    node = restore(context, "restored", [backup, journal], cluster.slot_count).start().wait_ready(60)
     equal(state_of(node, confirmed), [("search", "pending")], "after the restore")
     copies.nodes = [node]
     copies.send(ROOMS[1])

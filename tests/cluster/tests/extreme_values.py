@@ -12,9 +12,9 @@ from lib import happens
 from lib.behind import SNAP
 from lib.client import channel_path
 from lib.context import PATIENCE, expect, wait_until
-from lib.programs import LETHECTL, free_port
+from lib.programs import LETHECTL
 from lib.members import ask
-from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rescue import back_up, restore, write_journal
 
 TITLE = "the largest and the smallest legal values, through all formats"
 CI_SECONDS = 1
@@ -197,19 +197,6 @@ def copy(context, cluster, expected):
                f"an import of {channel[1][:10]} differs: {str(page)[:500]}")
 
 
-def restore(context, cluster, backup, expected):
-    """From a backup older than the deletes."""
-    journal, into = os.path.join(context.directory, "journal"), os.path.join(context.directory, "restored")
-    address = f"127.0.0.1:{free_port()}"
-    write_journal(cluster.nodes, journal)
-    lethed("restore", "--from", backup, "--data-dir", into, "--node-id", "1",
-           "--address", address, "--journal", journal, code=0)
-    node = new_node(context, "restored-node", 1, into, address, "test", SLOTS)
-    node.start().wait_ready()
-    expect_equal(expected, content(node, "linearizable"), "after a restore")
-    node.stop()
-
-
 def run(context):
     cluster = context.cluster(3, slot_count=SLOTS, settings={"cluster": SNAP}).start()
     node = cluster.node(1)
@@ -218,7 +205,7 @@ def run(context):
     wait_until(lambda: read(node, channel_path(SHORT))["message_count"] == 4, 60, "the retention is applied")
     cluster.settle()
     expect_equal(content(node, "linearizable"), content(cluster.node(3), "local"), "by the log")
-    backup = back_up(node, "b" * 64)
+    backup = back_up(context, cluster.nodes)
     cluster.wait_saved(cluster.node(3))  # a delta begins at what the node has stored
     cluster.node(3).kill()
     content(node, "linearizable")  # then it knows the new leaders, and sends no delete to the killed one
@@ -230,4 +217,6 @@ def run(context):
         shown = tail(cluster.node(2), channel, messages[-1]["message_seq"])
         expect([one["payload"] for one in shown] == [one["payload"] for one in messages], f"a tail of {channel[1][:10]}")
     copy(context, cluster, expected)
-    restore(context, cluster, backup, expected)
+    node = restore(context, "restored", [backup, write_journal(context, cluster.nodes)], SLOTS).start().wait_ready()
+    expect_equal(expected, content(node, "linearizable"), "after a restore")
+    node.stop()

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Readers of the feed move from node to node, while nodes are killed and messages are sent and deleted. Each node lacks
 some slots. In the end, their copies equal the channels. A slot without a majority is reported, and others continue.
-After a restore, a copy drops what was lost."""
+After a restore, cursors are refused, and readers start again."""
 import contextlib
 import http.client
 import json
-import os
 import random
 import threading
 import time
@@ -106,37 +105,34 @@ def without_a_majority(cluster, copy):
 
 
 def after_a_restore(context):
-    old, copy = context.extra_node("old", 1, {"cluster": {"slot_count": 2}}), Copy()
-    new = context.extra_node("new", 1, {"cluster": {"slot_count": 2}})
+    old, copy = context.single(slot_count=2)[1], Copy()
     old.start().wait_ready(60)
     send(old, (2, "known"), "kept")
     catch_up(copy, old)
     wait_until(lambda: old.ask("PUT", "/v1/consumers/search", {"cursor": copy.state["cursor"]},
                                timeout=50).json.get("state") == "confirmed", 60, "a consumer")
-    backup = rescue.back_up(old, "b1")
+    backup = rescue.back_up(context, [old])
     send(old, (2, "known"), "lost")
     send(old, (2, "unknown"), "lost")
     catch_up(copy, old)
     expect(len(copy.messages) >= 3, f"before the restore: {copy.messages}")
-    journal = os.path.join(os.path.dirname(old.data_dir), "journal")
-    rescue.write_journal([old], journal)
+    journal = rescue.write_journal(context, [old])
     old.stop()
-    rescue.lethed("restore", "--from", backup, "--data-dir", new.data_dir, "--node-id", "1", "--journal", journal, code=0)
-    new.start().wait_ready(60)
+    new = rescue.restore(context, "new", [backup, journal], 2).start().wait_ready(60)
     send(new, (2, "known"), "new")
     stored = wait_until(lambda: new.ask("GET", "/v1/consumers/search", timeout=50, expect=200).json, 60, "the consumer",
                         ignore=Failure)
     expect(stored["state"] == "pending", f"after the restore: {stored}")
     new.ask("PUT", "/v1/consumers/search", {"cursor": stored["cursor"]}, timeout=50, expect=410)
     from_start = Copy()
-    for one in copy, from_start:
-        catch_up(one, new)
-        expect(not one.of((2, "unknown")) and one.of((2, "known")) == rescue.whole_channel(new, (2, "known"))[0],
-               f"after the restore: {one.messages}")
+    new.ask("GET", copy.target(), expect=410)
+    catch_up(from_start, new)
+    expect([payload for _, payload in from_start.of((2, "known")).values()] == ["kept", "new"] and
+           not from_start.of((2, "unknown")), f"after the restore: {from_start.messages}")
     wait_until(lambda: new.ask("PUT", "/v1/consumers/search", {"cursor": from_start.state["cursor"]},
                                timeout=50).json.get("state") == "confirmed", 60, "the consumer starts again")
     old.start().wait_ready(60)
-    wait_until(lambda: old.get(copy.target())[0] == 410, 60, "the old cluster refuses the cursor of the new one")
+    wait_until(lambda: old.get(from_start.target())[0] == 410, 60, "the old cluster refuses the cursor of the new one")
 
 
 def run(context):

@@ -8,8 +8,7 @@ import os
 
 from lib import Failure
 from lib.context import expect, wait_until
-from lib.daemon import free_port
-from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rescue import back_up, restore, write_journal
 
 TITLE = "a channel is forgotten while a node is down: no file has its name, also after a restore"
 CI_SECONDS = 15
@@ -33,8 +32,7 @@ def send(node, channel, user, number):
 
 def files_with_name(node):
     found = []
-    for folder, folders, names in os.walk(node.data_dir):
-        folders[:] = [name for name in folders if name != "backups"]
+    for folder, _, names in os.walk(node.data_dir):
         for name in names:
             try:
                 with open(os.path.join(folder, name), "rb") as file:
@@ -65,7 +63,7 @@ def run(context):
     for user in ("ann", "bob"):
         send(first, ROOM, user, 1)
     cluster.settle()
-    backup = back_up(first, "before")
+    backup = back_up(context, cluster.nodes)
     third.stop()
     expect(files_with_name(third), "the search does not find the name")
     delete = ask(first, "POST", DIRECT + "/deletes", {"seqs": [1]})["delete_id"]
@@ -75,15 +73,10 @@ def run(context):
     wait_until(lambda: ask(third, "GET", f"/v1/jobs/{job}")["state"] == "done", 90, "the job ends")
     for path in (f"/v1/deletes/{delete}/certificate", f"/v1/jobs/{job}/certificate"):
         expect(SECRET not in str(ask(first, "GET", path)), f"{path} has the name")
-    journal = os.path.join(context.directory, "journal")
-    lines = write_journal(cluster.nodes, journal)
-    expect(SECRET not in str(lines) and any(line.get("forgets") for line in lines), f"the journal: {lines}")
+    journal = write_journal(context, cluster.nodes)
+    with open(journal, "rb") as file:
+        expect(SECRET.encode() not in file.read(), "the journal has the name")
     check_forgotten(cluster.nodes)
     for node in cluster.nodes:
         node.stop()
-    into, address = os.path.join(context.directory, "restored"), f"127.0.0.1:{free_port()}"
-    lethed("restore", "--from", backup, "--data-dir", into, "--node-id", "1", "--address", address, "--journal", journal,
-           code=0)
-    node = new_node(context, "restored-node", 1, into, address, "test", cluster.slot_count)
-    node.start().wait_ready(60)
-    check_forgotten([node])
+    check_forgotten([restore(context, "restored", [backup, journal], cluster.slot_count).start().wait_ready(60)])

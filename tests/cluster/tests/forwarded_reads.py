@@ -29,8 +29,6 @@ def ask(node, path, method="GET", body=None, headers=None, once=False):
     """(status, headers, document or text lines). once: the request may be refused."""
     reply = (node.ask if once else node.insist)(method, path, body, headers)
     content = reply.lines if "ndjson" in reply.type else reply.json if "json" in reply.type else reply.body.decode()
-    if "marks=1" in path and reply.status == 200:  # lists of backups have the time of the request
-        content = [line for line in content if "backups" not in line]
     return reply.status, reply.headers, content
 
 
@@ -121,7 +119,7 @@ def every_read(slot, last, delete_id):
              f"/channel/last_message?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1"]
     return [(path, {}) for path in kinds] + [
         (PATH + "/messages:export", NDJSON), (PATH + "/messages:export?from_seq=3&to_seq=9", NDJSON),
-        ("/v1/channels", NDJSON), ("/v1/deletes", NDJSON), ("/v1/deletes?marks=1", NDJSON)]
+        ("/v1/channels", NDJSON), ("/v1/deletes", NDJSON)]
 
 
 def every_question(last):

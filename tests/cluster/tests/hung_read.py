@@ -5,7 +5,7 @@ import contextlib
 from lib import faults
 from lib.checks import NO_REPLY
 from lib.context import expect, wait_until
-from lib.rescue import ask
+from lib.members import ask
 
 TITLE = "a single node notices a read that hangs"
 CI_SECONDS = 0

@@ -1,18 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """An acknowledged delete is only in the log of a killed node, and something before it is damaged. Its message does not
-return: neither by a recovery, nor in local reads of the stopped slot. A recovery
-says how many messages it drops, and is the way out for a log that no other node has."""
+return in local reads of the stopped slot. A restore is the way out for a log that no other node has: it ends the log at
+the damage, and does not claim to know the delete."""
 import itertools
-import json
 import os
 import shutil
+import time
 import zlib
 
 from lib import faults
 from lib.context import expect, wait_until
 from lib.members import ask
-from lib.programs import free_port
-from lib.rescue import lethed, new_node
+from lib.rescue import restore
 
 TITLE = "a delete after a damaged log entry or row still counts"
 CI_SECONDS = 10
@@ -50,28 +49,6 @@ def expect_deleted(node):
     expect(reply["messages"] == [] and len(reply["deleted"]) == 1, f"the deleted message is back: {reply}")
 
 
-def recover(context):
-    cluster = context.cluster(3, slot_count=1).start()
-    node = cluster.node(1)
-    send(node, "a")
-    cluster.settle()
-    cluster.wait_saved(node)
-    cluster.node(3).kill()  # so node 1 has all later entries
-    wait_until(lambda: node.get(SECRET)[0] == 200, 60, "a leader")
-    send(node, "b", "MARK")
-    delete_and_kill(node)
-    cluster.node(2).kill()
-    flip(node, "log/*.log", "MARK")
-    into, address = os.path.join(context.directory, "recovered"), node.settings["cluster"]["listen"]
-    words = ["recover", "--commit", "--lost", "2,3", "--data-dir", node.data_dir, "--into", into, "--address", address,
-             "--yes-i-know", "--reason", "test"]
-    lethed(*words, code=1, text="--accept-resurrection")
-    lethed(*words, "--accept-resurrection", code=0)
-    node = new_node(context, "recovered-node", 1, into, address, "test", 1)
-    expect_deleted(node.start().wait_ready())
-    node.stop()
-
-
 def single_node(context):
     """The node does not start, and no node is lost."""
     cluster, node = context.single(slot_count=1)
@@ -79,23 +56,15 @@ def single_node(context):
     send(node, "a")
     cluster.wait_saved(node)
     send(node, "b", "MARK")
-    send(node, "later")
+    deleted_at = time.time()
     delete_and_kill(node)
     flip(node, "log/*.log", "MARK")
     node.start()
     wait_until(lambda: not node.is_running(), 60, "the start fails")
-    expect("lethed recover" in node.log_text(1), "the error names no way out")
-    into, address = os.path.join(context.directory, "alone-recovered"), f"127.0.0.1:{free_port()}"
-    words = ["recover", "--commit", "--data-dir", node.data_dir, "--into", into, "--address", address,
-             "--yes-i-know", "--reason", "test"]
-    lethed(*words, code=1, text="2 intact messages")
-    lethed(*words, "--accept-resurrection", code=0, text="dropped 2 messages")
-    with open(os.path.join(into, "recovery.json"), encoding="utf-8") as file:
-        report = json.load(file)
-    expect(report["messages_dropped"] == report["slots"][0]["messages_dropped"] == 2, f"{report}")
-    node = new_node(context, "alone-node", 1, into, address, "test", 1)
-    expect_deleted(node.start().wait_ready())
-    node.stop()
+    expect("lethed restore" in node.log_text(1), "the error names no way out")
+    node = restore(context, "restored", [node.data_dir], 1)
+    expect(node.known_until <= deleted_at, "the restore claims to know a delete after the damage")
+    node.start().wait_ready().stop()
 
 
 def only_voter(context):
@@ -108,7 +77,7 @@ def only_voter(context):
     flip(node, "log/*.log", "MARK")
     node.start()
     wait_until(lambda: node.log_text(1).count("lethed: serving") > 0, 60, "the start")
-    wait_until(lambda: b"lethed recover" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
+    wait_until(lambda: b"lethed restore" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
 
 
 def only_voter_without_promises(context):
@@ -125,7 +94,7 @@ def only_voter_without_promises(context):
         node.start()
         wait_until(lambda: node.log_text(1).count("lethed: serving") > 0, 60, "the start")
         expect(f"has them again slot={slot} " in node.log_text(1), "the slot trusts its log")
-        wait_until(lambda: b"lethed recover" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
+        wait_until(lambda: b"lethed restore" in node.get("/v1/alarms")[2], 60, "the alarm corrupt")
         expect(node.get(SECRET + "?consistency=local")[0] != 200, "the deleted message can be read")
         node.kill()
 
@@ -136,19 +105,12 @@ def single_node_without_promises(context):
     send(node, "a")
     cluster.wait_saved(node)
     delete_and_kill(node)
-    promise, address = os.path.join(node.data_dir, "promise"), f"127.0.0.1:{free_port()}"
+    promise = os.path.join(node.data_dir, "promise")
     for name, damage in (("cut", lambda: faults.cut(promise, 100)), ("missing", lambda: os.unlink(promise))):
         damage()
-        into = os.path.join(context.directory, name)
-        lethed("restore", "--from", node.data_dir, "--data-dir", into, "--address", address, "--accept-resurrection",
-               code=1, text="no manifest")
-        words = ["recover", "--commit", "--data-dir", node.data_dir, "--into", into, "--address", address,
-                 "--yes-i-know", "--reason", "test"]
-        lethed(*words, code=1, text="--accept-resurrection")
-        lethed(*words, "--accept-resurrection", code=0)
-        recovered = new_node(context, name + "-node", 1, into, address, "test", 1)
-        expect_deleted(recovered.start().wait_ready())
-        recovered.stop()
+        restored = restore(context, name, [node.data_dir], 1)
+        expect_deleted(restored.start().wait_ready())
+        restored.stop()
 
 
 def stopped_slot(context):
@@ -170,7 +132,6 @@ def stopped_slot(context):
 
 
 def run(context):
-    recover(context)
     single_node(context)
     only_voter(context)
     only_voter_without_promises(context)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Two of three nodes lose their data directories. They begin no cluster, and say what they wait for. After `lethed
-recover` on the third one they join it, with the configuration that they had."""
+restore` on the third one they join it, with the configuration that they had."""
 import shutil
 import subprocess
 
@@ -41,10 +41,7 @@ def run(context):
     kept.stop()
     old = kept.data_dir + "-old"
     shutil.move(kept.data_dir, old)
-    words = ["recover", "--commit", "--data-dir", old, "--into", kept.data_dir, "--yes-i-know", "--reason", "test",
-             "--address", kept.settings["cluster"]["listen"]]
-    lethed(*words, code=2, text="is a member")
-    lethed(*words, "--lost", "1,2", code=0)
+    lethed("restore", "--from", old, "--data-dir", kept.data_dir, "--node-id", "3", "--yes", code=0)
     kept.start()
     for node in cluster.nodes:
         node.wait_ready()

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A delete on a nearly full disk starts a purge whose new tables do not fit. The node says so, and continues to serve reads
-and deletes, also after a kill that left an unfinished table or backup on the last free bytes. When
+and deletes, also after a kill that left an unfinished table on the last free bytes. When
 there is space again, it purges without a further request."""
 import json
 import os
@@ -9,7 +9,6 @@ from lib import faults
 from lib.checks import NO_REPLY, PATIENCE, happens
 from lib.context import expect, wait_until
 from lib.members import ask
-from lib.rescue import back_up
 
 TITLE = "a purge or compaction takes only the space that there is"
 CI_SECONDS = 15
@@ -42,21 +41,17 @@ def purge_waits(node, disk):
     for _ in range(120):
         status, _, _ = node.get(MESSAGES, 30, "POST", os.urandom(MIB // 2), {"Content-Type": "application/octet-stream"})
         expect(status == 201, f"a send gives {status}")
-    back_up(node, "keeps-the-old-tables")
     disk.fill(48 * MIB)
     gone = delete(node, 1)
     wait_for(node, gone, blocked_by=["disk"])
     compaction_fails(node)
     delete(node, 2)
     expect(node.get(MESSAGES + "/3")[0] == 200, "a message cannot be read")
-    for leftover in ("db/999999.sst", "backups/.part-cut/db/000009.sst"):
-        node.kill()
-        path = os.path.join(node.data_dir, leftover)
-        os.makedirs(os.path.dirname(path), exist_ok=True)
-        with open(path, "wb") as file:
-            os.posix_fallocate(file.fileno(), 0, disk.free_bytes())
-        node.start().wait_ready(60, path="/livez")
-        wait_for(node, gone, blocked_by=["disk"])
+    node.kill()
+    with open(os.path.join(node.data_dir, "db/999999.sst"), "wb") as file:
+        os.posix_fallocate(file.fileno(), 0, disk.free_bytes())
+    node.start().wait_ready(60, path="/livez")
+    wait_for(node, gone, blocked_by=["disk"])
     disk.empty()
     wait_for(node, gone, state="purged")
 

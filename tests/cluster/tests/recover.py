@@ -1,56 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Two of three nodes are permanently lost. The survey shows what the third one knows, the operator names all
-lost nodes, and the recovery creates a data directory for a new cluster. Writes that only this node had
-acknowledged are kept, deleted messages do not return, and seqs and ids are not used again. When an old
-node returns, it is refused and changes nothing."""
-import json
+"""Node 3 is down while the others serve. Then all are killed, and node 2 is lost. A restore from the two directories that
+are left keeps every acknowledged write, and uses no seq again. One from node 3 alone does not claim to know the deletes
+that it has missed. When an old node returns, it is refused and changes nothing."""
 import os
 import time
 
-from lib.client import answered
 from lib.context import PATIENCE, expect, wait_until
-from lib.history import now, outcome
+from lib.history import outcome
 from lib.members import ask
 from lib.programs import LETHED, run as run_program
-from lib.rescue import lethed, new_node, whole_channel
+from lib.rescue import lethed, restore, served, whole_channel
 
-TITLE = "majority lost: survey, recovery, old nodes are refused"
+TITLE = "majority lost: a restore from data directories; old nodes are refused"
 CI_SECONDS = 6
 SECONDS = 30
-
-
-def survey(cluster, survivor):
-    """Runs the survey of the remaining data directory, and recoveries that must be refused."""
-    _, text = lethed("recover", "--survey", survivor.data_dir, code=0, text="node 1 of cluster 'test'")
-    expect(text.count(" ok ") == cluster.slot_count, f"survey: {text}")
-    _, text = lethed("recover", "--survey", "--json", survivor.data_dir, code=0)
-    source = json.loads(text)["sources"][0]
-    for slot in source["slots"]:
-        expect(slot["members"] == [1, 2, 3] and slot["last_index"] >= max(slot["applied_index"], 1),
-               f"survey: {slot}")
-    return source
-
-
-def survey_read_only(node, code, text):
-    """The survey opens no file for writing, so it works on a read-only mount."""
-    if os.geteuid() != 0 or run_program(["unshare", "-m", "true"], may_fail=True)[0] != 0:
-        return
-    script = 'mount --bind -o ro "$1" "$1" && exec "$0" recover --survey "$1"'
-    got, out, err = run_program(["unshare", "-m", "sh", "-c", script, LETHED, node.data_dir], may_fail=True)
-    expect(got == code and text in out + err, f"on a read-only mount: {got}: {out}{err}")
-
-
-def refuse(survivor, into):
-    words = ["recover", "--commit", "--data-dir", survivor.data_dir, "--into", into, "--address",
-             survivor.settings["cluster"]["listen"]]
-    sure = ["--yes-i-know", "--reason", "test"]
-    lethed(*words, "--lost", "2", *sure, code=2, text="node 3 is a member")
-    lethed(*words, "--lost", "2,3,4", *sure, code=2, text="node 4")
-    lethed(*words, "--lost", "1,2,3", *sure, code=2, text="node 1 is in --lost")
-    lethed(*words, "--lost", "2,3", code=1, text="standard input is not a terminal")
-    lethed(*words, "--lost", "2,3", "--yes-i-know", code=2)
-    expect(not os.path.exists(into), "a refused recovery created a directory")
-    return words + ["--lost", "2,3"] + sure
+SECRET = "/v1/channels/2/secret/messages"
 
 
 def is_fenced(context, cluster, node):
@@ -69,63 +33,50 @@ def is_fenced(context, cluster, node):
     expect(status == 201, f"an old node has stopped the new cluster: {status} {reply}")
 
 
-def catch_up(client, node, channels):
-    """Returns a moment: the node has everything that was acknowledged before it, and a message of each channel."""
-    for channel in channels:
-        client.must_append(node, channel)
-    moment = now()
-    for channel in channels:
-        answered(client.figures, node, channel)
-    return moment
+def read_only(node, into):
+    """A restore opens no file of a source for writing, so it works on a read-only mount."""
+    if os.geteuid() == 0 and run_program(["unshare", "-m", "true"], may_fail=True)[0] == 0:
+        script = 'mount --bind -o ro "$1" "$1" && exec "$0" restore --from "$1" --data-dir "$2" --yes'
+        run_program(["unshare", "-m", "sh", "-c", script, LETHED, node.data_dir, into], 120)
 
 
 def run(context):
     cluster = context.cluster(3).start()
-    load = context.load(cluster, {"W1": 2, "W2": 4}, rate=250)
+    survivor, lost, stale = cluster.nodes
+    served(survivor, "POST", SECRET, {"payload": "x", "client_msg_no": "1"})
+    cluster.settle()
+    stale.kill()  # so node 1 has everything that is acknowledged from now on
+    deleted_at = time.time()
+    served(survivor, "DELETE", SECRET + "/1")
+    load = context.load(cluster, {"W1": 2, "W2": 4}, rate=250, nodes=[survivor, lost])
     time.sleep(context.seconds / 2)
-    survivor, channels = cluster.node(1), load.shared.channels
-    known_until = catch_up(context.client(cluster), survivor, channels)
-    survey_read_only(survivor, 1, "a node is using")
-    for node in (cluster.node(2), cluster.node(3), survivor):
+    into = os.path.join(context.directory, "refused")
+    lethed("restore", "--from", survivor.data_dir, "--data-dir", into, "--yes", code=1, text="is using")
+    for node in (lost, survivor):
         node.kill()
     load.stop()
-    source = survey(cluster, survivor)
-    survey_read_only(survivor, 0, "node 1 of cluster 'test'")
-    into = os.path.join(context.directory, "recovered")
-    words = refuse(survivor, into)
-    lethed(*words, code=0, text="of cluster 'test', with the new identity")
-    with open(os.path.join(into, "recovery.json"), encoding="utf-8") as file:
-        report = json.load(file)
-    for old, new in zip(source["slots"], report["slots"]):
-        expect(new["base_index"] > old["last_index"] + (1 << 28), f"slot {new}")
-        expect(new["log_entries"] == old["last_index"] - old["applied_index"], f"{old} {new}")
-    lethed(*words, code=2, text="not empty")
+    lethed("restore", "--from", survivor.data_dir, "--data-dir", into, code=2, text="use --yes")
+    expect(not os.path.exists(into), "a refused restore created a directory")
+    read_only(survivor, into)
 
-    node = new_node(context, "recovered-node", 1, into, survivor.settings["cluster"]["listen"],
-                    "test", cluster.slot_count)
-    node.start().wait_ready()
-    known = 0
-    for channel in channels:
-        found, last = whole_channel(node, channel)
-        known += len(found)
-        status, reply = ask(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages",
-                            {"payload": "new", "from_uid": "after"})
-        expect(status == 201 and reply["message_seq"] == last + 1, f"{channel}: {status} {reply}")
-    judge_history(context, node, channels, known_until)
+    node = restore(context, "from-stale", [stale.data_dir], cluster.slot_count)
+    expect(node.known_until <= deleted_at, "the restore claims to know a delete that its source has missed")
+
+    node = restore(context, "restored", [stale.data_dir, survivor.data_dir], cluster.slot_count,
+                   address=survivor.settings["cluster"]["listen"]).start().wait_ready()
+    served(node, "GET", SECRET + "/1", status=410)
+    judge_history(context, node, load.shared.channels)
     is_fenced(context, cluster, node)
-    context.note(f"{known} messages, {report['log_entries']} entries of the log's end, "
-                 f"{report['channels_raised']} channels raised")
     node.stop()
 
 
-def judge_history(context, node, channels, known_until):
-    """Writes that were acknowledged before known_until are there, messages deleted before it are not, and seqs in
-    any reply are not used again."""
+def judge_history(context, node, channels):
+    """Acknowledged messages are there, deleted ones are not, and no seq of a reply is used again."""
     records = [r for r in context.history.records if not r["args"].get("dry_run")]
-    early = [r for r in records if r["end"] < known_until and r["status"] in (200, 201)]
+    acknowledged = [r for r in records if r["status"] in (200, 201)]
     for channel in channels:
         found, last = whole_channel(node, channel)
-        mine = [r for r in early if tuple(r["channel"]) == channel]
+        mine = [r for r in acknowledged if tuple(r["channel"]) == channel]
         gone = {seq for r in records if tuple(r["channel"]) == channel and r["op"] == "delete"
                 for start, stop in r.get("ranges") or [] for seq in range(start, stop + 1)}
         unsure = any(outcome(r["status"], r["code"]) == "unknown" for r in records

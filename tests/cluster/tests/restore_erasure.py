@@ -2,21 +2,16 @@
 """After a backup, users are erased, blocked and unblocked, and retention limits change. The restored directory has no
 erased payload or name before its node has started, and the node has the blocks and limits of the journal. It recognizes
 the retries of deleted messages that the backup lacks, and still knows the channels of the other users."""
-import json
-import os
-
-from lib import faults
 from lib.context import expect, wait_until
 from lib.members import ask
-from lib.programs import free_port
 from lib.request import wait_job
-from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rescue import back_up, restore, write_journal
+from lib.search import find, read_files
 
 TITLE = "a restore repeats erasures, blocks and changes of retention"
 CI_SECONDS = 2
 SECONDS = 2
-CHANNELS = 2100  # more than one query of the journal reads
-RETRIES = 10500  # likewise
+RETRIES = 4000
 
 
 def send(node, channel, user, payload="x", status=201):
@@ -35,12 +30,7 @@ def limit(node, channel, count):
 
 
 def files_with(folder, text):
-    found = []
-    for path in faults.files_of(folder, "*") + faults.files_of(folder, "*/*"):
-        if os.path.isfile(path):
-            with open(path, "rb") as file:
-                found += [path] if text.encode() in file.read() else []
-    return found
+    return find(read_files(folder), {text: [text.encode()]})
 
 
 def send_many(node, channel, count):
@@ -55,25 +45,10 @@ def forget(node, selector):
     return job["id"]
 
 
-def limits_in_pages(node):
-    """A page ends with each delete, and so also in the middle of the channels."""
-    lines, cursor = [], ""
-    while cursor is not None:
-        _, headers, body = node.get("/v1/deletes?marks=1&limit=1" + cursor, headers={"Accept": "application/x-ndjson"})
-        lines += [json.loads(line) for line in body.splitlines()]
-        cursor = headers.get("lethe-next-cursor") and "&cursor=" + headers["lethe-next-cursor"]
-    retries = {line["retry"] for line in lines if "retry" in line}
-    expect(len(retries) == 2 * RETRIES + 3, f"the pages have {len(retries)} retries")
-    return [line["channel_id"] for line in lines if "max_messages" in line]
-
-
 def run(context):
     _, node = context.single(slot_count=1)
     node.start().wait_ready()
     ann, bob, payload, other = (context.random.randbytes(12).hex() for _ in range(4))
-    for first in range(0, CHANNELS, 700):
-        ask(node, "POST", "/v1/messages:batch", {"messages": [
-            {"channel_type": 2, "channel_id": f"m{i}", "payload": "x"} for i in range(first, first + 700)]})
     send(node, "a", ann, payload)
     send(node, "a", "carl", other)
     send(node, "b", bob)  # and deletes it, so the job for bob deletes nothing
@@ -83,11 +58,9 @@ def run(context):
     erase(node, "pardoned", "&block=1")
     limit(node, "lifted", 5)
     limit(node, "z-changed", 5)
-    backup = back_up(node, "night")
-    expect(all(files_with(backup, text) for text in (ann, bob, payload)), "the search does not find the texts")
+    backup = back_up(context, [node])
 
     send(node, "a", "lost")
-    back_up(node, "later")
     sent = {channel: send_many(node, channel, RETRIES) for channel in ("late", "forgotten")}
     parts = ask(node, "POST", "/v1/channels/2/late/deletes", {"seqs": list(range(1, 4001, 2))}, 200)[1]["delete_id"]
     ask(node, "DELETE", "/v1/channels/2/late", None, 200)
@@ -99,19 +72,18 @@ def run(context):
     expect(node.get("/v1/channels/2/lifted/retention", method="DELETE")[0] < 300, "the limit did not end")
     limit(node, "z-changed", 7)
     limit(node, "added", 9)
-    journal = os.path.join(context.directory, "journal")
-    text = json.dumps(wait_until(lambda: (lines := write_journal([node], journal))[0]["backups"] and lines, 60, "a journal"))
-    expect(ann not in text and bob not in text and "pardoned" not in text, f"the journal has a name: {text}")
-    expect(limits_in_pages(node) == ["added", "z-changed"], f"limits in pages: {limits_in_pages(node)}")
+    journal = write_journal(context, [node])
+    with open(journal, "rb") as file:
+        text = file.read()
+    expect(not any(name.encode() in text for name in (ann, bob, "pardoned")), "the journal has an erased name")
     node.stop()
 
-    into, address = os.path.join(context.directory, "restored"), f"127.0.0.1:{free_port()}"
-    lethed("restore", "--from", backup, "--data-dir", into, "--node-id", "1", "--address", address,
-           "--journal", journal, code=0)
+    node = restore(context, "restored", [backup, journal], 1)
+    into = node.data_dir
     for name, text in (("ann", ann), ("bob", bob), ("the payload", payload)):
         expect(not files_with(into, text), f"{name} is in {files_with(into, text)}")
     expect(files_with(into, other), "the search does not find a message that was not deleted")
-    node = new_node(context, "restored-node", 1, into, address, "test", 1).start().wait_ready()
+    node.start().wait_ready()
     send(node, "a", "blocked", status=403)
     send(node, "a", "pardoned")
     for channel, results in sent.items():
@@ -120,8 +92,6 @@ def run(context):
     expect(ask(node, "GET", "/v1/deletes/" + parts, None, 200)[1]["deleted_count"] == 2000, "the parts of a request")
     path = "/v1/jobs/" + forget(node, {"from_uid": "dora", "erase": True}) + "/certificate"
     wait_until(lambda: node.get(path)[0] == 200, 60, "the certificate", pause=0.1)
-    total = ask(node, "GET", path)[1]["total"]
-    expect(total["channels_in_doubt"] == 5, f"added, b, late, lifted and z-changed are in doubt: {total}")
     expect(ask(node, "GET", "/v1/channels/2/dora@eve/messages")[1]["last_seq"] == 0, "the channel is not forgotten")
     expect(ask(node, "GET", "/v1/jobs/" + job, None, 200)[1]["state"] == "done", "the job is not done")
     for path in (f"/v1/jobs/{one}/certificate" for one in (job, erase(node, "lost"))):

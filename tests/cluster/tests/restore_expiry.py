@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rules change after a backup, and messages expire while the cluster is gone. The restored node has the rules of the
 journal in every slot, and its first read shows no message that is due."""
-import os
 import time
 
 from lib import equal, retry, wait_until
 from lib.members import ask
-from lib.programs import free_port
-from lib.rescue import back_up, lethed, new_node, write_journal
+from lib.rescue import back_up, restore, write_journal
 
 TITLE = "a restore has the newest rules, and deletes what is due before the first read"
 CI_SECONDS = 3
@@ -16,24 +14,22 @@ CHANNELS = 20
 
 
 def run(context):
-    address = f"127.0.0.1:{free_port()}"
-    node = new_node(context, "old", 1, os.path.join(context.directory, "old-data"), address, "test", 4).start().wait_ready(60)
+    node = context.single(slot_count=4)[1].start().wait_ready(60)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 2}, 200)
     sent = ask(node, "POST", "/v1/messages:batch", {"messages": [
         {"channel_type": 2, "channel_id": f"c{i}", "payload": "x"} | ttl for i in range(CHANNELS) for ttl in ({}, {"ttl": 3})]}, 200)[1]
     equal(sent["failed"], 0)
-    backup = back_up(node, "night")
+    backup = back_up(context, [node])
     ask(node, "PUT", "/v1/retention/added", {"channel_type": 3, "max_messages": 1}, 200)
     ask(node, "PUT", "/v1/retention/lifted", {"channel_type": 2, "max_messages": 100}, 200)
     rules = ask(node, "GET", "/v1/retention", None, 200)[1]
-    journal, into = (os.path.join(context.directory, name) for name in ("journal", "restored"))
-    write_journal([node], journal)
+    journal = write_journal(context, [node])
     node.stop()
 
-    lethed("restore", "--from", backup, "--data-dir", into, "--node-id", "1", "--address", address, "--journal", journal, code=0)
+    node = restore(context, "restored", [backup, journal], 4)
     due = max(one["timestamp"] for one in sent["results"]) / 1000 + 3.5
     wait_until(lambda: time.time() > due, 60, "the ttl has ended")
-    node = new_node(context, "restored-node", 1, into, address, "test", 4).start()
+    node.start()
     for i in range(CHANNELS):
         page = retry(lambda i=i: node.ask("GET", f"/v1/channels/2/c{i}/messages", expect=200).json, 60, "a read")
         equal([one["message_seq"] for one in page["messages"]], [1])

@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """A client syncs through a node that holds only one of two slots. A delete at the other node ends its wait. While that
-node is down, only its channels fail. After a restore, the copy of the client equals the new cluster."""
+node is down, only its channels fail. After a restore, its positions are refused, and it starts again."""
 import concurrent.futures
-import os
 import zlib
 
 from lib.checks import retry
 from lib.context import expect
-from lib.programs import free_port
-from lib.rescue import back_up, lethed, new_node, whole_channel, write_journal
+from lib.rescue import back_up, restore, whole_channel, write_journal
 
-TITLE = "a copy follows deletes through any node, and through a restore"
+TITLE = "a copy follows deletes through any node, and starts again after a restore"
 CI_SECONDS = 1
 SECONDS = 1
 SLOTS = 2
@@ -36,6 +34,8 @@ class Copy:
                     if not any(start <= seq <= end for start, end in one["deleted"])}
             self.messages[name] = kept | {new["message_seq"]: (new["message_id"], new["payload"]) for new in one["messages"]}
             self.positions[name] = {"position": one["position"]}
+        for one in (one for one in reply["channels"] if one.get("code") == "unknown_history"):
+            self.messages[one["channel_id"]], self.positions[one["channel_id"]] = {}, {}
         return {one["channel_id"]: one["status"] for one in reply["channels"]}
 
     def follow(self, node, query=""):
@@ -69,27 +69,24 @@ def run(context):
     copy.follow(near)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(retry, lambda: copy.sync(near, "?wait=40s").get("d") == 200, 60, "the delete arrives")
-        backups = [back_up(node, "night") for node in cluster.nodes]
+        backup = back_up(context, cluster.nodes)
         delete(far, "d", 1)
         waiting.result()
     copy.follow(near)
 
-    for name in NAMES:  # the backups lack these, and know nothing of one channel
+    for name in NAMES:  # the backup lacks these, and knows nothing of one channel
         send(near, name, 4)
     copy.follow(far)
     delete(near, "a", 2)
-    journal = os.path.join(context.directory, "journal")
-    write_journal(cluster.nodes, journal)
+    journal = write_journal(context, cluster.nodes)
     far.stop()
     wanted = {name: 503 for name in NAMES if slot_of(name) == slot_of("d")}
     retry(lambda: {name: status for name, status in Copy().sync(near).items() if status != 200} == wanted, 60,
           "only the channels of the stopped node fail")
     near.stop()
 
-    into, address = os.path.join(context.directory, "restored"), f"127.0.0.1:{free_port()}"
-    lethed("restore", "--from", backups[0], "--from", backups[1], "--journal", journal, "--data-dir", into,
-           "--node-id", "1", "--address", address, code=0)
-    node = new_node(context, "restored-node", 1, into, address, "test", SLOTS).start().wait_ready()
+    node = restore(context, "restored", [backup, journal], SLOTS).start().wait_ready()
+    expect(copy.sync(node) == dict.fromkeys(NAMES, 410), "a position from before the restore is accepted")
     copy.follow(node)
     expect({name: list(held) for name, held in copy.messages.items()} == {"a": [1, 3, 4], "d": [2, 3, 4], "late": []},
            f"after the restore: {copy.messages}")

@@ -101,7 +101,7 @@ def refused(context, cluster, level):
     node.start().wait_ready()
     cluster.settle()
     expect(node.stop() == 0, f"node {node.id} did not exit cleanly")
-    lethed("recover", "--survey", node.data_dir, code=1, text="use a newer build")
+    lethed("restore", "--from", node.data_dir, "--data-dir", node.data_dir + "-new", "--yes", code=1, text="newer build")
     node.start().wait_ready()
     return text.rsplit('detail="', 1)[-1].split('"')[0]
 

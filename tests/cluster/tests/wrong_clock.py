@@ -5,8 +5,9 @@ import time
 import uuid
 
 from lib.context import PATIENCE, expect, wait_until
+from lib.members import ask
 from lib.preload import Preload
-from lib.rescue import ask, served
+from lib.rescue import served
 
 TITLE = "one wrong wall clock: deletes by age, timestamps, the brake"
 CI_SECONDS = 1
