@@ -125,12 +125,6 @@ def test_jobs_of_other_nodes(cluster):
     retry(lambda: job_at(2, job)["state"] == "done", 60, "the compaction at node 3 ends")
     shown = job_at(2, job)
     check((shown["node"], [item["family"] for item in shown["items"]]) == (3, ["dedup"]), str(shown))
-    out = good(cluster, "backup", "create", "from-afar", "--node", "2", nodes=[1])
-    check("from-afar" in out, out)
-    out = good(cluster, "backup", "list", nodes=[3])
-    check(re.search(r"^from-afar .* 2 .* yes ", out, re.M), out)
-    code, _, err = ctl(cluster, "backup", "create", "--node", "9", nodes=[1])
-    check(code == 1 and "no node 9" in err, f"{code} {err}")
 
 
 def test_commands_in_documents(cluster):

@@ -126,7 +126,7 @@ same_syntax() {
         says "$flag needs a value" "$@" "$flag" && says "did you mean '$flag'?" "$@" "${flag}x=1"
 }
 
-for line in "--node-name lethed" "--node-id lethed restore" "--node-id lethed recover" "--data-dir lethed dump" \
+for line in "--node-name lethed" "--seq-margin lethed restore" "--data-dir lethed dump" \
     "--roles lethed token" "--limit lethectl get" "--clients lethe-bench"; do
     # shellcheck disable=SC2086  # several words
     run "${line#* } has the common syntax of flags" same_syntax $line

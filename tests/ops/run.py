@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests scripts/ops and scripts/cluster.sh with three nodes, and with a server that has scripted replies; then lethectl
-(ctl.py), and copies of backups (offsite.py). The arguments select tests by a part of their name."""
+(ctl.py), copies of backups (offsite.py), and the guide to backups (guide.py). The arguments select tests by a part of
+their name."""
 import http.server
 import json
 import os
@@ -16,7 +17,7 @@ import threading
 
 from ..cluster.lib import (LETHECTL, LETHED, LETHE_BENCH, NEXT, NO_REPLY, ROOT, STEADY, Failure, Runner,
                            TemporaryCluster, ask, check, run, tests_in, wait_until)
-from . import ctl, offsite
+from . import ctl, guide, offsite
 from .script_cluster import SCRIPT, ScriptCluster
 
 OPS = os.path.join(ROOT, "scripts", "ops")
@@ -102,8 +103,8 @@ def test_usage_errors_send_nothing():
         ("rolling-restart", "--command", "true", "--server"), ("rolling-restart", "--command", "true", "--timeout", "1s"),
         ("offsite", "list"), ("offsite", "list", "--keys")] + [
         ("offsite", "--backups", "b", "--keys", "k", *words.split()) for words in (
-            "", "lost", "list x", "list -- x", "journal", "backup --recipient r x", "remove", "remove ../x",
-            "restore --identity i -- --node-id 1")]
+            "", "lost", "list x", "list -- x", "journal", "backup --recipient r x", "remove", "remove x y",
+            "backup --recipient r --expire-days 0", "restore --identity i -- --yes", "restore x -- --yes")]
     with Scripted() as server:
         for name, *words in lines:
             code, out, err = ops(name, *words, server=server.name)
@@ -346,4 +347,5 @@ if __name__ == "__main__":
     os.environ.pop("LETHE_TOKEN", None)
     runner = Runner(sys.argv[1:]).run_all(tests_in(globals()), ScriptCluster)
     runner.run_all(tests_in(vars(ctl), "ctl."), steady_cluster)
+    runner.run_all(tests_in(vars(guide), "guide."), None)
     sys.exit(runner.run_all(tests_in(vars(offsite), "offsite."), steady_cluster).finish())
