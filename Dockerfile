@@ -43,7 +43,7 @@ RUN ["lethed", "--version"]
 RUN ["lethectl", "--version"]
 RUN ["lethe-bench", "--help"]
 
-# Not the root of the volume, so that 'lethed recover' can build a new data directory beside it.
+# Not the root of the volume, so that 'lethed restore' can build a new data directory beside it.
 ENV LETHE_NODE_DATA_DIR=/var/lib/lethe/data
 WORKDIR /var/lib/lethe
 VOLUME /var/lib/lethe

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Makes a backup on each node, and sends it to a bucket, encrypted.
+# Sends a backup of the cluster to a bucket, encrypted.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -55,7 +55,7 @@ spec:
                 secretName: lethe-tls
                 items: [{key: ca.crt, path: ca.crt}]
 ---
-# Sends the journal of deletes. A restore repeats them, so that deleted messages do not return.
+# Replaces the journal in the bucket. It tells a restore what was deleted after the backup.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -53,8 +53,6 @@ spec:
             - {name: LETHE_HTTP_TLS_CERTIFICATE, value: /etc/lethe/tls/tls.crt}
             - {name: LETHE_HTTP_TLS_KEY, value: /etc/lethe/tls/tls.key}
             - {name: LETHE_AUTH_TOKENS_FILE, value: /etc/lethe/tokens/tokens}
-            # The bucket has the older ones.
-            - {name: LETHE_STORAGE_BACKUP_KEEP, value: "1"}
             # For lethectl in a pod.
             - name: LETHE_SERVER
               value: https://lethe-0.lethe-nodes:5001,https://lethe-1.lethe-nodes:5001,https://lethe-2.lethe-nodes:5001

@@ -95,7 +95,7 @@ def check_replaced(one, node, old_id):
 def check_waiting(one):
     """Nodes 2 and 3 have lost their volumes."""
     for node in (2, 3):
-        wait_refusal(one, node, "lethed recover")
+        wait_refusal(one, node, "lethed restore")
     for node in NODES:
         status, reply = one.call(node, "POST", "/v1/channels/2/waiting/messages", {"payload": "hi"})
         check(status in (503, 504), f"node {node} accepts a message: {status} {reply}")

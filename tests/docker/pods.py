@@ -149,7 +149,6 @@ def pod_loses_its_volume(one):
 def pods_lose_two_volumes(one):
     """they wait and say why; the commands of 'Two lost volumes' bring the cluster back"""
     with Load(one) as work:
-        lost = f"{id_of(one, 2)},{id_of(one, 3)}"
         work.pause()
         for pod in one.pods[1:]:
             one.kill(pod)
@@ -160,12 +159,12 @@ def pods_lose_two_volumes(one):
         check_waiting(one)
         retry(lambda: not any(one.probe(pod, "readinessProbe") for pod in one.pods), PATIENCE, "no pod is ready")
         check(all(one.probe(pod, "livenessProbe") for pod in one.pods), "a pod would be restarted")
-        one.sh("".join(commands("Two lost volumes")), LOST=lost)
+        one.sh("".join(commands("Two lost volumes")))
     return work.note
 
 
 def jobs_save_and_restore(one):
-    """the CronJobs send backups and the journal to a bucket; the commands of 'Restore' do not bring a deleted message back"""
+    """the CronJobs send a backup and the journal to a bucket; the commands of 'Restore' do not bring a deleted message back"""
     def must(method, path, body=None):
         retry(lambda: one.call(1, method, path, body)[0] in (200, 201), PATIENCE, f"{method} {path}")
 
@@ -177,7 +176,7 @@ def jobs_save_and_restore(one):
     for text in ("stays", "goes"):
         must("POST", MESSAGES, {"payload": text, "client_msg_no": text})
     text = one.run_job("lethe-backup")
-    equal(len(re.findall("^sent ", text, re.M)), 3, text)
+    equal(len(re.findall("^sent ", text, re.M)), 1, text)
     must("DELETE", MESSAGES + "?start_seq={0}&end_seq={0}".format(one.call(1, "GET", MESSAGES + "?after_seq=0")[1]["last_seq"]))
     one.run_job("lethe-journal")
     must("POST", MESSAGES, {"payload": "after the backup", "client_msg_no": "after"})

@@ -13,7 +13,6 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -191,21 +190,6 @@ class Set:
 
     def logs(self):
         return self.compose("logs", "--no-color", "--tail", "25", may_fail=True)
-
-
-def save_output(words, path, **environment):
-    with open(path, "wb") as file:
-        done = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.PIPE, timeout=120,
-                              env=dict(os.environ, **environment), check=False)
-    check(done.returncode == 0, f"{' '.join(words)} exited with {done.returncode}: {done.stderr}")
-
-
-def restore_in_image(one, folder):
-    """Restores night.tar and journal of the folder into a new volume, and returns what lethed prints."""
-    os.chmod(folder, 0o777)
-    return docker("run", "--rm", "-v", f"{folder}:/shared:ro", "--entrypoint", "sh", one.image, "-c",
-                  "tar -xf /shared/night.tar -C /tmp && lethed restore --from /tmp/night --journal /shared/journal "
-                  "--data-dir /var/lib/lethe --node-id 1 --address peer1:11110", seconds=120)
 
 
 # ---- tests; each continues with the state of the previous one ------------------------------------
@@ -392,19 +376,19 @@ def lethectl_works_inside(one):
 
 
 def saves_and_restores(one):
-    """a backup and a journal that lethectl in the image writes to standard output can be restored with the image"""
-    inside = [*one.compose_words, "-f", COMPOSE_FILE, "-p", one.project, "exec", "-T", "node1", "lethectl"]
-    with tempfile.TemporaryDirectory() as folder:
-        command([*inside, "backup", "create", "night"], 120, **one.environment)
+    """the commands of README.md restore a backup, without what a later journal knows as deleted"""
+    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as later:
+        one.follow_readme("Backups", SAVED=first)
         one.delete(1, CHANNELS[3], 20, 22)
-        save_output([*inside, "backup", "download", "night"], os.path.join(folder, "night.tar"), **one.environment)
-        save_output([*inside, "journal"], os.path.join(folder, "journal"), **one.environment)
-        report = restore_in_image(one, folder)
-    check(" 1 deletes of the journal" in report, report)
+        one.follow_readme("Backups", SAVED=later)
+        shutil.copy(os.path.join(later, "journal"), first)
+        one.follow_readme("Restore", SAVED=first)
+    one.wait_ready(NODES)
+    one.check_equal()
 
 
-def downloads_over_tls(one):
-    """from another container, over TLS; a server that the client does not trust leaves no file"""
+def saves_over_tls(one):
+    """from another container, over TLS, into the root of a volume; a server that the client does not trust leaves no file"""
     name = f"{one.project}-alone"
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o777)
@@ -418,15 +402,12 @@ def downloads_over_tls(one):
         trusting = [*client, "--cacert", "/shared/cert.pem"]
         for _ in range(8):  # many records of TLS
             retry(lambda: command([*trusting, "send", "2/room", os.urandom(50000).hex()]), 90, "it accepts a message")
-        command([*trusting, "backup", "create", "night"], 120)
-        command([*trusting, "delete", "2/room", "--all", "--yes"])
-        code, text = command([*client, "backup", "download", "night", "--file", "/shared/night.tar"], may_fail=True)
+        code, text = command([*client, "backup", "--file", "/shared/backup"], may_fail=True)
         check(code != 0 and "certificate" in text and len(os.listdir(folder)) == 2, f"{code} {text} {os.listdir(folder)}")
-        command([*trusting, "backup", "download", "night", "--file", "/shared/night.tar"])
-        command([*trusting, "journal", "--file", "/shared/journal"])
+        command([*trusting, "backup", "--file", "/shared/backup"])
         docker("rm", "-f", "-v", name)
-        report = restore_in_image(one, folder)
-    check(" 1 deletes of the journal" in report, report)
+        docker("run", "--rm", "-v", f"{folder}:/shared:ro", one.image, "restore", "--from", "/shared/backup", "--data-dir",
+               "/var/lib/lethe", "--yes", seconds=120)
 
 
 def replaces_a_lost_volume(one):
@@ -468,14 +449,13 @@ def refuses_an_old_volume(one):
 def waits_after_two_lost_volumes(one):
     """under load: the nodes wait and say why; the commands of README.md bring the cluster back"""
     with Load(one) as work:
-        lost = f"{id_of(one, 2)},{id_of(one, 3)}"
         work.pause()
         one.remove_volume(2)
         one.remove_volume(3)
         work.resume()
         one.follow_readme("A lost volume")
         check_waiting(one)
-        one.follow_readme("Two lost volumes", LOST=lost)
+        one.follow_readme("Two lost volumes")
         one.wait_ready(NODES)
     one.send_round(NODES, 60, 3)
     one.check_equal()
@@ -522,8 +502,8 @@ def is_watched(one):
 
 TESTS = [image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
          any_node_answers, deletes_reach_all, redirect_works, survives_a_kill, comes_back_by_itself,
-         survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_and_restores,
-         downloads_over_tls, is_watched, replaces_a_lost_volume, refuses_an_old_volume, waits_after_two_lost_volumes]
+         survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_over_tls,
+         is_watched, replaces_a_lost_volume, refuses_an_old_volume, waits_after_two_lost_volumes, saves_and_restores]
 
 
 def main():

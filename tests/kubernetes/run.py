@@ -57,7 +57,7 @@ def template_of(one):
 
 def test_mistakes_are_refused(_objects):
     text = (MANIFESTS / "nodes.yaml").read_text(encoding="utf-8")
-    for right, wrong, error in (("fsGroup:", "fsgroup:", "unknown field"), ('value: "1"', "value: 1", "cannot unmarshal"),
+    for right, wrong, error in (("fsGroup:", "fsgroup:", "unknown field"), ('"5"]', "5]", "cannot unmarshal"),
                                 ("memory: 2Gi", "memory: 2GiB", "quantities"), ("policy/v1", "policy/v2", "unknown kind"),
                                 ("  replicas: 3\n", "  replicas: 3\n" * 2, "already set")):
         done = decode(text.replace(right, wrong))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# A pod with the volume of a stopped node, for 'lethed recover' and for restores. See ../README.md.
+# A pod with the volume of a stopped node, for 'lethed restore'. See ../README.md.
 apiVersion: v1
 kind: Pod
 metadata:
