@@ -17,11 +17,9 @@ from urllib.parse import urlencode
 
 from ..cluster.lib import BUILD, PATIENCE, ROOT, check, equal, retry, run, wait_job, wait_until
 from ..cluster.lib.history import slot_of
-from ..cluster.lib.preload import Preload
 from .run import samples, read_all
-from .sample import HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, read, restore
+from .sample import BEGIN, HERE, SLOTS, Feed, answer, cluster_of, kinds, lethectl, read, restore, with_clock
 
-BEGIN = 1609459200  # 2021. So the tests read data that is years old from the first day on
 YEARS = 100 * 365 * 86400
 HOUR = 3600
 
@@ -40,9 +38,7 @@ class Site:
         return cluster
 
     def wrapper(self, node):
-        preload = Preload(node)
-        preload.clock(self.offset)
-        return ("env", "-C", self.folder, "PRELOAD_NO_BOOT_ID=1", *preload.wrapper)
+        return ("env", "-C", self.folder, "PRELOAD_NO_BOOT_ID=1", *with_clock(node, self.offset))
 
     def start(self, cluster, pause=0):
         """Stops the nodes, which writes their rows to tables, and starts them `pause` seconds later."""
@@ -168,24 +164,17 @@ def first_life(site, story, out, sample):
     story.change("a")
     story.ask("POST", "/v1/admin/delete-log/collect", {"force_floor": True, "slot": 1})
     story.store("b")
-    readers = story.readers()
-    story.job("/v1/admin/backups", {"name": "night"})
-    lethectl(story.node, "backup", "download", "night", "--file", os.path.join(site.folder, "backup.tar"))
+    lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
     story.change("b")  # only the journal has this
-    lethectl(story.node, "journal", "--file", os.path.join(out, "journal.ndjson"))
+    lethectl(story.node, "journal", "--file", os.path.join(out, "journal"))
     story.node.stop()
 
-    with tarfile.open(os.path.join(site.folder, "backup.tar")) as archive:
-        archive.extractall(os.path.join(site.folder, "download"))
-    os.rename(os.path.join(site.folder, "download", *os.listdir(os.path.join(site.folder, "download"))),
-              os.path.join(site.folder, "backup"))
     cluster = site.cluster("node1", "node2")
-    restore("backup", os.path.join(out, "journal.ndjson"), "node1", cluster.nodes[0].settings["cluster"]["listen"],
-            site.wrapper(story.node))
+    restore(os.path.join(out, "backup"), os.path.join(out, "journal"), "node1", site.wrapper(story.node))
     for name in ("restored", "probe"):
         shutil.copytree(os.path.join(site.folder, "node1"), os.path.join(site.folder, name))
     probe = site.cluster("probe")
-    sample["restored"] = record(site.start(probe), readers + story.questions() + retries("a", "b"))
+    sample["restored"] = record(site.start(probe), story.questions() + retries("a", "b"))
     probe.close()
     return cluster
 
@@ -205,7 +194,6 @@ def second_life(site, story, cluster, out, sample):
 
     name = next(name for name in (f"certified-{i}" for i in range(99)) if slot_of(name, SLOTS) == 0)
     path = story.fill(name, "stays", "gone", "gone before an edit", {"payload": "gone", "from_uid": "eve"})
-    story.job("/v1/admin/backups", {"name": "day", "node": 1})
     first = story.first(path)
     deleted = story.ask("DELETE", f"{path}/messages/{first + 1}?erase=1&operator=dpo&reason=asked")
     edited = story.ask("PUT", f"{path}/messages/{first + 2}?erase=1", {"payload": "edited", "expected_version": 1})
@@ -231,7 +219,6 @@ def second_life(site, story, cluster, out, sample):
     story.job("/v1/admin/checks", {})
     lethectl(one, "export", "--all", "--file", os.path.join(out, "export.ndjson"))
     sample["cluster"] = record(one, readers + story.questions() + retries("e", "f"))
-    sample["backup"] = "day"
     cluster.settle()
     one.kill()
     equal(two.stop(), 0)
@@ -280,7 +267,7 @@ def refuse_traces(folder, paths):
 
 
 def make(folder, out):
-    sample, names = {}, ["backup", "restored", "node1", "node2"]
+    sample, names = {}, ["restored", "node1", "node2"]
     with contextlib.ExitStack() as stack:
         site, story = Site(folder, stack), Story()
         second_life(site, story, first_life(site, story, out, sample), out, sample)
@@ -288,7 +275,7 @@ def make(folder, out):
         os.remove(path)
     refuse_traces(folder, [out, *(os.path.join(folder, name) for name in names)])
     pack(folder, names, os.path.join(out, "data.tar.xz"))
-    sample["kinds"] = kinds_in(folder, names[1:])
+    sample["kinds"] = kinds_in(folder, names)
     with open(os.path.join(out, "sample.json"), "w", encoding="utf-8") as file:  # one line for each question
         file.write(json.dumps(sample).replace('{"question"', '\n{"question"').replace('"kinds"', '\n"kinds"') + "\n")
     for name in os.listdir(out):

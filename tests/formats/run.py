@@ -10,9 +10,10 @@ import os
 import sys
 import tarfile
 import tempfile
+import time
 
-from ..cluster.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in, wait_job
-from .sample import HERE, answer, cluster_of, kinds, lethectl, read, restore
+from ..cluster.lib import LETHECTL, LETHED, PATIENCE, Runner, check, equal, retry, run, tests_in
+from .sample import BEGIN, HERE, answer, cluster_of, kinds, lethectl, read, restore, with_clock
 
 # Rows that only a fault or an unfinished install leaves.
 WITHOUT_SAMPLE = {"STORE_SLOT_INSTALLING", "STORE_SLOT_SINK", "STORE_SLOT_TOMBSTONE", "STORE_SLOT_QUARANTINE",
@@ -24,6 +25,7 @@ class Sample:
 
     def __init__(self, source, folder, stack):
         self.source, self.folder, self.stack = source, folder, stack
+        self.offset = BEGIN + 2 * 86400 - time.time()  # of the clocks: after the sample has ended, and before anything expires
         self.recorded = json.loads(read(source, "sample.json"))
         with tarfile.open(self.file("data.tar.xz")) as archive:
             archive.extractall(folder)
@@ -34,8 +36,17 @@ class Sample:
     def unpacked(self, name):
         return os.path.join(self.folder, name)
 
-    def start(self, *names):
-        return self.stack.enter_context(cluster_of(self.folder, *names)).start()
+    def start(self, *names, sources=()):
+        """sources: first restores the only node from these files."""
+        cluster = self.stack.enter_context(cluster_of(self.folder, *names))
+        for node in cluster.nodes:
+            wrapper = with_clock(node, self.offset)
+            if sources:
+                restore(*sources, node.data_dir, wrapper)
+            node.start(wrapper)
+        for node in cluster.nodes:
+            node.wait_ready()
+        return cluster
 
 
 def compare(got, wanted, where):
@@ -87,8 +98,6 @@ def test_cluster_starts(sample):
     for node in cluster.nodes:
         answers_as_recorded(node, sample.recorded["cluster"])
         equal(cluster.metric(node, "replica_full_sync_total"), 0, "repairs")
-    job = cluster.nodes[0].ask("POST", f"/v1/admin/backups/{sample.recorded['backup']}:verify", expect=202).json
-    equal(wait_job(cluster.nodes[0], "/v1/jobs/" + job["id"])["state"], "done", "the backup in the data directory")
     keys = read(sample.file("keys.txt"))
     check(all(node.ask("GET", "/version").json["certificate_key"] in keys for node in cluster.nodes), "a key has changed")
     works(cluster)
@@ -101,8 +110,9 @@ def test_restored_directory_starts(sample):
 
 
 def test_backup_and_journal_restore(sample):
-    restore(sample.unpacked("backup"), sample.file("journal.ndjson"), sample.unpacked("new"))
-    cluster = sample.start("new")
+    for kind in ("backup", "journal"):
+        equal(json.loads(run([LETHECTL, "backup", "verify", sample.file(kind), "-o", "json"])[1])["kind"], kind)
+    cluster = sample.start("new", sources=[sample.file("backup"), sample.file("journal")])
     answers_as_recorded(cluster.nodes[0], sample.recorded["restored"])
     works(cluster)
 

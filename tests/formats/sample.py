@@ -4,15 +4,17 @@ import contextlib
 import os
 import re
 
-from ..cluster.lib import LETHECTL, LETHED, PATIENCE, ROOT, Cluster, Failure, check, free_port, run, wait_until
+from ..cluster.lib import LETHECTL, LETHED, PATIENCE, ROOT, Cluster, Failure, check, run, wait_until
 from ..cluster.lib.daemon import FOR_FAULTS
 from ..cluster.lib.feed import Copy
+from ..cluster.lib.preload import Preload
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SLOTS = 2
+BEGIN = 1609459200  # the time at which each sample begins
 # Nothing expires, and nothing is purged unless a request asks for it.
 SETTINGS = {"cluster": {"balance": "false", "tick": "30ms", "check_interval": "0s"},
-            "storage": {"ballast_bytes": 0, "backup_expire_days": 36500, "memory_bytes": "32MiB"},
+            "storage": {"ballast_bytes": 0, "memory_bytes": "32MiB"},
             "delete_log": {"retention_days": 36500}, "dedup": {"window_hours": 8760}, "erasure": {"deadline": "87600h"}}
 # Members of replies that depend on the time, the leader or later entries, and not on the data.
 VOLATILE = {"position", "cursor", "next_cursor", "applied_index", "served_by", "leader", "staleness_ms", "lag", "lag_ms",
@@ -36,9 +38,15 @@ def cluster_of(folder, *names):
         cluster.close()
 
 
-def restore(backup, journal, into, address=None, wrapper=()):
-    run([*wrapper, LETHED, "restore", "--from", backup, "--journal", journal, "--data-dir", into, "--node-id", "1",
-         "--address", address or f"127.0.0.1:{free_port()}"])
+def with_clock(node, seconds):
+    """A wrapper for programs, whose clock is this far from the real one."""
+    preload = Preload(node)
+    preload.clock(seconds)
+    return preload.wrapper
+
+
+def restore(backup, journal, into, wrapper):
+    run([*wrapper, LETHED, "restore", "--from", backup, "--from", journal, "--data-dir", into, "--yes"])
 
 
 def lethectl(node, *words):
