@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "memrestore.h"
+
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "sys/file.h"
+
+struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, uint64_t node_id, uint32_t slot_count)
+{
+    struct store_options options;
+    struct store *store = NULL;
+    store_options_init(&options);
+    options.create = true;
+    options.cluster_id = cluster_id;
+    options.node_id = node_id;
+    options.slot_count = slot_count;
+    options.new_incarnation = 1;
+    options.accept_short_log = true;
+    enum err err = memdisk_open_store(disk, &options, &store, NULL);
+    assert(err == OK);
+    return store;
+}
+
+struct msg *memrestore_msg(struct store *store)
+{
+    return msg_new(&(struct msg_options){store, store_identity(store)->slot_count, .memory_bytes = 1 << 20,
+                                         .recent_changes = 64});
+}
+
+enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out)
+{
+    struct msg_snapshot *rows = NULL;
+    enum err err = msg_snapshot_open(msg, head->slot, head->is_journal, &rows, NULL);
+    if (err != OK)
+        return err;
+    struct snapshot_writer *writer = snapshot_writer_new();
+    const struct msg_snapshot_info *info = msg_snapshot_info(rows);
+    head->index = info->applied.index;
+    head->term = info->applied.term;
+    snapshot_write_begin(writer, head, out);
+    for (bool is_last = false; err == OK && !is_last;) {
+        struct bytes some;
+        err = msg_snapshot_next(rows, &some, &is_last, NULL);
+        if (err == OK)
+            snapshot_write_rows(writer, some, out);
+    }
+    if (err == OK && !is_broken)
+        snapshot_write_end(writer, (struct snapshot_counts){info->messages, info->channels}, out);
+    snapshot_writer_free(writer);
+    msg_snapshot_close(rows);
+    return err;
+}
+
+struct restore_source memrestore_file(const char *name, struct bytes bytes)
+{
+    int fd = memfd_create(name, MFD_CLOEXEC);
+    assert(fd >= 0);
+    enum err err = file_pwrite(fd, bytes, 0, NULL);
+    assert(err == OK);
+    return (struct restore_source){.name = name, .fd = fd};
+}
+
+struct scratch {
+    const struct restore_plan *plan;
+    struct memdisk *disk; /* owned while it is open */
+};
+
+static enum err open_scratch(void *arg, struct store **ret, struct why *why)
+{
+    struct scratch *scratch = arg;
+    (void)why;
+    scratch->disk = memdisk_new();
+    *ret = memrestore_open(scratch->disk, scratch->plan->cluster_id, 1, scratch->plan->slot_count);
+    return OK;
+}
+
+static enum err close_scratch(void *arg, struct store *store, struct why *why)
+{
+    (void)why;
+    store_close(store);
+    memdisk_free(((struct scratch *)arg)->disk);
+    return OK;
+}
+
+static void on_warning(const char *text, void *warnings)
+{
+    buf_printf(warnings, "%s\n", text);
+}
+
+enum err memrestore_run(const struct restore_source *sources, uint32_t count, const struct restore_target *target,
+                        struct memrestore *ret)
+{
+    const struct restore_options options = {sources, count, .feature_level = 100, .on_warning = on_warning,
+                                            .arg = &ret->warnings};
+    struct restore *restore = NULL;
+    *ret = (struct memrestore){0};
+    enum err err = restore_begin(&options, &restore, &ret->why);
+    if (err != OK)
+        return err;
+    ret->plan = *restore_plan(restore);
+    ret->disk = memdisk_new();
+    ret->store = memrestore_open(ret->disk, ret->plan.cluster_id, target->node_id, ret->plan.slot_count);
+    struct scratch scratch = {.plan = &ret->plan};
+    const struct restore_stores stores = {ret->store, open_scratch, close_scratch, &scratch};
+    err = restore_fill(restore, &stores, target, &ret->report, &ret->why);
+    restore_free(restore);
+    return err;
+}
+
+void memrestore_done(struct memrestore *restore)
+{
+    store_close(restore->store);
+    memdisk_free(restore->disk);
+    buf_done(&restore->warnings);
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Snapshots and restores in memory, for unit tests, the simulator and a fuzzer. Thread: one. */
+#ifndef TESTS_LIB_MEMRESTORE_H
+#define TESTS_LIB_MEMRESTORE_H
+
+#include "memdisk.h"
+#include "restore/restore.h"
+#include "snapshot/snapshot.h"
+
+/* Opens a store on the disk, and creates it if the disk is empty. Aborts after an error. */
+struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, uint64_t node_id, uint32_t slot_count);
+struct msg *memrestore_msg(struct store *store);
+/* Appends the slot head->slot to a snapshot, and sets the position in head. is_broken: without its END frame. */
+MUST_USE enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out);
+/* A source with a copy of these bytes. Call restore_close_source afterwards. */
+struct restore_source memrestore_file(const char *name, struct bytes bytes);
+
+struct memrestore {
+    struct restore_plan plan;
+    struct restore_report report;
+    struct memdisk *disk; /* owned; the result */
+    struct store *store;  /* owned; open on that disk. NULL: the restore did not begin */
+    struct buf warnings;  /* owned; one line each */
+    struct why why;
+};
+/* Restores into a new disk. Slots without a source stay empty. Call memrestore_done afterwards, also after an error. */
+MUST_USE enum err memrestore_run(const struct restore_source *sources, uint32_t count,
+                                 const struct restore_target *target, struct memrestore *ret);
+void memrestore_done(struct memrestore *restore);
+
+#endif
