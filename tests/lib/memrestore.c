@@ -6,14 +6,14 @@
 
 #include "sys/file.h"
 
-struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, uint64_t node_id, uint32_t slot_count)
+struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node_id id, uint32_t slot_count)
 {
     struct store_options options;
     struct store *store = NULL;
     store_options_init(&options);
     options.create = true;
     options.cluster_id = cluster_id;
-    options.node_id = node_id;
+    options.node_id = id;
     options.slot_count = slot_count;
     options.new_incarnation = 1;
     options.accept_short_log = true;

@@ -8,7 +8,7 @@
 #include "snapshot/snapshot.h"
 
 /* Opens a store on the disk, and creates it if the disk is empty. Aborts after an error. */
-struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, uint64_t node_id, uint32_t slot_count);
+struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node_id id, uint32_t slot_count);
 struct msg *memrestore_msg(struct store *store);
 /* Appends the slot head->slot to a snapshot, and sets the position in head. is_broken: without its END frame. */
 MUST_USE enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out);

@@ -1,0 +1,277 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Snapshots at any moment, and restores from them and from the disks of nodes. The result is built in memory and compared
+ * with the witness (I42). The simulated cluster is not changed. tests/unit/restore has a more exact model; here the disks
+ * are those that real crashes, installs and changes of members leave. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "memdisk_internal.h"
+#include "memrestore.h"
+#include "node_witness.h"
+#include "restore/replica.h"
+
+enum { SNAPSHOTS_MAX = 8, SOURCES_MAX = SNAPSHOTS_MAX + WORLD_NODES_MAX };
+
+struct snapshots {
+    struct snapshot {
+        struct buf bytes; /* owned */
+        bool is_journal;
+        struct raft_pos slots[WORLD_SLOTS_MAX];
+    } items[SNAPSHOTS_MAX];
+    uint32_t count;
+};
+
+void snapshots_free(struct sim *sim)
+{
+    for (uint32_t i = 0; sim->snapshots != NULL && i < sim->snapshots->count; i++)
+        buf_done(&sim->snapshots->items[i].bytes);
+    free(sim->snapshots);
+}
+
+/* ---- sources ------------------------------------------------------------------------------------ */
+
+/* A copy of the disk of a machine. The original may have planned faults. */
+struct copy {
+    struct memdisk *disk;
+    struct store *store;
+    struct cluster_identity cluster;
+};
+
+static void copy_close(struct copy *copy)
+{
+    store_close(copy->store);
+    memdisk_free(copy->disk);
+}
+
+/* Returns false if the disk has no data of a cluster, or if the simulator has damaged it. */
+static bool copy_open(const struct machine *machine, struct copy *ret)
+{
+    if (machine->world->options.is_on_rocks || !machine->disk->has_database || machine->history->was_damaged)
+        return false;
+    struct members founders = {0};
+    struct store_value value;
+    struct bytes row;
+    ret->disk = memdisk_clone(machine->disk);
+    memdisk_set_free(ret->disk, UINT32_MAX);
+    ret->store = memrestore_open(ret->disk, "simulated", machine->id, machine->world->slots);
+    store_value_init(&value);
+    bool has_cluster = store_get_slot_value(ret->store, NULL, 0, STORE_SLOT_CLUSTER, &value, &row) == OK &&
+                       cluster_identity_decode_row(row, &ret->cluster, &founders, NULL) == OK;
+    store_value_done(&value);
+    members_done(&founders);
+    if (!has_cluster)
+        copy_close(ret);
+    return has_cluster;
+}
+
+/* Adds a slot from the rows of a machine. After a linearizable read, the last applied entry was committed in its own term. */
+static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *snapshot)
+{
+    struct world *world = machine->world;
+    struct copy copy;
+    struct row_applied applied;
+    if (!copy_open(machine, &copy))
+        return false;
+    store_last_applied(copy.store, slot, &applied);
+    const struct witness_entry *entry = applied.index == 0 ? NULL : witness_at(world->sim->witness, slot, applied.index);
+    struct snapshot_head head = {snapshot->is_journal, "simulated", copy.cluster, world->slots, .slot = slot};
+    struct msg *msg = memrestore_msg(copy.store);
+    enum err err = entry != NULL && entry->is_applied && entry->committed_by == applied.term
+                       ? memrestore_write_slot(msg, &head, false, &snapshot->bytes)
+                       : ERR_UNREADY;
+    if (err != OK && err != ERR_UNREADY)
+        world_fail(world, "I42: node %llu cannot write a snapshot of slot %u", LLU(machine->id), slot);
+    snapshot->slots[slot] = (struct raft_pos){.term = applied.term, .index = applied.index};
+    msg_free(msg);
+    copy_close(&copy);
+    return err == OK;
+}
+
+/* backup [N], journal [N]: takes each slot from node N, or from the next node that has it. */
+static enum step take_snapshot(struct world *world, const struct words *words, bool is_journal)
+{
+    uint64_t first = 1;
+    if (words->words_count > 1 && (!number_parse(words->word[1], &first) || world_machine(world, first) == NULL))
+        return STEP_UNKNOWN;
+    if (world->sim->snapshots == NULL)
+        world->sim->snapshots = alloc_zero(sizeof(*world->sim->snapshots));
+    struct snapshots *snapshots = world->sim->snapshots;
+    struct snapshot snapshot = {.is_journal = is_journal};
+    bool is_whole = snapshots->count < SNAPSHOTS_MAX;
+    for (slot_id slot = 0; is_whole && slot < world->slots; slot++) {
+        is_whole = false;
+        for (node_id i = 0; !is_whole && i < world->nodes; i++)
+            is_whole = add_slot(&world->machines[(first - 1 + i) % world->nodes + 1], slot, &snapshot);
+    }
+    if (is_whole)
+        snapshots->items[snapshots->count++] = snapshot;
+    else
+        buf_done(&snapshot.bytes);
+    return is_whole ? STEP_OK : STEP_NOTHING;
+}
+
+enum step verb_backup(struct world *world, const struct words *words)
+{
+    return take_snapshot(world, words, false);
+}
+
+enum step verb_journal(struct world *world, const struct words *words)
+{
+    return take_snapshot(world, words, true);
+}
+
+/* ---- the result --------------------------------------------------------------------------------- */
+
+/* Log indexes of a slot, in the history that the cluster has committed. */
+struct bounds {
+    uint64_t supplied; /* the result has the messages up to here */
+    uint64_t decided;  /* and lacks those that were deleted up to here */
+    bool is_exact;     /* no entry of a disk has deleted any other */
+};
+
+static bool is_committed(struct world *world, slot_id slot, struct raft_pos pos)
+{
+    const struct witness_entry *entry = witness_at(world->sim->witness, slot, pos.index);
+    return entry->is_applied && entry->term == pos.term;
+}
+
+/* The disk with the newest log. Of equal ones, that which knows the least to be committed. */
+static struct replica newest_replica(const struct restore_source *sources, uint32_t count, slot_id slot)
+{
+    struct replica ret = {0}, one;
+    for (const struct restore_source *source = sources; source < sources + count; source++)
+        if (source->store != NULL && replica_survey(source, slot, &one, NULL) == OK && one.source != NULL &&
+            (pos_is_newer(one.last, ret.last) ||
+             (!pos_is_newer(ret.last, one.last) && one.committed.index < ret.committed.index)))
+            ret = one;
+    return ret;
+}
+
+static struct bounds find_bounds(struct world *world, const struct restore_source *sources, uint32_t count, slot_id slot)
+{
+    const struct snapshots *snapshots = world->sim->snapshots;
+    struct raft_pos newest[2] = {{0}}; /* of the backups, and of the journals */
+    for (uint32_t i = 0; snapshots != NULL && i < snapshots->count; i++)
+        if (pos_is_newer(snapshots->items[i].slots[slot], newest[snapshots->items[i].is_journal]))
+            newest[snapshots->items[i].is_journal] = snapshots->items[i].slots[slot];
+    struct replica replica = newest_replica(sources, count, slot);
+    struct raft_pos end = newest[1].term > replica.last.term ? replica.committed : replica.last;
+    struct bounds ret = {.supplied = newest[0].index, .is_exact = true};
+    if (pos_is_newer(end, newest[0])) {
+        ret.is_exact = is_committed(world, slot, end);
+        ret.supplied = MAX(ret.supplied, ret.is_exact ? end.index : replica.committed.index);
+    }
+    ret.decided = MAX(ret.supplied, newest[1].index);
+    return ret;
+}
+
+/* Whether the restore has claimed to know this delete. */
+static bool is_claimed(struct world *world, slot_id slot, uint64_t delete_index, const struct restore_plan *plan)
+{
+    return delete_index != 0 && !world->sim->has_wrong_stamps && !world->sim->has_lost_time &&
+           witness_at(world->sim->witness, slot, delete_index)->applied_ms + CLOCK_ERROR_MS < plan->known_ms;
+}
+
+static void check_channel(struct world *world, struct msg *msg, slot_id slot, const struct witness_channel *want,
+                          struct bounds bounds, const struct restore_plan *plan)
+{
+    struct arena arena;
+    struct msg_page page;
+    uint32_t at = 0;
+    arena_init(&arena);
+    enum err err = msg_get_page(msg, &(struct msg_page_query){want->name, .limit = MSG_PAGE_MAX_MESSAGES}, &arena, &page, NULL);
+    assert(err == OK && !page.more);
+    for (uint64_t seq = 1; seq <= want->last_seq; seq++) {
+        const struct witness_message *message = &want->messages[seq - 1];
+        struct witness_text text = witness_text(message, bounds.decided);
+        bool is_deleted = message->delete_index != 0 && message->delete_index <= bounds.decided;
+        bool is_supplied = message->append_index <= bounds.supplied && text.index <= bounds.supplied;
+        while (at < page.messages_count && page.messages[at].seq < seq)
+            at++;
+        const struct msg_message *got = at < page.messages_count ? &page.messages[at] : NULL;
+        bool is_shown = got != NULL && got->seq == seq && got->message_id == message->id;
+        const char *fault = is_shown && is_deleted                                           ? "shows the deleted"
+                            : is_shown && is_claimed(world, slot, message->delete_index, plan) ? "claims to know the delete of"
+                            : is_shown && message_version(&got->body) < text.version         ? "shows a replaced text of"
+                            : !is_shown && bounds.is_exact && is_supplied && !is_deleted     ? "lacks"
+                                                                                             : NULL;
+        if (fault != NULL)
+            world_fail(world, "I42: a restore %s seq %llu of '%c' in slot %u", fault, LLU(seq), want->name.id.data[0], slot);
+        tally_add(&world->sim->events, "RESTORE_DROPS", is_deleted && message->append_index <= bounds.supplied);
+    }
+    arena_done(&arena);
+}
+
+/* The next message has a seq that the old cluster has not used, whether or not a source knows the channel. */
+static void check_next_seq(struct world *world, struct store *store, struct msg *msg, slot_id slot,
+                           const struct witness_channel *want)
+{
+    const struct command_part part = {want->name, .messages = &(struct message_body){0}, .messages_count = 1};
+    struct blob *command = command_encode(&(struct command){COMMAND_APPEND, .append = {&part, 1}});
+    struct msg_result *result = NULL;
+    struct row_applied applied;
+    store_last_applied(store, slot, &applied);
+    enum err err = msg_apply(msg, slot, applied.index + 1, applied.term, blob_bytes(command), &result, NULL);
+    if (err == OK)
+        err = msg_apply_flush(msg, NULL);
+    assert(err == OK && result->appends[0].err == OK);
+    if (result->appends[0].seq <= want->last_seq)
+        world_fail(world, "I42: after a restore, '%c' in slot %u uses seq %llu again", want->name.id.data[0], slot,
+                   LLU(result->appends[0].seq));
+    msg_result_free(result);
+    blob_unref(command);
+}
+
+static void restore_and_check(struct world *world, const struct restore_source *sources, uint32_t count)
+{
+    const struct restore_target target = {1, 1, {{0xff}, world_true_ms(world)}, RESTORE_SEQ_MARGIN};
+    struct witness *witness = world->sim->witness;
+    struct memrestore restore;
+    if (memrestore_run(sources, count, &target, &restore) != OK) {
+        world_fail(world, "I42: a restore failed: %s", restore.why.text);
+        memrestore_done(&restore);
+        return;
+    }
+    struct msg *msg = memrestore_msg(restore.store);
+    witness_check_restored_rules(witness, msg);
+    for (slot_id slot = 0; slot < world->slots; slot++) {
+        struct bounds bounds = find_bounds(world, sources, count, slot);
+        tally_add(&world->sim->events, bounds.is_exact ? "RESTORED" : "RESTORED_TAIL", 1);
+        for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
+            check_channel(world, msg, slot, &witness->slots[slot].channels[i], bounds, &restore.plan);
+        if (bounds.is_exact)
+            witness_check_forgotten(witness, restore.store, slot, bounds.decided);
+        for (uint32_t i = 0; i < witness->slots[slot].channels_count; i++)
+            check_next_seq(world, restore.store, msg, slot, &witness->slots[slot].channels[i]);
+    }
+    msg_free(msg);
+    memrestore_done(&restore);
+}
+
+/* restore [N,..]: from all snapshots so far, and from the disks of these nodes as they are now. */
+enum step verb_restore(struct world *world, const struct words *words)
+{
+    const struct snapshots *snapshots = world->sim->snapshots;
+    struct restore_source sources[SOURCES_MAX];
+    struct copy copies[WORLD_NODES_MAX];
+    uint64_t ids[WORLD_NODES_MAX];
+    size_t ids_count = 0;
+    uint32_t count = 0, copies_count = 0;
+    if (words->words_count > 1 && !ids_parse(words->word[1], ids, WORLD_NODES_MAX, &ids_count))
+        return STEP_UNKNOWN;
+    for (size_t i = 0; i < ids_count; i++)
+        if (world_machine(world, ids[i]) == NULL)
+            return STEP_UNKNOWN;
+    for (size_t i = 0; i < ids_count; i++)
+        if (copy_open(world_machine(world, ids[i]), &copies[copies_count]))
+            sources[count++] = (struct restore_source){"a disk", copies[copies_count++].store, -1};
+    for (uint32_t i = 0; snapshots != NULL && i < snapshots->count; i++)
+        sources[count++] = memrestore_file("a snapshot", buf_bytes(&snapshots->items[i].bytes));
+    if (count > 0)
+        restore_and_check(world, sources, count);
+    for (uint32_t i = 0; i < count; i++)
+        restore_close_source(&sources[i]);
+    for (uint32_t i = 0; i < copies_count; i++)
+        memdisk_free(copies[i].disk);
+    return count > 0 ? STEP_OK : STEP_NOTHING;
+}
