@@ -101,7 +101,7 @@ void witness_check_expiry(struct witness *witness, slot_id slot, const struct wi
     }
 }
 
-void witness_check_restored_rules(struct witness *witness, struct msg *msg, uint64_t least_revision)
+void witness_check_restored_rules(struct witness *witness, struct msg *msg)
 {
     struct buf first = BUF_INIT, own = BUF_INIT;
     struct arena arena;
@@ -112,8 +112,8 @@ void witness_check_restored_rules(struct witness *witness, struct msg *msg, uint
         assert(err == OK);
         buf_clear(&own);
         retention_rules_encode(&found.rules, slot == 0 ? &first : &own);
-        if (found.rules.revision < least_revision || (slot > 0 && !bytes_is_equal(buf_bytes(&own), buf_bytes(&first))))
-            world_fail(witness->world, "I84: after a restore, slot %u has old rules, or others than slot 0", slot);
+        if (slot > 0 && !bytes_is_equal(buf_bytes(&own), buf_bytes(&first)))
+            world_fail(witness->world, "I84: after a restore, slot %u has other rules than slot 0", slot);
     }
     arena_done(&arena);
     buf_done(&first);

@@ -71,6 +71,7 @@ struct sim {
     struct witness *witness;                       /* owned */
     struct readers *readers;                       /* owned */
     struct clients *clients;                       /* owned */
+    struct snapshots *snapshots;                   /* owned; of node_restore.c. NULL: none */
     uint64_t revision;                             /* of the newest table so far, and values from it: */
     uint32_t level_in_force;
     uint64_t commands, elections;
@@ -129,6 +130,11 @@ enum step verb_check(struct world *world, const struct words *words);
 enum step verb_keep_disk(struct world *world, const struct words *words);
 enum step verb_cut_log(struct world *world, const struct words *words);
 enum step verb_roll_back(struct world *world, const struct words *words);
+/* ---- node_restore.c --------------------------------------------------------------------------- */
+void snapshots_free(struct sim *sim);
+enum step verb_backup(struct world *world, const struct words *words);
+enum step verb_journal(struct world *world, const struct words *words);
+enum step verb_restore(struct world *world, const struct words *words);
 /* ---- node_purge.c ----------------------------------------------------------------------------- */
 void check_purged(struct machine *machine, slot_id slot); /* I28, I29 */
 /* Whether the node has purged every delete that it has applied in the slot, and what its marks name. */

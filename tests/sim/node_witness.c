@@ -449,6 +449,7 @@ void witness_apply(struct witness *witness, node_id node, slot_id slot, const st
         return;
     }
     *entry = (struct witness_entry){.is_applied = true,
+                                    .applied_ms = world_true_ms(witness->world),
                                     .kind = row->kind,
                                     .term = row->term,
                                     .committed_by = entry->committed_by,

@@ -67,6 +67,7 @@ struct witness_entry {
     bool is_applied, has_digest;
     uint8_t kind;
     raft_term term;                    /* of the entry */
+    uint64_t applied_ms;               /* the true time at which a node applied it first */
     raft_term committed_by;            /* the term in which it was committed; 0: not yet */
     raft_term committed_term;          /* its own term at that time */
     uint64_t hash;                     /* of kind and payload */
@@ -156,7 +157,7 @@ void witness_apply_rules(struct witness *witness, slot_id slot, const struct com
 /* I44: retention deletes the message with this entry. */
 void witness_check_expiry(struct witness *witness, slot_id slot, const struct witness_channel *channel, uint64_t seq,
                           struct bytes reason);
-void witness_check_restored_rules(struct witness *witness, struct msg *msg, uint64_t least_revision); /* I84 */
+void witness_check_restored_rules(struct witness *witness, struct msg *msg); /* I84 */
 /* I44: what is forgotten after a time is at least that old. stamp_ms: UINT64_MAX if there is none. */
 void witness_check_age(const struct witness *witness, slot_id slot, uint64_t from_index, uint64_t stamp_ms,
                        uint64_t least_ms, const char *what, bool is_original);

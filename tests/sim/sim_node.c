@@ -14,7 +14,7 @@ enum { CHANNELS = 5, KINDS_MAX = 40, MIB = 1 << 20 };
 struct drawn {
     unsigned nodes, founders, slots, seq_guess, numbers; /* nodes: including those that may join */
     bool has_network, has_cuts, has_crashes, has_writes, has_slow, has_clocks, has_single_steps;
-    bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions;
+    bool has_log_limits, has_forget, has_reads, has_members, has_damage, has_versions, has_restores;
     bool has_full_disks, has_stuck_slot, has_slow_reads, has_expiry;
     unsigned spares; /* of the nodes: they take the place of those that lose their volumes */
     unsigned loss, dup, reorder, delay;
@@ -118,6 +118,7 @@ static void draw_cluster(struct rng *rng, struct buf *line, void *state)
     if (d->spares > 0)
         buf_printf(line, " spares=%u", d->spares);
     d->has_versions = d->has_members && one_in(rng, 3);
+    d->has_restores = one_in(rng, 5);
     draw_levels(rng, line, d);
     if (d->has_members && one_in(rng, 2)) /* removes the rows of moved slots early */
         buf_printf(line, " leave_delay=%u", (unsigned)rng_between(rng, 1, 4000));
@@ -454,6 +455,21 @@ static void draw_member(struct rng *rng, struct buf *line, void *state)
 }
 
 /* Starts a node with another build, or finalizes an upgrade. */
+/* A snapshot, or a restore from all snapshots and the disks of some nodes. Neither changes the cluster. */
+static void draw_restore(struct rng *rng, struct buf *line, void *state)
+{
+    const struct drawn *d = state;
+    unsigned first = any_node(rng, d), disks = (unsigned)rng_between(rng, 0, d->nodes);
+    if (one_in(rng, 2)) {
+        buf_printf(line, "%s %u\n", one_in(rng, 2) ? "backup" : "journal", first);
+        return;
+    }
+    buf_append_string(line, "restore");
+    for (unsigned i = 0; i < disks; i++)
+        buf_printf(line, "%c%u", i > 0 ? ',' : ' ', (first + i - 1) % d->nodes + 1);
+    buf_put_u8(line, '\n');
+}
+
 static void draw_version(struct rng *rng, struct buf *line, void *state)
 {
     const struct drawn *d = state;
@@ -958,6 +974,7 @@ static void draw_command(struct rng *rng, struct buf *line, void *state, unsigne
         {d->has_members ? 8 : 0, draw_member},
         {d->spares > 0 ? 2 : 0, draw_volume},
         {d->has_versions ? 6 : 0, draw_version},
+        {d->has_restores ? 5 : 0, draw_restore},
         {d->has_crashes ? 3 : 0, draw_crash},
         {d->has_crashes || d->has_writes || d->has_reads ? 6 : 0, draw_restart},
         {d->has_cuts ? 3 : 0, draw_cut},
@@ -994,13 +1011,13 @@ static const struct generator generator = {
             "transfer drain member consume CONSUMED rule TTL_EXPIRED AGE_EXPIRED IDLE_EXPIRED IDLE_FORGOTTEN "
             "build wipe crash restart forget-log link-down cut heal drop dup reorder hold release clog "
             "unclog "
-            "fail-write fail-sync fail-promise fail-read damage "
+            "backup journal restore fail-write fail-sync fail-promise fail-read damage "
             "keep-disk spoil compact flush "
             "cut-log roll-back check "
             "audit slow slow-reads APPLY_PAUSED APPLY_STALLED "
             "stall "
             "disk-space wall skew pause serve ELECTION DELTA FULL INSTALLED FINALIZED LOST_ROW AMNESIA "
-            "QUARANTINE PURGED USER_DELETED FORGOTTEN "
+            "QUARANTINE PURGED USER_DELETED FORGOTTEN RESTORED RESTORED_TAIL RESTORE_DROPS "
             "quiet QUIET_DAYS QUIET_REPAIR QUIET_STUCK serve-full FULL_ENDS_NODE "
             "FULL_IN_WRITE FULL_IN_APPLY FULL_IN_FLUSH FULL_IN_INSTALL FULL_IN_PURGE FULL_IN_CHECK "
             "FULL_IN_JOB ROWS_ONE_SLOT ROWS_TWO_SLOTS LOGS_TWO_SLOTS ROW_AND_LOG "

@@ -1,160 +1,132 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A backup is taken under load, many deletes follow, and the backup is restored as a new cluster. The
-journal of deletes is applied before the first read: deleted messages cannot be read, seqs and message ids
-are not used again, and all other messages of the backup are there. A journal with a gap is refused. Two
-restores of one backup are two clusters, whose nodes refuse each other."""
+"""Five nodes under load. A backup goes into a pipe while the node that sends it is killed. Then a person is erased, a
+journal is taken, and all nodes are lost. The restored directory has no byte of what was deleted, and all other messages
+of the backup. It is another cluster: readers start again, seqs and ids are new, and a second node can join."""
+import base64
 import os
+import subprocess
 import time
 
-from lib.checks import NO_REPLY
 from lib.context import PATIENCE, expect, wait_until
-from lib.daemon import free_port
-from lib.members import add, ask, wait_done
-from lib.rescue import back_up, joiner, lethed, new_node, served, whole_channel, write_journal
+from lib.history import slot_of
+from lib.members import add, wait_done
+from lib.programs import LETHECTL, LETHED, free_port
+from lib.request import wait_job
+from lib.rescue import joiner, new_node, served, whole_channel, write_journal
+from lib.search import find, read_files
 
-TITLE = "restore of a backup that is older than some deletes"
-CI_SECONDS = 8
+TITLE = "five nodes: backup with a kill, erasure, journal, loss of all, restore"
+CI_SECONDS = 4
 SECONDS = 40
+SLOTS = 6
 
 
-def refuse(context, words, journal, lines):
-    """Incomplete and damaged journals are refused, and nothing is created."""
-    into = words[words.index("--data-dir") + 1]
-    lethed("restore", *words, code=1, text="no journal")
-    later = [number for number, line in enumerate(lines) if line.get("reason") in ("late", "gdpr-9")]  # than the backup
-    path = journal + ".bad"
-    with open(journal, "rb") as file:
-        texts = file.readlines()
-    for cut in ([context.random.choice(later)], list(range(len(lines) // 2, len(lines)))):
-        with open(path, "wb") as file:
-            file.writelines(text for number, text in enumerate(texts) if number not in cut)
-        lethed("restore", *words, "--journal", path, code=1, text="would return")
-    with open(path, "wb") as file:
-        file.write(b"".join(texts).replace(b'"deleted_at":1', b'"deleted_at":3', 1))
-    lethed("restore", *words, "--journal", path, code=1, text="does not match its checksum")
-    expect(not os.path.exists(into), "a refused restore created a directory")
+def path_of(channel):
+    return f"/v1/channels/2/{channel}"
 
 
-def judge(node, channels, before, at_end):
-    """before: readable messages at the time of the backup; at_end: readable messages at the end."""
-    missing = returned = 0
-    ids = {id_ for found, _ in at_end.values() for id_, _ in found.values()}
-    for channel in channels:
+def send(node, channel, payload, number, **more):
+    return served(node, "POST", path_of(channel) + "/messages", {"payload": payload, "client_msg_no": number, **more})
+
+
+def back_up_with_kill(context, cluster):
+    """Slot 0 is larger than all buffers between its first holder and this process, so the kill breaks its stream."""
+    large = next(name for name in (f"large-{i}" for i in range(100)) if slot_of(name, SLOTS) == 0)
+    for number in range(24):
+        send(cluster.node(1), large, base64.b64encode(context.random.randbytes(600_000)).decode(), str(number))
+    victim = cluster.holders(0)[0]
+    servers = ",".join(node.address for node in [victim, *cluster.others(victim)])
+    with subprocess.Popen([LETHECTL, "backup", "--server", servers], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as ctl:
+        backup = ctl.stdout.read(1 << 20)
+        victim.kill()
+        backup += ctl.stdout.read()
+        expect(ctl.wait(PATIENCE) == 0, f"lethectl backup: {ctl.stderr.read()}")
+    expect(backup.count(b"LSNP\x01\x01") > SLOTS, "no slot was repeated")
+    victim.start().wait_ready()
+    return backup
+
+
+def restore(into, backup, *others):
+    done = subprocess.run([LETHED, "restore", "--from", "-", *others, "--data-dir", into, "--yes"], input=backup,
+                          capture_output=True, timeout=2 * PATIENCE, check=False)
+    expect(done.returncode == 0 and b"Deletes are known up to" in done.stdout, f"{done.stdout} {done.stderr}")
+
+
+def check_channels(node, before, at_end):
+    """before: the messages before the backup began. at_end: those of the journal."""
+    for channel, (old, _) in before.items():
         found, last = whole_channel(node, channel)
-        gone = set(before[channel][0]) - set(at_end[channel][0])
-        returned += len(gone & set(found))
-        missing += len(set(before[channel][0]) - gone - set(found))
-        expect(all(at_end[channel][0][seq] == found[seq] for seq in found if seq in at_end[channel][0]),
-               f"{channel}: other messages with the same seqs")
-        expect(not set(found) - set(at_end[channel][0]), f"{channel}: {set(found)} beyond the end")
-        expect(last >= at_end[channel][1], f"{channel}: last seq fell to {last}")
-        status, reply = ask(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages",
-                            {"payload": "new", "from_uid": "after"})
-        expect(status == 201, f"{channel}: {status} {reply}")
-        expect(reply["message_seq"] > at_end[channel][1], f"{channel}: seq {reply['message_seq']} is used again")
-        expect(reply["message_id"] not in ids, f"{channel}: a message id is used again")
-    expect(returned == 0, f"{returned} deleted messages can be read again")
-    expect(missing == 0, f"{missing} messages of the backup are missing")
+        final, final_last = at_end[channel]
+        expect(all(final.get(seq) == found[seq] for seq in found), f"{channel}: a deleted or replaced message is back")
+        expect(all(seq in found for seq in old if final.get(seq) == old[seq]), f"{channel}: a message is missing")
+        reply = served(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages", {"payload": "new"})
+        expect(reply["message_seq"] > max(last, final_last), f"{channel}: seq {reply['message_seq']} is used again")
+        expect(reply["message_id"] > max((id_ for id_, _ in final.values()), default=0), f"{channel}: an id is used again")
 
 
-def all_deletes(node):
-    """The delete log as {delete id: reason}."""
-    found, cursor = {}, ""
-    while True:
-        status, page = ask(node, "GET", "/v1/deletes?limit=1000" + cursor)
-        expect(status == 200, f"deletes: {status} {page}")
-        found.update({one["delete_id"]: one["reason"] for one in page["deletes"]})
-        if not page.get("next_cursor"):
-            return found
-        cursor = "&cursor=" + page["next_cursor"]
-
-
-def judge_deletes(node, lines):
-    """Every delete of the journal is in the delete log, also those of messages that the backup lacks."""
-    found = all_deletes(node)
-    lost = [line for line in lines if "delete_id" in line and line["delete_id"] not in found]
-    expect(not lost, f"{len(lost)} deletes of the journal are missing, the first is {lost[:1]}")
-    status, reply = ask(node, "GET", "/v1/channels/2/new/messages/1")
-    expect(status == 410 and "gdpr-9" in found.values(), f"a message of a new channel: {status} {reply}")
-
-
-def run(context):
-    cluster = context.cluster(3).start()
-    load = context.load(cluster, {"W1": 2, "W2": 4}, rate=250)
-    time.sleep(context.seconds / 3)
-    wide = (2, "many-ranges")  # later, a delete with more ranges than others
-    for _ in range(6):
-        served(cluster.node(1), "POST", "/v1/channels/2/many-ranges/messages:batch?atomic=1",
-               {"messages": [{"payload": "x"}] * 100}, 200)
-    channels = context.channels() + [wide]
-    before = {channel: whole_channel(cluster.node(1), channel) for channel in channels}
-    backup = back_up(cluster.node(1), "first")
-    time.sleep(context.seconds / 3)
-    load.stop()
-    cluster.settle()
-    client = context.client(cluster)
-    for channel in channels[:6]:  # these are written regardless of the load
-        seqs = sorted(before[channel][0])
-        if seqs:
-            client.delete(cluster.node(2), channel, {"seqs": seqs[-2:]}, "late")
-    served(cluster.node(2), "POST", "/v1/channels/2/many-ranges/deletes", {"seqs": list(range(1, 600, 2))}, 200)
-    served(cluster.node(2), "POST", "/v1/channels/2/new/messages", {"payload": "x"}, 201)
-    served(cluster.node(2), "POST", "/v1/channels/2/new/deletes", {"seqs": [1], "reason": "gdpr-9"}, 200)
-    served(cluster.node(2), "POST", "/v1/channels/2/unknown/messages", {"payload": "x"}, 201)
-    journal = os.path.join(context.directory, "journal")
-    lines = write_journal(cluster.nodes, journal)
-    at_end = {channel: whole_channel(cluster.node(2), channel) for channel in channels}
-    into = os.path.join(context.directory, "restored")
-    address = f"127.0.0.1:{free_port()}"
-    words = ["--data-dir", into, "--node-id", "1", "--address", address]
-    lethed("restore", "--from", cluster.node(1).data_dir, *words, "--journal", journal, code=1,
-           text="a node is using")
-    for node in cluster.nodes:
-        node.stop()
-    words += ["--from", backup]
-    refuse(context, words, journal, lines)
-    lethed("restore", *words, "--journal", journal, code=0)
-    node = new_node(context, "restored-node", 1, into, address, "test", cluster.slot_count)
-    node.start().wait_ready()
-    judge_deletes(node, lines)
-    judge(node, channels, before, at_end)
-    status, reply = ask(node, "POST", "/v1/channels/2/unknown/messages", {"payload": "new"})
-    expect(status == 201 and reply["message_seq"] == 1000001, f"a channel that the backup lacks: {status} {reply}")
-    context.note(f"{len(channels)} channels, {sum('delete_id' in line for line in lines)} deletes in "
-                 "the journal")
-    grow(context, node, channels)
-    stay_apart(context, backup, journal, cluster.slot_count)
-
-
-def stay_apart(context, backup, journal, slot_count):
-    """Both nodes are configured as one cluster."""
-    addresses = {i: f"127.0.0.1:{free_port()}" for i in (1, 2)}
-    nodes = []
-    for i, address in addresses.items():
-        into = os.path.join(context.directory, f"twin{i}")
-        lethed("restore", "--from", backup, "--data-dir", into, "--node-id", str(i), "--address", address,
-               "--journal", journal, code=0)
-        node = new_node(context, f"twin-node{i}", i, into, address, "test", slot_count)
-        node.settings["cluster"]["members"] = [f"{j}@{other}" for j, other in addresses.items()]
-        node.write_config()
-        nodes.append(node.start())
-    for node in nodes:
-        wait_until(lambda one=node: b"has data of the cluster" in one.get("/readyz?verbose")[2], PATIENCE,
-                   f"node {node.id} refuses the other", ignore=NO_REPLY)
-        status, reply = ask(node, "POST", "/v1/channels/2/twin/messages", {"payload": "new"})
-        expect(status == 503, f"node {node.id} accepts a message: {status} {reply}")
-    for node in nodes:
-        node.stop()
+def lose_all(cluster):
+    """The last node cannot know what the others have deleted, so it sends no snapshot."""
+    last = cluster.holders(0)[0]
+    for node in cluster.others(last):
+        node.kill()
+    status = last.get("/v1/admin/snapshot?slot=0&journal=true")[0]
+    expect(status in (503, 504), f"a node without a majority answers {status}")
+    last.kill()
 
 
 def grow(context, node, channels):
-    """A second node joins and gets all data."""
     other = joiner(context, "second", 2, node)
-    holder = type("holder", (), {"nodes": [node]})()
-    add(context, holder, other)
+    add(context, type("holder", (), {"nodes": [node]})(), other)
     wait_done([node, other])
     for channel in channels:
         wait_until(lambda c=channel: whole_channel(other, c, "local") == whole_channel(node, c), PATIENCE,
                    f"{channel} is equal on both nodes")
-    for one in (other, node):
-        one.stop()
+
+
+def run(context):
+    cluster = context.cluster(5, slot_count=SLOTS).start()
+    node = cluster.node(1)
+    planted = {name: context.random.randbytes(12).hex() for name in ("early", "late", "edited", "text", "user", "room", "kept")}
+    load = context.load(cluster, {"W1": 2, "W2": 4}, rate=150)
+    for number, name in enumerate(("early", "late", "edited", "kept")):
+        send(node, "planted", planted[name], str(number))
+    send(node, "planted", planted["text"], "4", from_uid=planted["user"])
+    send(node, planted["room"], planted["text"], "5", from_uid=planted["user"])
+    served(node, "DELETE", path_of("planted") + "/messages/1")
+    time.sleep(context.seconds / 2)
+    channels = context.channels() + [(2, "planted")]
+    before = {channel: whole_channel(node, channel) for channel in channels}
+    expect(node.get("/v1/admin/snapshot")[0] == 409, "a node without all slots sends a snapshot")
+    backup = back_up_with_kill(context, cluster)
+
+    time.sleep(context.seconds / 2)
+    served(node, "DELETE", path_of("planted") + "/messages/2")
+    served(node, "PUT", path_of("planted") + "/messages/3", {"payload": "other", "expected_version": 1})
+    send(node, "unknown", planted["late"], "6")
+    served(node, "DELETE", path_of("unknown") + "/messages/1")
+    job = served(node, "POST", "/v1/messages:delete", {"from_uid": planted["user"], "forget_channels": True})
+    expect(wait_job(node, "/v1/jobs/" + job["id"])["state"] == "done", "the job has failed")
+    load.stop()
+    cluster.settle()
+    at_end = {channel: whole_channel(node, channel) for channel in channels}
+    position = served(node, "GET", path_of("planted") + "/messages?after_seq=0")["position"]
+    journal = write_journal(context, cluster.nodes)
+    lose_all(cluster)
+
+    wanted = {name: [text.encode()] for name, text in planted.items()}
+    alone, into = os.path.join(context.directory, "without-journal"), os.path.join(context.directory, "restored")
+    restore(alone, backup)
+    found = set(find(read_files(alone), wanted))
+    expect(found == set(planted) - {"early"}, f"the backup has {found}")
+    restore(into, backup, journal)
+    found = find(read_files(into), wanted)
+    expect(set(found) == {"kept"}, f"the restored directory has {found}")
+
+    node = new_node(context, "restored-node", 1, into, f"127.0.0.1:{free_port()}", "test", SLOTS).start().wait_ready()
+    check_channels(node, before, at_end)
+    expect(send(node, "unknown", planted["late"], "6")["duplicate"], "a retry stores a deleted message again")
+    expect(served(node, "GET", "/v1/jobs/" + job["id"])["state"] == "done", "the job is lost")
+    reply = node.insist("GET", path_of("planted") + f"/messages:tail?position={position}")
+    expect(reply.json["code"] == "unknown_history", reply)
+    grow(context, node, channels)
+    context.note(f"{len(channels)} channels, a backup of {len(backup) >> 20} MiB")

@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Snapshots and restores as an operator meets them, on one node: curl, a reader that stalls, files that are replaced,
+sources that are cut, damaged, foreign or unreadable, an interrupted restore, and the owners of the new files."""
+import base64
+import json
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import subprocess
+
+from lib.context import PATIENCE, expect, wait_until
+from lib.programs import LETHECTL, LETHED, run as run_program
+from lib.rescue import back_up, lethed, served, write_journal
+
+TITLE = "snapshots with curl; bad sources; owners of a restored directory"
+CI_SECONDS = 1
+SECONDS = 1
+NOBODY = 65534
+
+
+def stall(node):
+    """A reader that takes nothing is cut off, and then no longer keeps deleted bytes in the files."""
+    with socket.socket() as link:
+        link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        link.connect(("127.0.0.1", node.port))
+        link.sendall(b"GET /v1/admin/snapshot HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        expect(link.recv(12) == b"HTTP/1.1 200", "no snapshot")
+        delete = served(node, "DELETE", "/v1/channels/2/room/messages/1?erase=1")
+        wait_until(lambda: served(node, "GET", f"/v1/deletes/{delete['delete_id']}")["purged_everywhere"], PATIENCE,
+                   "the delete is purged beside a stalled reader")
+
+
+def refuse(folder, sources, text, code=1):
+    into = folder / "a" / "new"
+    lethed("restore", "--from", *sources, "--data-dir", into, "--yes", code=code, text=text)
+    expect(not into.parent.exists(), f"a refused restore has left {into.parent}")
+
+
+def refuse_bad_sources(folder, node, backup, foreign):
+    whole = backup.read_bytes()
+    middle = len(whole) // 2
+    for name, content, text in (("cut", whole[:-1], "is cut"), ("empty", b"", "is empty"), ("text", b"{}\n", "neither"),
+                                ("flipped", whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:], "checksum")):
+        (folder / name).write_bytes(content)
+        refuse(folder, [folder / name], f"'{folder / name}': ")
+        code, _, err = run_program([LETHECTL, "backup", "verify", folder / name], may_fail=True)
+        expect(code == 1 and text in err, f"verify {name}: {code} {err}")
+    refuse(folder, [backup, foreign], "another cluster")
+    refuse(folder, [folder / "missing"], "No such file")
+    refuse(folder, [node.data_dir], "a node is using")
+    refuse(folder, [foreign], "--accept-missing-slots")
+    lethed("restore", "--from", backup, "--data-dir", folder / "a", code=2, text="--yes")
+    lethed("restore", "--from", backup, "--data-dir", folder, "--yes", code=2, text="is not empty")
+
+
+def interrupt(folder, backup):
+    into = folder / "interrupted"
+    with subprocess.Popen([LETHED, "restore", "--from", "-", "--data-dir", into, "--yes"], stdin=subprocess.PIPE,
+                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        process.stdin.write(backup.read_bytes()[:-100])
+        process.stdin.flush()
+        wait_until((into / "unfinished" / "db").exists, PATIENCE, "the restore writes")
+        wait_until(lambda: process.send_signal(signal.SIGINT) or process.poll() is not None, PATIENCE, "it ends")
+    expect(process.returncode == 1 and not into.exists(), f"exit code {process.returncode}")
+
+
+def check_owners(folder, node, backup):
+    """The root of a volume that belongs to the service's user."""
+    program, volume = shutil.copy(LETHED, folder), folder / "volume"
+    folder.parent.chmod(0o755)
+
+    def as_nobody(source):
+        return subprocess.run([program, "restore", "--from", source, "--data-dir", volume, "--yes"], user=NOBODY,
+                              group=NOBODY, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    for is_root in (True, False):
+        shutil.rmtree(volume, ignore_errors=True)
+        (volume / "lost+found").mkdir(0o700, parents=True)
+        os.chown(volume, NOBODY, NOBODY)
+        if is_root:
+            lethed("restore", "--from", backup, "--data-dir", volume, "--yes", code=0)
+        else:
+            for source in (backup, node.data_dir):
+                done = as_nobody(source)
+                expect(done.returncode == 1 and "Permission denied" in done.stderr, f"{source}: {done.stderr}")
+            os.chown(backup, NOBODY, NOBODY)
+            expect(as_nobody(backup).returncode == 0, "the service's user cannot restore")
+        others = [path for path in volume.rglob("*") if path.stat().st_uid != NOBODY]
+        expect(others == [volume / "lost+found"] and (volume / "promise").exists(), f"files of another owner: {others}")
+
+
+def run(context):
+    folder = pathlib.Path(context.directory) / "files"
+    folder.mkdir()
+    cluster, node = context.single(slot_count=1, settings={"http": {"reply_timeout": "1s"}})
+    _, other = context.single(slot_count=1)
+    cluster.start()
+    other.start().wait_ready()
+    for _ in range(8):
+        served(node, "POST", "/v1/channels/2/room/messages",
+               {"payload": base64.b64encode(context.random.randbytes(600_000)).decode()})
+    stall(node)
+
+    run_program(["curl", "-sfo", folder / "curl", f"http://{node.address}/v1/admin/snapshot"])
+    described = json.loads(run_program([LETHECTL, "backup", "verify", folder / "curl", "-o", "json"])[1])
+    expect((described["kind"], described["messages"], described["identity"]) ==
+           ("backup", 7, served(node, "GET", "/v1/cluster")["identity"]), described)
+    backup = pathlib.Path(back_up(context, [node]))
+    foreign = write_journal(context, [other])
+    expect(backup.stat().st_mode & 0o777 == 0o600, "others can read the backup")
+    for path in (backup, foreign):
+        code, _, err = run_program([LETHECTL, "journal", "--file", path, "--server", node.address], may_fail=True)
+        expect(code == 1 and "a restore may need it" in err, f"a journal replaces {path}: {err}")
+    refuse_bad_sources(folder, node, backup, foreign)
+    interrupt(folder, backup)
+    node.stop()
+    if os.geteuid() == 0:
+        check_owners(folder, node, backup)
+    else:
+        context.note("owners are checked only as root")
