@@ -168,7 +168,7 @@ static struct bounds find_bounds(struct world *world, const struct restore_sourc
 /* Whether the restore has claimed to know this delete. */
 static bool is_claimed(struct world *world, slot_id slot, uint64_t delete_index, const struct restore_plan *plan)
 {
-    return delete_index != 0 && !world->sim->has_wrong_stamps && !world->sim->has_lost_time &&
+    return delete_index != 0 && !world->sim->has_wrong_stamps &&
            witness_at(world->sim->witness, slot, delete_index)->applied_ms + CLOCK_ERROR_MS < plan->known_ms;
 }
 
@@ -206,7 +206,8 @@ static void check_channel(struct world *world, struct msg *msg, slot_id slot, co
 static void check_next_seq(struct world *world, struct store *store, struct msg *msg, slot_id slot,
                            const struct witness_channel *want)
 {
-    const struct command_part part = {want->name, .messages = &(struct message_body){0}, .messages_count = 1};
+    static const struct message_body body;
+    const struct command_part part = {.channel = want->name, .messages = &body, .messages_count = 1};
     struct blob *command = command_encode(&(struct command){COMMAND_APPEND, .append = {&part, 1}});
     struct msg_result *result = NULL;
     struct row_applied applied;

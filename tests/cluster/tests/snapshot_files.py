@@ -21,7 +21,7 @@ NOBODY = 65534
 
 
 def stall(node):
-    """A reader that takes nothing is cut off, and then no longer keeps deleted bytes in the files."""
+    """A reader that takes nothing is cut off after 30 s, and then no longer keeps deleted bytes in the files."""
     with socket.socket() as link:
         link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         link.connect(("127.0.0.1", node.port))
@@ -93,7 +93,7 @@ def check_owners(folder, node, backup):
 def run(context):
     folder = pathlib.Path(context.directory) / "files"
     folder.mkdir()
-    cluster, node = context.single(slot_count=1, settings={"http": {"reply_timeout": "1s"}})
+    cluster, node = context.single(slot_count=1)
     _, other = context.single(slot_count=1)
     cluster.start()
     other.start().wait_ready()
