@@ -3,7 +3,7 @@
 """bench-limits: measures overload, failover and other limits of three nodes on this machine.
 
     scripts/bench/limits.py [overload] [greedy] [failover] [idle] [start] [deletes] [erasure] [purge] [users] [backlog] [memory]
-                            [slow-reads] [sync] [readers] [feed] [stalled] [expiry] [--quick] [--json FILE] [--store DIR]
+                            [slow-reads] [sync] [readers] [feed] [stalled] [expiry] [backup] [--quick] [--json FILE] [--store DIR]
 
 overload   the maximum rate, then 0.9, 2 and 10 times that rate on a fixed schedule with clients that respect
            Retry-After, and 1,024 clients that do not: accepted and refused requests, latency, memory
@@ -26,6 +26,8 @@ feed       how far a feed is behind when a chat at its full rate ends, and the C
 stalled    memory and snapshots for 200 tails and feeds that are not read, and when their buffers are freed
 expiry     how late messages go: on an idle cluster (at most 5 s), and when 100,000 channels are due in one minute (at most
            60 s), by max_age, ttl and max_idle; CPU time while nothing is due in them, without and with a rule
+backup     a chat of 1 and 4 million messages: size, CPU time and memory of a backup, a journal and a restore, and the latency of
+           sends without and beside a backup
 
 --quick does a tenth of the work. `make bench-limits ARGS=...` first builds what is needed.
 """
@@ -43,6 +45,7 @@ import resource
 import shutil
 import socket
 import statistics
+import subprocess
 import sys
 import tempfile
 import threading
@@ -643,9 +646,48 @@ def expiry(report, scale):
         show(report, f"expiry: a new rule forgets {count:,} channels", seconds=time.monotonic() - began)
 
 
+def usage_of(*words):
+    """Runs a program, and returns its CPU time in seconds and its largest size in MiB."""
+    with subprocess.Popen(words, stdout=subprocess.DEVNULL) as process:
+        _, status, usage = os.wait4(process.pid, 0)
+    lib.equal(status, 0, f"the status of {words}")
+    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
+
+
+def backup(report, scale):
+    with Nodes() as cluster, tempfile.TemporaryDirectory(prefix="bench-backup-") as folder:
+        stored = 0
+
+        def write(kind):
+            before = sum(cluster.cpu_s())
+            cpu_s, _ = usage_of(lib.LETHECTL, kind, "--file", f"{folder}/{kind}", "--server", cluster.servers())
+            return cpu_s + sum(cluster.cpu_s()) - before, os.path.getsize(f"{folder}/{kind}") / 2**20
+        for count in (round(1e6 * scale), round(4e6 * scale)):
+            cluster.chat("-c", 8, "-b", 1000, "-n", (count - stored) // 1000, "--stored", stored)
+            stored = count
+            cluster.flush()
+            cluster.settle_tables()
+            before = cluster.largest_mib()
+            with beside(cluster.largest_mib, 0.1) as sizes:
+                (backup_s, backup_mib), (journal_s, journal_mib) = write("backup"), write("journal")
+            show(report, f"backup: {count:,} messages", cpu_s=backup_s, mib=backup_mib,
+                 times_the_tables=backup_mib * 2**20 / cluster.disk_bytes()[0], node_grows_mib=max(sizes) - before)
+            show(report, f"backup: {count:,}, journal", cpu_s=journal_s, mib=journal_mib, percent=100 * journal_mib / backup_mib)
+            cpu_s, largest_mib = usage_of(lib.LETHED, "restore", "--from", f"{folder}/backup", f"{folder}/journal",
+                                          "--data-dir", f"{folder}/{count}", "--yes")
+            show(report, f"backup: {count:,}, restore", cpu_s=cpu_s, largest_mib=largest_mib)
+        p99_ms = {False: [], True: []}
+        for turn, is_beside in enumerate((False, True) * 3):
+            with beside(lambda: write("backup"), 0.1) if is_beside else contextlib.nullcontext():
+                got = cluster.chat("-r", 2000, "-n", 20000, "--stored", stored + 20000 * turn)
+            p99_ms[is_beside].append(latency(got)["p99_ms"])
+        alone_ms, beside_ms = map(statistics.median, p99_ms.values())
+        show(report, "backup: p99 of 2,000 sends/s", alone_ms=alone_ms, beside_ms=beside_ms, times=beside_ms / alone_ms)
+
+
 PARTS = {"overload": overload, "greedy": greedy, "failover": failover, "idle": idle, "start": start, "deletes": deletes, "erasure": erasure, "purge": purge, "users": users,
          "backlog": backlog, "memory": memory, "slow-reads": slow_reads, "sync": sync, "readers": readers, "feed": feed,
-         "stalled": stalled, "expiry": expiry}
+         "stalled": stalled, "expiry": expiry, "backup": backup}
 
 
 def main():

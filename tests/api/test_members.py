@@ -75,3 +75,10 @@ def test_jobs_of_the_cluster(_daemon):
         equal((reply.status, reply.headers["location"]), (202, "/v1/jobs/members-1"))
         equal([job["kind"] for job in client.get("/v1/jobs", expect=200).json["jobs"]], ["place_slots"])
         equal(client.get("/v1/jobs/members-1", expect=200).json["items"], [])
+
+
+def test_snapshot(daemon):
+    client = Client(daemon)
+    backup, journal = (client.get(f"/v1/admin/snapshot?slot=0&journal={flag}", expect=200).body for flag in ("false", "true"))
+    check(backup and journal and backup != journal)
+    client.get("/v1/admin/snapshot?slot=65536", expect=400)
