@@ -102,7 +102,8 @@ static struct restore_source changed_snapshot(struct msg *msg, bool is_journal, 
         abort();
     struct raft_pos pos = msg_snapshot_info(snapshot)->applied;
     add_changed(rows, is_journal, changes, &chunk);
-    snapshot_write_begin(writer, &(struct snapshot_head){is_journal, "fuzz", {{1}, 1}, 1, .index = pos.index, .term = pos.term}, &file);
+    snapshot_write_begin(
+        writer, &(struct snapshot_head){is_journal, "fuzz", {{1}, 1}, 1, .index = pos.index, .term = pos.term}, &file);
     snapshot_write_rows(writer, buf_bytes(&chunk.rows), &file);
     snapshot_write_end(writer, (struct snapshot_counts){0}, &file);
     struct restore_source ret = memrestore_file("snapshot", buf_bytes(&file));

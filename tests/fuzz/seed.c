@@ -363,7 +363,6 @@ static void put_job(uint32_t number, struct buf *buf)
                                         .progress = 100000 * number,
                                         .created_ms = 1000,
                                         .text = "no room",
-                                        .subject = "nightly-1",
                                         .items = items,
                                         .items_count = number % 3});
 }
@@ -544,10 +543,12 @@ static const struct {
     const char *name;
     seed_maker *make;
 } makers[] = {
-    {"command", make_command}, {"packet", make_packet},         {"chunk", make_chunk},     {"hello", make_hello},
-    {"call", make_call},       {"frame", make_frame},           {"record", make_record},   {"cursor", make_cursor},
-    {"remote", make_remote},   {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
-    {"install", make_install}, {"fetch", make_fetch},           {"peer", make_peer}, {"snapshot", make_operations},
+    {"command", make_command},       {"packet", make_packet},   {"chunk", make_chunk},
+    {"hello", make_hello},           {"call", make_call},       {"frame", make_frame},
+    {"record", make_record},         {"cursor", make_cursor},   {"remote", make_remote},
+    {"operations", make_operations}, {"members", make_members}, {"answer", make_answer},
+    {"install", make_install},       {"fetch", make_fetch},     {"peer", make_peer},
+    {"snapshot", make_operations},
 };
 
 static void make_folder(const char *path)

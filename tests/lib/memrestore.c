@@ -24,8 +24,8 @@ struct store *memrestore_open(struct memdisk *disk, const char *cluster_id, node
 
 struct msg *memrestore_msg(struct store *store)
 {
-    return msg_new(&(struct msg_options){store, store_identity(store)->slot_count, .memory_bytes = 1 << 20,
-                                         .recent_changes = 64});
+    return msg_new(
+        &(struct msg_options){store, store_identity(store)->slot_count, .memory_bytes = 1 << 20, .recent_changes = 64});
 }
 
 enum err memrestore_write_slot(struct msg *msg, struct snapshot_head *head, bool is_broken, struct buf *out)

@@ -73,7 +73,8 @@ static bool add_slot(struct machine *machine, slot_id slot, struct snapshot *sna
     if (!copy_open(machine, &copy))
         return false;
     store_last_applied(copy.store, slot, &applied);
-    const struct witness_entry *entry = applied.index == 0 ? NULL : witness_at(world->sim->witness, slot, applied.index);
+    const struct witness_entry *entry =
+        applied.index == 0 ? NULL : witness_at(world->sim->witness, slot, applied.index);
     struct snapshot_head head = {snapshot->is_journal, "simulated", copy.cluster, world->slots, .slot = slot};
     struct msg *msg = memrestore_msg(copy.store);
     enum err err = entry != NULL && entry->is_applied && entry->committed_by == applied.term
@@ -147,7 +148,8 @@ static struct replica newest_replica(const struct restore_source *sources, uint3
     return ret;
 }
 
-static struct bounds find_bounds(struct world *world, const struct restore_source *sources, uint32_t count, slot_id slot)
+static struct bounds find_bounds(struct world *world, const struct restore_source *sources, uint32_t count,
+                                 slot_id slot)
 {
     const struct snapshots *snapshots = world->sim->snapshots;
     struct raft_pos newest[2] = {{0}}; /* of the backups, and of the journals */
@@ -179,7 +181,8 @@ static void check_channel(struct world *world, struct msg *msg, slot_id slot, co
     struct msg_page page;
     uint32_t at = 0;
     arena_init(&arena);
-    enum err err = msg_get_page(msg, &(struct msg_page_query){want->name, .limit = MSG_PAGE_MAX_MESSAGES}, &arena, &page, NULL);
+    enum err err =
+        msg_get_page(msg, &(struct msg_page_query){want->name, .limit = MSG_PAGE_MAX_MESSAGES}, &arena, &page, NULL);
     assert(err == OK && !page.more);
     for (uint64_t seq = 1; seq <= want->last_seq; seq++) {
         const struct witness_message *message = &want->messages[seq - 1];
@@ -190,13 +193,15 @@ static void check_channel(struct world *world, struct msg *msg, slot_id slot, co
             at++;
         const struct msg_message *got = at < page.messages_count ? &page.messages[at] : NULL;
         bool is_shown = got != NULL && got->seq == seq && got->message_id == message->id;
-        const char *fault = is_shown && is_deleted                                           ? "shows the deleted"
-                            : is_shown && is_claimed(world, slot, message->delete_index, plan) ? "claims to know the delete of"
-                            : is_shown && message_version(&got->body) < text.version         ? "shows a replaced text of"
-                            : !is_shown && bounds.is_exact && is_supplied && !is_deleted     ? "lacks"
-                                                                                             : NULL;
+        const char *fault = is_shown && is_deleted ? "shows the deleted"
+                            : is_shown && is_claimed(world, slot, message->delete_index, plan)
+                                ? "claims to know the delete of"
+                            : is_shown && message_version(&got->body) < text.version     ? "shows a replaced text of"
+                            : !is_shown && bounds.is_exact && is_supplied && !is_deleted ? "lacks"
+                                                                                         : NULL;
         if (fault != NULL)
-            world_fail(world, "I42: a restore %s seq %llu of '%c' in slot %u", fault, LLU(seq), want->name.id.data[0], slot);
+            world_fail(world, "I42: a restore %s seq %llu of '%c' in slot %u", fault, LLU(seq), want->name.id.data[0],
+                       slot);
         tally_add(&world->sim->events, "RESTORE_DROPS", is_deleted && message->append_index <= bounds.supplied);
     }
     arena_done(&arena);

@@ -61,7 +61,7 @@ def check_channels(node, before, at_end):
         expect(all(seq in found for seq in old if final.get(seq) == old[seq]), f"{channel}: a message is missing")
         reply = served(node, "POST", f"/v1/channels/{channel[0]}/{channel[1]}/messages", {"payload": "new"})
         expect(reply["message_seq"] > max(last, final_last), f"{channel}: seq {reply['message_seq']} is used again")
-        expect(reply["message_id"] > max((id_ for id_, _ in final.values()), default=0), f"{channel}: an id is used again")
+        expect(all(int(reply["message_id"]) > int(id_) for id_, _ in final.values()), f"{channel}: an id is used again")
 
 
 def lose_all(cluster):

@@ -159,7 +159,8 @@ struct msg_result past_apply(struct past *past, uint32_t slot, struct command co
     command.time_ms = past->time_ms;
     struct blob *encoded = command_encode(&command);
     struct msg_result *result = append(past, slot, blob_bytes(encoded)), ret = *result;
-    ret.appends = (void *)arena_copy(&past->arena, bytes_of(ret.appends, ret.appends_count * sizeof(*ret.appends))).data;
+    ret.appends =
+        (void *)arena_copy(&past->arena, bytes_of(ret.appends, ret.appends_count * sizeof(*ret.appends))).data;
     ret.deleted.ranges = NULL;
     msg_result_free(result);
     blob_unref(encoded);
@@ -199,7 +200,8 @@ void source_done(struct source *source)
 void past_add_slot(struct past *past, struct source *snapshot, bool is_broken)
 {
     uint32_t slot = snapshot->slots_done;
-    struct snapshot_head head = {snapshot->kind == JOURNAL, "test", past->cluster, SLOTS, slot, .known_ms = past->time_ms};
+    struct snapshot_head head = {snapshot->kind == JOURNAL, "test", past->cluster, SLOTS, slot,
+                                 .known_ms = past->time_ms};
     ck_assert_int_eq(memrestore_write_slot(past->now.msg, &head, is_broken, &snapshot->bytes), OK);
     snapshot->slots[slot] = (struct holding){true, .last = past->logs[slot].last};
     snapshot->slots_done += !is_broken;
@@ -225,8 +227,9 @@ static void put_log(const struct past *past, uint32_t slot, const struct holding
     }
     store_put_hard_state(batch, slot, &(struct raftlog_state){holding->last.term, 0, holding->committed});
     if (holding->committed > log->base.index)
-        store_put_current(batch, slot,
-                          (struct row_current){holding->committed, entry_at(past, slot, holding->committed)->time_ms + 1});
+        store_put_current(
+            batch, slot,
+            (struct row_current){holding->committed, entry_at(past, slot, holding->committed)->time_ms + 1});
     if (!holding->is_whole)
         store_put_slot_value(batch, slot, STORE_SLOT_INSTALLING, bytes_of_string("marker"));
 }

@@ -258,7 +258,8 @@ END_TEST
 Suite *suite_cases(void)
 {
     return UNIT_SUITE("cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
-                      sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out, a_lost_log_takes_back_the_time,
-                      a_journal_counts_beside_an_old_copy, an_old_job_does_not_begin_again,
-                      a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
+                      sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
+                      a_lost_log_takes_back_the_time, a_journal_counts_beside_an_old_copy,
+                      an_old_job_does_not_begin_again, a_repeated_slot_leaves_no_bytes,
+                      a_journal_ignores_expiries_and_edits);
 }

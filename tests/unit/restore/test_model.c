@@ -81,7 +81,8 @@ static void draw_send(struct run *run, uint32_t c)
         body.client_msg_no = past_text(run->past, "no %u", run->serial);
     struct msg_append_result result = append(run, c, &body, NULL);
     if (result.err == OK && body.client_msg_no.len > 0)
-        run->sends[run->sends_count++] = (struct send){run->channels[c], body, result.seq, .stored_index = result.log_index};
+        run->sends[run->sends_count++] =
+            (struct send){run->channels[c], body, result.seq, .stored_index = result.log_index};
 }
 
 static void draw_retry(struct run *run, uint32_t c)
@@ -158,7 +159,8 @@ static void draw_forget(struct run *run, uint32_t c)
 static void draw_limits(struct run *run, uint32_t c)
 {
     const struct command_set_retention limits = {run->channels[c], .max_messages = rng_below(&run->rng, 3) * 1000};
-    (void)past_apply(run->past, slot_of(limits.channel), (struct command){COMMAND_SET_RETENTION, .set_retention = limits});
+    (void)past_apply(run->past, slot_of(limits.channel),
+                     (struct command){COMMAND_SET_RETENTION, .set_retention = limits});
 }
 
 /* The commands that concern a whole slot. */
@@ -179,7 +181,8 @@ static void draw_upkeep(struct run *run, uint32_t c)
         {COMMAND_CONSUMER, .consumer = {.stated.name = past_text(run->past, "c%u", c), .removes = one_in(run, 3)}},
         {COMMAND_MEMBERS, .members = {0, buf_bytes(&encoded)}}};
     struct command command = commands[rng_below(&run->rng, ARRAY_LEN(commands))];
-    (void)past_apply(run->past, command.kind == COMMAND_CONSUMER || command.kind == COMMAND_MEMBERS ? 0 : slot, command);
+    (void)past_apply(run->past, command.kind == COMMAND_CONSUMER || command.kind == COMMAND_MEMBERS ? 0 : slot,
+                     command);
     members_done(&table);
     buf_done(&encoded);
 }
@@ -250,7 +253,8 @@ static void add_stale_entry(struct run *run, uint32_t slot, struct holding *hold
 {
     const struct message_body body = {.payload = bytes_of_string("stale"), .from_uid = bytes_of_string("ghost")};
     const struct command_part part = {run->channels[slot], .messages = &body, .messages_count = 1};
-    struct blob *command = command_encode(&(struct command){COMMAND_APPEND, 0, run->past->time_ms, .append = {&part, 1}});
+    struct blob *command =
+        command_encode(&(struct command){COMMAND_APPEND, 0, run->past->time_ms, .append = {&part, 1}});
     holding->stale = arena_copy(&run->past->arena, blob_bytes(command));
     holding->last = run->past->logs[slot].last;
     holding->last.index++;
@@ -297,9 +301,9 @@ static void draw_history(struct run *run)
     static const struct {
         unsigned weight;
         void (*draw)(struct run *run, uint32_t channel);
-    } kinds[] = {{40, draw_send},  {3, draw_retry},     {1, draw_hole},   {9, draw_delete},
-                 {6, draw_edit},   {3, draw_forget},    {3, draw_limits}, {7, draw_upkeep},
-                 {5, draw_job},    {10, draw_broadcast}, {2, draw_election}, {11, draw_source}};
+    } kinds[] = {{40, draw_send}, {3, draw_retry},      {1, draw_hole},     {9, draw_delete},
+                 {6, draw_edit},  {3, draw_forget},     {3, draw_limits},   {7, draw_upkeep},
+                 {5, draw_job},   {10, draw_broadcast}, {2, draw_election}, {11, draw_source}};
     for (unsigned step = 0; step < STEPS; step++) {
         uint64_t drawn = rng_below(&run->rng, 100), kind = 0;
         for (; drawn >= kinds[kind].weight; kind++)
@@ -371,7 +375,7 @@ static void check_channel(struct run *run, const struct expected *want, struct c
     uint64_t bytes = 0;
     for (uint32_t i = 0; want->has_messages[slot] && i < supplied.messages_count; i++) {
         const struct msg_message *old = &supplied.messages[i], *new = find_seq(&decided, old->seq);
-        replaced += new != NULL && new->body.edits != old->body.edits;
+        replaced += new != NULL &&new->body.edits != old->body.edits;
         if (new == NULL || new->body.edits != old->body.edits)
             continue;
         const struct msg_message *one = find_seq(&got, old->seq);
@@ -388,7 +392,8 @@ static void check_channel(struct run *run, const struct expected *want, struct c
     ck_assert_msg(got.messages_count == kept, "%u messages instead of %u", got.messages_count, kept);
     if (!want->has_source[slot])
         return;
-    struct msg_channel figures = figures_of(run, &want->result, channel), model = figures_of(run, &want->decider, channel);
+    struct msg_channel figures = figures_of(run, &want->result, channel),
+                       model = figures_of(run, &want->decider, channel);
     ck_assert_uint_eq(figures.bytes, bytes);
     ck_assert_uint_eq(figures.deleted_count, model.deleted_count + replaced);
     ck_assert_uint_eq(figures.created_ms, model.created_ms);
@@ -433,7 +438,8 @@ static void check_job(struct run *run, const struct expected *want, struct bytes
         runs |= known.items[0].state == USER_DELETION_RUNNING;
     }
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
-        struct msg_user_deletions known = jobs_of(run, &want->decider, slot, id), got = jobs_of(run, &want->result, slot, id);
+        struct msg_user_deletions known = jobs_of(run, &want->decider, slot, id),
+                                  got = jobs_of(run, &want->result, slot, id);
         bool was_done = want->has_source[slot] && known.count == 1 && known.items[0].state == USER_DELETION_DONE;
         if (got.count == 0 && known.count == 0 && run->past->logs[slot].base.index > 0)
             continue; /* the job can be of the earlier cluster, and too old: see an_old_job_does_not_begin_again */
@@ -460,7 +466,8 @@ static void check_slots(struct run *run, const struct expected *want, const stru
         struct msg_user_deletions jobs = jobs_of(run, &want->decider, slot, BYTES_NONE);
         for (uint32_t i = 0; i < jobs.count; i++)
             check_job(run, want, jobs.items[i].job);
-        if (want->has_messages[slot] && want->decided[slot] < log->last.index) /* the first entry that it does not know */
+        if (want->has_messages[slot] &&
+            want->decided[slot] < log->last.index) /* the first entry that it does not know */
             ck_assert_uint_le(plan->known_ms, log->entries[want->decided[slot] - log->base.index].time_ms);
     }
     ck_assert_uint_eq(plan->missing_count, missing);
@@ -525,7 +532,8 @@ static struct memdisk *check_restore(struct run *run)
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
         struct msg_check check;
         ck_assert_ok(msg_recompute(want.result.msg, slot, &check, why));
-        ck_assert_msg(check.is_consistent && hash128_is_equal(check.stored, check.recomputed), "%s", check.inconsistency);
+        ck_assert_msg(check.is_consistent && hash128_is_equal(check.stored, check.recomputed), "%s",
+                      check.inconsistency);
     }
     struct memdisk *ret = memdisk_clone(restore.disk);
     state_close(&want.supplier);
@@ -547,7 +555,8 @@ static void run_seed(uint64_t seed)
         run->past = past_new(restored, cluster);
         run->sends_count = run->sources_count = run->reached = 0;
         for (uint32_t c = 0; c < CHANNELS; c++)
-            run->channels[c] = past_channel(run->past, (const char[]){'r', 'o', 'o', 'm', (char)('a' + c), 0}, c % SLOTS);
+            run->channels[c] =
+                past_channel(run->past, (const char[]){'r', 'o', 'o', 'm', (char)('a' + c), 0}, c % SLOTS);
         draw_history(run);
         restored = NULL;
         for (int i = 0; i < RESTORES && run->sources_count > 0; i++) {
