@@ -72,3 +72,8 @@ struct bytes name_key_of(struct channel channel, struct name_key *space)
     memcpy(space->data + 1, channel.id.data, channel.id.len);
     return bytes_of(space->data, 1 + channel.id.len);
 }
+
+bool journal_keeps_record(const struct row_delete_record *record)
+{
+    return (!delete_is_by_retention(&record->origin) && !delete_is_edit(&record->origin)) || MUTANT(journal_has_all);
+}

@@ -28,10 +28,7 @@ struct name_key {
 struct bytes name_key_of(struct channel channel, struct name_key *space);
 
 /* Whether a journal has this record. It lacks those of expiries and edits, whose number grows with the messages. */
-static inline bool journal_keeps_record(const struct row_delete_record *record)
-{
-    return (!delete_is_by_retention(&record->origin) && !delete_is_edit(&record->origin)) || MUTANT(journal_has_all);
-}
+bool journal_keeps_record(const struct row_delete_record *record);
 
 /* ---- journal.c ------------------------------------------------------------------------------------- */
 struct journal_channel {

@@ -220,6 +220,25 @@ static void count_leftover(struct bytes key, uint64_t version, void *count)
     ++*(int *)count;
 }
 
+START_TEST(a_forgotten_channel_leaves_no_name)
+{
+    struct msg_forgets plan;
+    begin();
+    send_some(1);
+    sources[0] = past_snapshot(past, false);
+    delete_one(1, "op");
+    const struct msg_forgets_query query = {0, selection_of_channel(room), .below_index = UINT64_MAX};
+    ck_assert_ok(msg_plan_forgets(past->now.msg, &query, &past->arena, &plan, why));
+    (void)past_apply(past, 0, (struct command){COMMAND_FORGET, .forget = plan.commands[0]});
+    sources[1] = past_snapshot(past, true);
+    for (uint32_t count = 1; count <= 2; count++) {
+        ck_assert_int_eq(restore(count), OK);
+        ck_assert(state_has_text(&(struct state){.store = result.store}, 0, room.id) == (count == 1));
+    }
+    end();
+}
+END_TEST
+
 START_TEST(a_repeated_slot_leaves_no_bytes)
 {
     static const uint8_t large[2 << 20]; /* more than a restore keeps in memory */
@@ -260,6 +279,6 @@ Suite *suite_cases(void)
     return UNIT_SUITE("cases", 60, every_cut_and_every_flipped_bit_is_found, a_missing_frame_is_found,
                       sources_of_two_clusters_are_refused, a_damaged_replica_is_left_out,
                       a_lost_log_takes_back_the_time, a_journal_counts_beside_an_old_copy,
-                      an_old_job_does_not_begin_again, a_repeated_slot_leaves_no_bytes,
-                      a_journal_ignores_expiries_and_edits);
+                      an_old_job_does_not_begin_again, a_forgotten_channel_leaves_no_name,
+                      a_repeated_slot_leaves_no_bytes, a_journal_ignores_expiries_and_edits);
 }
