@@ -246,12 +246,17 @@ static enum err take_from_journal(void *arg, const struct store_row *row, const 
  * the name of their channel, so that channel must still exist. */
 static void take_omitted(struct msg_merge *merge, const struct store_row *row, const struct chunk_row *raw)
 {
-    const struct msg_journal *journal = merge->options.journal;
-    if (row->family == STORE_DEDUP && map_find(merge->dedup_ids, dedup_key(row)) == NULL &&
-        (journal_find(journal, row->channel, row->dedup.log_index) != NULL || MUTANT(restore_keeps_names)))
+    bool is_dedup = row->family == STORE_DEDUP && map_find(merge->dedup_ids, dedup_key(row)) == NULL;
+    bool is_record = row->family == STORE_DELETE_LOG && !journal_keeps_record(&row->record) &&
+                     row->number > merge->state.floor && row->channel.id.len > 0;
+    if (!is_dedup && !is_record)
+        return;
+    uint64_t index = is_dedup ? row->dedup.log_index : row->number;
+    if (journal_find(merge->options.journal, row->channel, index) == NULL && !MUTANT(restore_keeps_names))
+        return;
+    if (is_dedup)
         put_dedup(merge, row, raw);
-    if (row->family == STORE_DELETE_LOG && !journal_keeps_record(&row->record) && row->number > merge->state.floor &&
-        row->channel.id.len > 0 && journal_find(journal, row->channel, row->number) != NULL)
+    else
         put_row(merge, row, raw);
 }
 

@@ -224,7 +224,8 @@ START_TEST(a_forgotten_channel_leaves_no_name)
 {
     struct msg_forgets plan;
     begin();
-    send_some(1);
+    send_some(2);
+    delete_one(2, DELETE_OPERATOR_RETENTION); /* only the backup has this record */
     sources[0] = past_snapshot(past, false);
     delete_one(1, "op");
     const struct msg_forgets_query query = {0, selection_of_channel(room), .below_index = UINT64_MAX};
