@@ -855,6 +855,8 @@ paths:
         other form of it. If a request became several deletes, the certificate of its `delete_id` covers all of them.
       parameters:
       - $ref: '#/components/parameters/delete_id'
+      - $ref: '#/components/parameters/certificate_wait'
+      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
@@ -1168,6 +1170,14 @@ paths:
         schema:
           type: string
           maxLength: 255
+      - name: salt
+        in: query
+        description: >-
+          32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
+          a 504. Use a new salt for each erasure. By default, the node makes one.
+        schema:
+          type: string
+          example: 00112233445566778899aabbccddeeff
       - name: block
         in: query
         description: >-
@@ -2407,6 +2417,8 @@ paths:
         Keep the reply unchanged: `lethectl certificate verify` accepts no other form of it.
       parameters:
       - $ref: '#/components/parameters/job_id'
+      - $ref: '#/components/parameters/certificate_wait'
+      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2434,10 +2446,13 @@ paths:
       - $ref: '#/components/parameters/job_id'
       - name: wait
         in: query
-        description: Waits until a job that deletes messages has ended, and all consumers concerned have confirmed it.
+        description: >-
+          Waits until a job that deletes messages has ended, and all nodes have purged its messages, or all consumers concerned
+          have confirmed it.
         schema:
           type: string
           enum:
+          - purged
           - confirmed
       - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
@@ -5477,6 +5492,9 @@ components:
           description: messages are deleted only in channels whose ids begin so. null when a job with `forget_channels` has ended
         forget_channels:
           type: boolean
+        purged_everywhere:
+          type: boolean
+          description: only with `wait=purged`; whether all nodes have purged the messages. `detail` names one that has not
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
@@ -6665,6 +6683,12 @@ components:
             `from_uid`, only channels in which these users have written. Such a channel then looks as if it had never
             existed, but its next message gets a seq above all earlier ones.
           example: true
+        salt:
+          type: string
+          description: >-
+            32 random hex digits in lower case. A repeated request with the same salt continues the same job, for example after
+            a 504. Use a new salt for each erasure. By default, the node makes one.
+          example: 00112233445566778899aabbccddeeff
         block:
           type: boolean
           description: >-
@@ -7500,6 +7524,14 @@ components:
       description: Only channels whose ids begin so. Needs `channel_type`. A token for a prefix must give this or `channel_id`.
       schema:
         type: string
+    certificate_wait:
+      name: wait
+      in: query
+      description: Waits until all nodes have purged the messages. The reply is 409 if `timeout` ends first.
+      schema:
+        type: string
+        enum:
+        - purged
     wait:
       name: wait
       in: query

@@ -24,7 +24,7 @@ struct certificate_key;
 
 /* Reads the key from a PEM file. If the file does not exist, makes a key and stores it there, readable only for this
  * user. The caller frees *ret. Errors: those of file_read and file_write_atomic
- *         ERR_BAD_FORMAT  the file does not have an Ed25519 key */
+ *         ERR_BAD_FORMAT  the file is not exactly as it was written */
 MUST_USE enum err certificate_key_open(const char *path, struct certificate_key **ret, struct why *why);
 void certificate_key_free(struct certificate_key *key); /* may be NULL */
 void certificate_key_public(const struct certificate_key *key, uint8_t ret_public[CERTIFICATE_KEY_BYTES]);
@@ -39,6 +39,9 @@ enum { CERTIFICATE_SALT_DIGITS = 32 };
 
 /* Makes a secret of random hex digits. */
 void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1]);
+bool certificate_is_salt(struct bytes text); /* whether it has that form */
+/* Returns SHA-256 of the salt and of any bytes, as hex digits in arena. */
+struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena);
 /* Returns SHA-256 of the salt and the names in the selection, as hex digits in arena. README.md has the text. Without
  * the salt, no one can test whether a name is among them. */
 struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena);

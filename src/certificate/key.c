@@ -21,25 +21,45 @@ struct certificate_key {
 static const uint8_t der_prefix[DER_PREFIX_BYTES] = {0x30, 0x2a, 0x30, 0x05, 0x06, 0x03,
                                                      0x2b, 0x65, 0x70, 0x03, 0x21, 0x00};
 
-/* Makes a key and stores it. *ret_pair may also be set after an error. */
-static enum err make_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
+/* The file has the private key in PEM form, and then its public key. Any 32 bytes are a private key, so only the public
+ * key shows a flipped bit. The caller cleanses out. */
+static void append_file(EVP_PKEY *pair, struct buf *out)
 {
     BIO *text = BIO_new(BIO_s_secmem());
-    char *data = NULL;
-    *ret_pair = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
-    assert(text != NULL && *ret_pair != NULL);
-    int written = PEM_write_bio_PKCS8PrivateKey(text, *ret_pair, NULL, NULL, 0, NULL, NULL);
+    uint8_t public_key[CERTIFICATE_KEY_BYTES];
+    char *data = NULL, public_text[CERTIFICATE_KEY_TEXT_SIZE];
+    assert(text != NULL);
+    int written = PEM_write_bio_PKCS8PrivateKey(text, pair, NULL, NULL, 0, NULL, NULL);
     assert(written == 1);
     (void)written;
     long len = BIO_get_mem_data(text, &data);
-    enum err err = file_write_atomic(path, bytes_of(data, (size_t)len), 0600, why);
+    certificate_key_public(&(struct certificate_key){pair}, public_key);
+    certificate_key_format(public_key, public_text);
+    buf_printf(out, "%.*sPublic key: %s\n", (int)len, data, public_text);
     BIO_free(text);
+}
+
+static void cleanse(struct buf *secret)
+{
+    OPENSSL_cleanse(secret->data, secret->len);
+    buf_done(secret);
+}
+
+/* Makes a key and stores it. *ret_pair may also be set after an error. */
+static enum err make_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
+{
+    struct buf text = BUF_INIT;
+    *ret_pair = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+    assert(*ret_pair != NULL);
+    append_file(*ret_pair, &text);
+    enum err err = file_write_atomic(path, buf_bytes(&text), 0600, why);
+    cleanse(&text);
     return err;
 }
 
 static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
 {
-    struct buf pem = BUF_INIT;
+    struct buf pem = BUF_INIT, expected = BUF_INIT;
     enum err err = file_read(path, KEY_FILE_MAX_BYTES, &pem, why);
     if (err == OK) {
         BIO *text = BIO_new_mem_buf(pem.data, (int)pem.len);
@@ -48,11 +68,14 @@ static enum err read_file(const char *path, EVP_PKEY **ret_pair, struct why *why
         *ret_pair = PEM_read_bio_PrivateKey(text, NULL, NULL, (void *)(uintptr_t)"");
         BIO_free(text);
         ERR_clear_error();
-        if (*ret_pair == NULL || EVP_PKEY_get_id(*ret_pair) != EVP_PKEY_ED25519)
-            err = why_set(why, ERR_BAD_FORMAT, "%s does not have an Ed25519 key", path);
-        OPENSSL_cleanse(pem.data, pem.len);
+        if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
+            append_file(*ret_pair, &expected);
+        if (expected.len == 0 || (!bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)) && !MUTANT(any_key_file)))
+            err = why_set(why, ERR_BAD_FORMAT,
+                          "%s is damaged: put back a copy, or remove it to give the node a new key", path);
     }
-    buf_done(&pem);
+    cleanse(&pem);
+    cleanse(&expected);
     return err;
 }
 

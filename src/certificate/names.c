@@ -33,6 +33,24 @@ void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1])
     format_hex(secret, sizeof(secret), ret_salt);
 }
 
+bool certificate_is_salt(struct bytes text)
+{
+    bool ret = text.len == CERTIFICATE_SALT_DIGITS;
+    for (size_t i = 0; ret && i < text.len; i++)
+        ret = (text.data[i] >= '0' && text.data[i] <= '9') || (text.data[i] >= 'a' && text.data[i] <= 'f');
+    return ret;
+}
+
+struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena)
+{
+    struct buf text = BUF_INIT;
+    buf_printf(&text, "%s\n", salt);
+    buf_append_bytes(&text, secret);
+    struct bytes digits = hash_of(buf_bytes(&text), arena);
+    buf_done(&text);
+    return digits;
+}
+
 /* Names have no control characters, so different selections have different lines. */
 static void put_line(struct buf *text, const char *condition, struct bytes name)
 {
@@ -46,12 +64,11 @@ static void put_line(struct buf *text, const char *condition, struct bytes name)
 struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena)
 {
     struct buf text = BUF_INIT;
-    buf_printf(&text, "%s\n", salt);
     for (struct bytes users = selection->from_uid, name; selection_next_user(&users, &name);)
         put_line(&text, "from_uid", name);
     put_line(&text, "channel_id", selection->channel_id);
     put_line(&text, "channel_prefix", selection->channel_prefix);
-    struct bytes digits = hash_of(buf_bytes(&text), arena);
+    struct bytes digits = certificate_hash_salted(salt, buf_bytes(&text), arena);
     buf_done(&text);
     return digits;
 }

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The certificate of a delete whose messages are purged."""
 import hashlib
+import os
 
-from ..cluster.lib import check, equal, wait_until
+from ..cluster.lib import check, equal
 from .lib import Client, path_of
 
 
@@ -11,9 +12,10 @@ def test_certificate(daemon):
     channel = (2, "certificate")
     path = path_of(channel)
     client.fill(channel, 20)
+    client.get("/v1/deletes/0-1/certificate?wait=applied", expect=400)
     # Without `erase`, the purge has time until erasure.deadline.
     later = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json["delete_id"]
-    refused = client.get(f"/v1/deletes/{later}/certificate", expect=409).json
+    refused = client.get(f"/v1/deletes/{later}/certificate?wait=purged&timeout=300ms", expect=409).json
     check(refused["code"] == "conflict" and "node 1 (" in refused["detail"], refused)
     now = client.delete(f"{path}/messages?start_seq=3&end_seq=5&erase=1&reason=r&operator=o", expect=200).json
     client.get(f"/v1/deletes/{now['delete_id']}?wait=purged&timeout=40s", expect=200)
@@ -31,8 +33,7 @@ def test_certificate(daemon):
 
 def certified(client, delete_id):
     """What the certificate says about the delete, when it is purged"""
-    client.get(f"/v1/deletes/{delete_id}?wait=purged&timeout=40s", expect=200)
-    found = client.get(f"/v1/deletes/{delete_id}/certificate", expect=200).json["delete"]
+    found = client.get(f"/v1/deletes/{delete_id}/certificate?wait=purged&timeout=40s", expect=200).json["delete"]
     return found["seqs"], found["deleted_count"], found["already_deleted"]
 
 
@@ -68,12 +69,7 @@ def test_certificate_of_a_job(daemon):
     equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
     begun = client.delete("/v1/users/certified/messages?erase=1&reason=r&operator=o", expect=202)
     job, salt = begun.headers["location"], begun.json["salt"]
-
-    def certificate():
-        reply = client.get(f"{job}/certificate")
-        check(reply.status != 409 or reply.json["code"] == "conflict" and "node 1 (" in reply.json["detail"], reply)
-        return reply.status != 409 and reply
-    reply = wait_until(certificate, 60, "a certificate", pause=0.1)
+    reply = client.get(f"{job}/certificate?wait=purged&timeout=45s")
     found = reply.json
     equal((reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["messages"]), (200, "o", "r", 20))
     equal([part["member"]["node"] for part in found["members"]], [1])
@@ -82,3 +78,20 @@ def test_certificate_of_a_job(daemon):
     equal(found["job"]["names_hash"], hashlib.sha256(f"{salt}\nfrom_uid=certified\n".encode()).hexdigest())
     client.get("/v1/jobs/user-0123456789abcdef/certificate", expect=404)
     client.get("/v1/jobs/1-2-3/certificate", expect=404)
+
+
+def test_a_request_with_the_same_salt_continues_its_job(daemon):
+    client = Client(daemon)
+    client.post("/v1/channels/2/salted/messages", {"payload": "x", "from_uid": "salted"}, expect=201)
+    body = {"from_uid": "salted", "erase": True, "salt": os.urandom(16).hex()}
+    first = client.post("/v1/messages:delete", body, expect=202).json
+    equal(first["salt"], body["salt"])
+    job = client.get(f"/v1/jobs/{first['id']}?wait=purged&timeout=45s", expect=200).json
+    equal((job["state"], job["messages"], job["purged_everywhere"]), ("done", 1, True))
+    equal(client.post("/v1/messages:delete", body, expect=202).json, first)
+    equal(client.delete(f"/v1/users/salted/messages?erase=1&salt={body['salt']}", expect=202).json, first)
+    later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
+    check(later != first["id"], "another request continues the job")
+    equal(client.get(f"/v1/jobs/{later}?wait=purged&timeout=300ms", expect=200).json["purged_everywhere"], False)
+    for salt in ("", "ab", "G" * 32, 7):
+        client.post("/v1/messages:delete", {**body, "salt": salt}, expect=400)

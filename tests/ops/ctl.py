@@ -249,16 +249,17 @@ def test_user(cluster):
     check(sorted(int(json.loads(line)["payload"]) for line in lines) == list(range(count)), f"{len(lines)} lines")
 
     retry(lambda: good(cluster, "user", "show", "ann/1"), 60, "all slots have a leader")
-    code, out, err = ctl(cluster, "user", "delete", "ann/1", "--yes", "--erase", "--wait=1s", "--reason", "gdpr")
-    check(code == 7, f"{code} {out} {err}")
+    erase = ("erase", "ann/1", "--yes", "--reason", "gdpr", "--file", os.path.join(cluster.directory, "ann.json"))
+    code, out, err = ctl(cluster, *erase, "--wait=1s")
+    check(code == 7 and "repeat this command" in err, f"{code} {out} {err}")
     job = re.search(r"lethectl job wait (user-\w+)", err)[1]
     retry(lambda: ctl(cluster, "user", "export", "ann/1")[:2] == (0, ""), 60, "no messages are left")
     retry(lambda: f"waits for node {asked[0]} (node_down)" in ctl(cluster, "job", "wait", job, "--wait=1s")[2], 60,
           "the job waits for the node")
     cluster.node(asked[0]).start().wait_ready()
-    good(cluster, "job", "wait", job)
-    retry(lambda: good(cluster, "certificate", "get", job), 60, "there is a certificate")
-    out = good(cluster, "user", "delete", "ann/1", "--yes", "--block")
+    out = retry(lambda: good(cluster, *erase), 60, "the erasure continues")
+    check(out.startswith(f"VALID: {count:,} messages were erased") and "Whose:       ann/1\n" in out and job in out, out)
+    out = good(cluster, "messages", "delete", "--from-uid", "ann/1", "--yes", "--block")
     check(out.startswith("deleted 0 messages of ann/1 on all nodes\n"), out)
     code, _, err = ctl(cluster, "send", "2/user-1", "x", "--from-uid", "ann/1")
     check(code == 1 and "user_blocked" in err, f"{code} {err}")

@@ -36,6 +36,7 @@ struct ctl_flags {
     const char *reason, *operator_name, *before, *seqs, *channel, *file, *number_name;
     const char *since, *until, *zone, *channel_prefix, *channel_id, *users_file;
     const char *keys, *salt;
+    bool is_verbose;
     const char *node; /* --to */
     const char *cursor, *slots;
     const char *ttl, *max_age, *max_idle;
@@ -113,7 +114,7 @@ int ctl_run_import(struct ctl *ctl);
 int ctl_run_export(struct ctl *ctl);
 int ctl_run_user_show(struct ctl *ctl);
 int ctl_run_user_export(struct ctl *ctl);
-int ctl_run_user_delete(struct ctl *ctl);
+int ctl_run_erase(struct ctl *ctl);
 int ctl_run_user_unblock(struct ctl *ctl);
 int ctl_run_messages_count(struct ctl *ctl);
 int ctl_run_messages_export(struct ctl *ctl);

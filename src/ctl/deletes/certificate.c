@@ -7,7 +7,7 @@
 #include "client/url.h"
 #include "ctl/common/show.h"
 #include "ctl/common/survey.h"
-#include "sys/clock.h"
+#include "ctl/deletes/summary.h"
 #include "sys/file.h"
 #include "text/jwrite.h"
 #include "text/number.h"
@@ -192,206 +192,137 @@ static struct bytes join_users(const json_t *users, struct arena *arena)
     return count == 0 ? BYTES_NONE : selection_join_users(names, count, arena);
 }
 
-/* Checks that the certificate is that of a job for the names on the command line. */
-static int check_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena)
+int ctl_read_salt(const char *path, struct buf *salt)
+{
+    struct buf name = BUF_INIT;
+    struct why why = {.text = ""};
+    int code = CTL_OK;
+    buf_printf(&name, "%s" CTL_SALT_SUFFIX, path);
+    enum err err = file_read(buf_string(&name), CERTIFICATE_SALT_DIGITS + 1, salt, &why);
+    salt->len -= salt->len > 0 && salt->data[salt->len - 1] == '\n';
+    if (err != OK && err != ERR_NOT_FOUND)
+        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+    else if (err == OK && !certificate_is_salt(buf_bytes(salt)))
+        code = ctl_fail(CTL_LOCAL, "%s must have %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
+    buf_done(&name);
+    return code;
+}
+
+static int compare_names(struct ctl *ctl, const char *salt, const struct certificate_job *job, struct arena *arena,
+                         const struct selection **ret_named)
 {
     const struct ctl_flags *flags = &ctl->flags;
     json_t *selector = NULL;
-    if (flags->salt == NULL) {
-        bool has_names = flags->from_uid != NULL || flags->users_file != NULL || flags->channel_id != NULL ||
-                         flags->channel_prefix != NULL;
-        return has_names ? ctl_fail(CTL_USAGE, "names can only be checked with --salt") : CTL_OK;
-    }
-    if (job == NULL)
-        return ctl_fail(CTL_REFUSED, "this is the certificate of a delete: only that of a job is tied to names");
     int code = ctl_selector(ctl, &selector);
     if (code != CTL_OK)
         return code;
-    const struct selection named = {.from_uid = join_users(json_object_get(selector, "from_uid"), arena),
-                                    .channel_id = bytes_of_string(jtree_get_text(selector, "channel_id", "")),
-                                    .channel_prefix = flags->channel_prefix == NULL
-                                                          ? job->selection.channel_prefix
-                                                          : bytes_of_string(flags->channel_prefix)};
-    if (!bytes_is_equal(certificate_hash_names(flags->salt, &named, arena), job->selection.names_hash))
-        code = ctl_fail(CTL_REFUSED, "the job was not for exactly these names, or the salt is that of another job");
+    struct selection *named = arena_zero(arena, sizeof(*named));
+    named->from_uid = arena_copy(arena, join_users(json_object_get(selector, "from_uid"), arena));
+    named->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
+    named->channel_prefix =
+        flags->channel_prefix == NULL ? job->selection.channel_prefix : bytes_of_string(flags->channel_prefix);
     json_decref(selector);
+    if (!bytes_is_equal(certificate_hash_names(salt, named, arena), job->selection.names_hash))
+        return ctl_fail(CTL_REFUSED, "the job was not for exactly these names, or the salt is that of another job");
+    *ret_named = named;
+    return CTL_OK;
+}
+
+/* If the command line has names or a salt, checks that the certificate at path is that of a job for them. */
+static int check_names(struct ctl *ctl, const char *path, const struct certificate_job *job, struct arena *arena,
+                       const struct selection **ret_named)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    if (flags->salt == NULL && flags->from_uid == NULL && flags->users_file == NULL && flags->channel_id == NULL &&
+        flags->channel_prefix == NULL)
+        return CTL_OK;
+    if (job == NULL)
+        return ctl_fail(CTL_REFUSED, "this is the certificate of a delete: only that of a job is tied to names");
+    if (flags->salt != NULL)
+        return compare_names(ctl, flags->salt, job, arena, ret_named);
+    struct buf salt = BUF_INIT;
+    int code = ctl_read_salt(path, &salt);
+    if (code == CTL_OK && salt.len == 0)
+        code = ctl_fail(CTL_USAGE, "to check names, give --salt, or put the salt into %s" CTL_SALT_SUFFIX, path);
+    else if (code == CTL_OK)
+        code = compare_names(ctl, buf_string(&salt), job, arena, ret_named);
+    buf_done(&salt);
     return code;
 }
 
 /* ---- verify ------------------------------------------------------------------------------------- */
 
-static void print_text(const char *name, struct bytes text, struct buf *out)
-{
-    buf_printf(out, "%s:%*s", name, strlen(name) < 10 ? 10 - (int)strlen(name) : 1, "");
-    client_append_plain(text, out);
-    buf_append_string(out, "\n");
-}
+/* A certificate with valid signatures, and what else is known about it. */
+struct verdict {
+    struct certificate certificate;
+    const struct selection *named; /* the names that its job was for; NULL: not checked */
+    bool is_from_cluster;
+    bool has_saved_keys;
+    struct why distrust; /* with --keys: why not */
+};
 
-static void print_origin(const struct delete_origin *origin, struct buf *out)
+static int print_verdict(const struct ctl *ctl, const struct verdict *verdict)
 {
-    struct fields given = delete_origin_given(origin);
-    for (uint32_t i = 0; i < given.count; i++)
-        print_text(given.table[i].name, *fields_bytes(given, i), out);
-    buf_append_string(out, "\n");
-}
-
-static void print_delete(const struct msg_delete_record *record, struct buf *out)
-{
-    buf_printf(out, "delete:    %u-%llu, ", record->slot, (unsigned long long)record->log_index);
-    if (delete_is_edit(&record->origin))
-        buf_printf(out, "the text up to version %llu of an edited message",
-                   (unsigned long long)record->origin.replaced_version);
-    else
-        buf_printf(out, "%llu messages", (unsigned long long)record->deleted_count);
-    buf_printf(out, " of channel %u/", record->channel.type);
-    client_append_plain(record->channel.id, out);
-    if (record->already_deleted > 0)
-        buf_printf(out, ", and %llu that were deleted before", (unsigned long long)record->already_deleted);
-    buf_append_string(out, "\nseqs:      ");
-    for (uint32_t i = 0; i < record->ranges_count; i++) {
-        buf_append_string(out, i == 0 ? "" : " ");
-        ctl_print_range(record->ranges[i].start, record->ranges[i].end, out);
+    struct buf out = BUF_INIT;
+    if (ctl->flags.keys != NULL && !verdict->has_saved_keys) {
+        buf_append_string(&out, "NOT VALID: the saved keys do not prove that the cluster made this certificate.\n");
+    } else {
+        bool is_unproven = !verdict->has_saved_keys && !verdict->is_from_cluster;
+        buf_append_string(&out, is_unproven ? "UNPROVEN: the certificate says that " : "VALID: ");
+        summary_append_claim(&verdict->certificate, &out);
+        buf_append_string(&out, is_unproven ? ", but its keys were not checked.\n" : ".\n");
+        summary_append(&verdict->certificate, verdict->named, &out);
+        buf_append_string(&out,
+                          verdict->has_saved_keys
+                              ? "\nEach node has signed its statement, with a key that was saved before.\n"
+                              : "\nEach node has signed its statement. The keys were not compared with saved ones.\n");
     }
-    buf_append_string(out, "\ndeleted:   ");
-    ctl_print_time(record->deleted_at_ms, out);
-    buf_append_string(out, "\n");
-    print_origin(&record->origin, out);
-}
-
-static void print_job(const struct certificate *certificate, struct buf *out)
-{
-    const struct certificate_job *job = certificate->parts[0].statement.job;
-    struct certificate_total total = certificate_sum(certificate);
-    print_text("job", job->id, out);
-    buf_printf(out, "deleted:   %llu messages that %s had sent before ", (unsigned long long)total.messages,
-               job->selection.withheld & SELECTION_FROM_UID ? "the selected users" : "anyone");
-    ctl_print_time(job->selection.before_ms == 0 || job->selection.before_ms > total.began_ms
-                       ? total.began_ms
-                       : job->selection.before_ms,
-                   out);
-    buf_append_string(out, "\nchannels:  ");
-    if (job->selection.channel_types == 0)
-        buf_append_string(out, "all types");
-    else
-        buf_printf(out, "type %u", job->selection.channel_types - 1);
-    if (job->selection.channel_prefix.len > 0) {
-        buf_append_string(out, ", ids that begin with ");
-        client_append_plain(job->selection.channel_prefix, out);
-    }
-    if (job->selection.withheld & SELECTION_CHANNEL_PREFIX)
-        buf_append_string(out, ", ids with the selected prefix");
-    if (job->selection.withheld & SELECTION_CHANNEL_ID)
-        buf_append_string(out, ", only the selected id");
-    if (job->selection.forget_channels)
-        buf_append_string(out, "\nforgotten: those of these channels that had no messages left, with their names");
-    buf_append_string(out, "\nended:     ");
-    ctl_print_time(total.ended_ms, out);
-    buf_append_string(out, "\n");
-    print_origin(&job->origin, out);
-}
-
-static void print_consumers(const struct certificate *certificate, struct buf *out)
-{
-    for (uint32_t i = 0; i < certificate->consumers_count; i++) {
-        const struct certificate_consumer *consumer = &certificate->consumers[i];
-        buf_printf(out, "consumer %.*s: %s\n", (int)consumer->name.len, (const char *)consumer->name.data,
-                   consumer->is_confirmed ? "confirmed; this is its own statement, which no node can check"
-                                          : "pending; it may still have the messages");
-    }
-}
-
-static void print_exceptions(const struct certificate *certificate, struct buf *out)
-{
-    const struct certificate_statement *first = &certificate->parts[0].statement;
-    for (uint32_t i = 0; i < first->removed_count; i++)
-        buf_printf(out, "node %llu was removed from the cluster and attests nothing\n",
-                   (unsigned long long)first->removed[i]);
-    buf_append_string(out, "backups that began before the delete can have the messages\n");
-    print_consumers(certificate, out);
-}
-
-static void print_members(const struct certificate *certificate, const struct saved_keys *keys, struct buf *out)
-{
-    static const char *const heads[] = {">NODE", "PURGED", "BUILD", "KEY", "SAVED"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-    for (uint32_t i = 0; i < certificate->parts_count; i++) {
-        const struct certificate_part *part = &certificate->parts[i];
-        char key[CERTIFICATE_KEY_TEXT_SIZE], time[CLOCK_TEXT_SIZE];
-        bool is_saved = has_key(keys, part->statement.node, part->public_key);
-        certificate_key_format(part->public_key, key);
-        clock_format(part->statement.purged_ms, time);
-        ctl_add_number(table, part->statement.node);
-        client_table_addf(table, "%s", time);
-        client_table_addf(table, "%s", part->statement.build);
-        client_table_addf(table, "%s", key);
-        client_table_addf(table, "%s", is_saved ? "yes" : "no");
-    }
-    client_table_print(table, out);
-    client_table_free(table);
-}
-
-static void print(const struct certificate *certificate, const struct saved_keys *keys, struct buf *out)
-{
-    print_text("cluster", bytes_of_string(certificate->parts[0].statement.cluster), out);
-    if (certificate->parts[0].statement.job == NULL)
-        print_delete(certificate->parts[0].statement.record, out);
-    else
-        print_job(certificate, out);
-    print_members(certificate, keys, out);
-    print_exceptions(certificate, out);
-}
-
-static void print_verdict(const struct ctl *ctl, const struct certificate *certificate, struct buf *out)
-{
-    buf_printf(out,
-               "\nThe signatures are valid. At least %u of the nodes above state what was deleted in each slot, which\n"
-               "nodes have the slot, and which were removed. Each node alone states when it had purged its files.\n",
-               certificate_count_signers(certificate));
-    if (ctl->flags.salt != NULL)
-        buf_append_string(out, "The job was for the names that you gave.\n");
+    if (ctl->flags.is_verbose)
+        summary_append_details(&verdict->certificate, &out);
+    return ctl_write_take(&out);
 }
 
 /* document: the certificate as it was read */
-static int report(struct ctl *ctl, const struct certificate *certificate, struct bytes document, struct saved_keys keys)
+static int write_verdict(const struct ctl *ctl, const struct verdict *verdict, struct bytes document)
 {
-    const char *keys_file = ctl->flags.keys;
-    struct buf out = BUF_INIT, json = BUF_INIT;
-    struct why why = {.text = ""};
-    bool is_trusted = check_keys(certificate, &keys, &why) == OK;
-    print(certificate, &keys, &out);
-    if (is_trusted || keys_file == NULL)
-        print_verdict(ctl, certificate, &out);
-    if (ctl->is_json) {
-        buf_append_string(&json, "{\"signatures_valid\":true");
-        if (keys_file == NULL)
-            jwrite_member_null(&json, "keys_saved");
-        else
-            jwrite_member_bool(&json, "keys_saved", is_trusted);
-        jwrite_member_bool(&json, "names_checked", ctl->flags.salt != NULL);
-        jwrite_member_u64(&json, "signers", certificate_count_signers(certificate));
-        jwrite_key(&json, "certificate");
-        for (size_t i = 0; i < document.len; i++) /* in one line; strings have no line ends */
-            buf_put_u8(&json, document.data[i] == '\n' ? ' ' : document.data[i]);
-        buf_append_string(&json, "}");
-    }
-    int code = ctl->is_json ? ctl_write_json(ctl, buf_bytes(&json), NULL) : ctl_write(buf_bytes(&out));
-    buf_done(&out);
+    struct buf json = BUF_INIT;
+    buf_append_string(&json, "{\"signatures_valid\":true");
+    if (ctl->flags.keys == NULL)
+        jwrite_member_null(&json, "keys_saved");
+    else
+        jwrite_member_bool(&json, "keys_saved", verdict->has_saved_keys);
+    jwrite_member_bool(&json, "names_checked", verdict->named != NULL);
+    jwrite_member_u64(&json, "signers", certificate_count_signers(&verdict->certificate));
+    jwrite_key(&json, "certificate");
+    for (size_t i = 0; i < document.len; i++) /* in one line; strings have no line ends */
+        buf_put_u8(&json, document.data[i] == '\n' ? ' ' : document.data[i]);
+    buf_append_string(&json, "}");
+    int code = ctl_write_json(ctl, buf_bytes(&json), NULL);
     buf_done(&json);
-    if (code == CTL_OK && keys_file == NULL)
-        code = ctl_fail(CTL_UNPROVEN, "anyone can make such signatures: compare the keys with those "
-                                      "of your cluster (--keys)");
-    else if (code == CTL_OK && !is_trusted)
-        code = ctl_fail(CTL_REFUSED, "%s: %s: do not trust this certificate", keys_file, why.text);
     return code;
 }
 
-int ctl_run_certificate_verify(struct ctl *ctl)
+static int report(const struct ctl *ctl, const struct verdict *verdict, struct bytes document)
+{
+    const char *keys_file = ctl->flags.keys;
+    int code = ctl->is_json ? write_verdict(ctl, verdict, document) : print_verdict(ctl, verdict);
+    if (code != CTL_OK || verdict->has_saved_keys)
+        return code;
+    if (keys_file != NULL)
+        return ctl_fail(CTL_REFUSED, "%s: %s: do not trust this certificate", keys_file, verdict->distrust.text);
+    if (verdict->is_from_cluster)
+        return CTL_OK;
+    return ctl_fail(CTL_UNPROVEN,
+                    "anyone can make such signatures: compare the keys with those of your cluster (--keys)");
+}
+
+int ctl_verify_certificate(struct ctl *ctl, const char *path, bool is_from_cluster)
 {
     struct buf document = BUF_INIT, keys = BUF_INIT;
     struct arena arena;
-    struct certificate certificate = {.parts_count = 0};
+    struct verdict verdict = {.is_from_cluster = is_from_cluster};
     struct why why = {.text = ""};
-    const char *path = ctl->words[0], *keys_file = ctl->flags.keys;
+    const char *keys_file = ctl->flags.keys;
     int code = CTL_OK;
     arena_init(&arena);
     if (file_read(path, CERTIFICATE_MAX_BYTES, &document, &why) != OK ||
@@ -399,15 +330,22 @@ int ctl_run_certificate_verify(struct ctl *ctl)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     else if (keys.len > 0 && keys.data[0] == '{')
         code = ctl_fail(CTL_USAGE, "%s is JSON: save the output of 'certificate keys' without -o", keys_file);
-    else if (certificate_verify(buf_bytes(&document), &arena, &certificate, &why) != OK)
+    else if (certificate_verify(buf_bytes(&document), &arena, &verdict.certificate, &why) != OK)
         code = ctl_fail(CTL_REFUSED, "%s: %s", path, why.text);
     else
-        code = check_names(ctl, certificate.parts[0].statement.job, &arena);
-    if (code == CTL_OK)
-        code = report(ctl, &certificate, buf_bytes(&document),
-                      read_keys(buf_bytes(&keys), certificate.parts[0].statement.cluster, &arena));
+        code = check_names(ctl, path, verdict.certificate.parts[0].statement.job, &arena, &verdict.named);
+    if (code == CTL_OK) {
+        struct saved_keys saved = read_keys(buf_bytes(&keys), verdict.certificate.parts[0].statement.cluster, &arena);
+        verdict.has_saved_keys = check_keys(&verdict.certificate, &saved, &verdict.distrust) == OK;
+        code = report(ctl, &verdict, buf_bytes(&document));
+    }
     arena_done(&arena);
     buf_done(&document);
     buf_done(&keys);
     return code;
+}
+
+int ctl_run_certificate_verify(struct ctl *ctl)
+{
+    return ctl_verify_certificate(ctl, ctl->words[0], false);
 }

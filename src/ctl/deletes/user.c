@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* user show, delete and unblock: what one user (`from_uid`) has written in all channels. messages count and delete: what a
- * selector matches. export.c has their exports. */
-#include "client/url.h"
+/* user show and unblock: what one user (`from_uid`) has written in all channels. messages count, messages delete and erase:
+ * what a selector matches. export.c has their exports. */
+#include <string.h>
+
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
+#include "ctl/deletes/summary.h"
+#include "sys/clock.h"
+#include "sys/file.h"
 
 static void print_user(const struct ctl *ctl, struct buf *out)
 {
@@ -83,31 +87,7 @@ int ctl_run_user_unblock(struct ctl *ctl)
     return code;
 }
 
-/* ---- delete ------------------------------------------------------------------------------------ */
-
-/* The path of the request, with what selects messages. */
-static void delete_path(const struct ctl *ctl, struct buf *path)
-{
-    const struct ctl_flags *flags = &ctl->flags;
-    ctl_user_path(ctl, "/messages", path);
-    if (flags->before != NULL)
-        client_url_append_query(path, "before", flags->before);
-    if (flags->has_channel_type)
-        client_url_append_query_u64(path, "channel_type", flags->channel_type);
-    if (flags->channel_prefix != NULL)
-        client_url_append_query(path, "channel_prefix", flags->channel_prefix);
-}
-
-/* Counts what would be deleted. This reads all messages of the user's channels. */
-static int preview(struct ctl *ctl, json_t **ret_counts)
-{
-    struct buf path = BUF_INIT;
-    delete_path(ctl, &path);
-    client_url_append_query(&path, "dry_run", "1");
-    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, ret_counts);
-    buf_done(&path);
-    return code;
-}
+/* ---- selectors --------------------------------------------------------------------------------- */
 
 static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 {
@@ -156,54 +136,6 @@ static int show_deleted(struct ctl *ctl, const json_t *job)
     return code;
 }
 
-/* Frees body, which may be NULL. */
-static int run_job(struct ctl *ctl, enum client_method method, const char *path, json_t *body)
-{
-    json_t *job = NULL;
-    int code = ctl_job_run(ctl, method, path, body, &job);
-    if (code == CTL_UNKNOWN)
-        ctl_fail(code, "some slots may have begun to delete: repeat the command until it succeeds");
-    if (code == CTL_OK && job != NULL)
-        code = show_deleted(ctl, job);
-    json_decref(job);
-    return code;
-}
-
-static int start(struct ctl *ctl)
-{
-    const struct ctl_flags *flags = &ctl->flags;
-    struct buf path = BUF_INIT;
-    delete_path(ctl, &path);
-    if (flags->reason != NULL)
-        client_url_append_query(&path, "reason", flags->reason);
-    if (flags->operator_name != NULL)
-        client_url_append_query(&path, "operator", flags->operator_name);
-    if (flags->is_erasing)
-        client_url_append_query(&path, "erase", "1");
-    if (flags->is_blocking)
-        client_url_append_query(&path, "block", "1");
-    int code = run_job(ctl, CLIENT_DELETE, buf_string(&path), NULL);
-    buf_done(&path);
-    return code;
-}
-
-int ctl_run_user_delete(struct ctl *ctl)
-{
-    json_t *counts = NULL;
-    bool is_dry_run = ctl->flags.is_dry_run;
-    int code = is_dry_run || !ctl->flags.is_yes ? preview(ctl, &counts) : CTL_OK;
-    if (code == CTL_OK && is_dry_run)
-        code = show_counts(ctl, "would delete ", counts);
-    else if (code == CTL_OK && counts != NULL)
-        code = confirm(ctl, counts);
-    if (code == CTL_OK && !is_dry_run)
-        code = start(ctl);
-    json_decref(counts);
-    return code;
-}
-
-/* ---- selectors --------------------------------------------------------------------------------- */
-
 int ctl_run_messages_count(struct ctl *ctl)
 {
     json_t *selector = NULL, *counts = NULL;
@@ -216,31 +148,185 @@ int ctl_run_messages_count(struct ctl *ctl)
     return code;
 }
 
-/* Returns a copy of the selector with the options of the job. */
-static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, bool is_dry_run)
+/* ---- messages delete --------------------------------------------------------------------------- */
+
+static const char delete_path[] = "/v1/messages:delete";
+
+/* Returns a copy of the selector with the options of the job, and with one more member that is true. */
+static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, const char *more)
 {
-    json_t *body =
-        JTREE_OBJECT({"reason", flags->reason != NULL ? jtree_text(flags->reason) : NULL},
-                     {"operator", flags->operator_name != NULL ? jtree_text(flags->operator_name) : NULL},
-                     {"erase", json_boolean(flags->is_erasing)}, {"block", json_boolean(flags->is_blocking)},
-                     {"forget_channels", json_boolean(flags->is_forgetting)}, {"dry_run", json_boolean(is_dry_run)});
+    json_t *body = JTREE_OBJECT({"reason", flags->reason != NULL ? jtree_text(flags->reason) : NULL},
+                                {"operator", flags->operator_name != NULL ? jtree_text(flags->operator_name) : NULL},
+                                {"block", json_boolean(flags->is_blocking)},
+                                {"forget_channels", json_boolean(flags->is_forgetting)});
     json_object_update(body, selector);
+    if (more != NULL)
+        json_object_set_new(body, more, json_true());
     return body;
+}
+
+/* Shows what the job would delete, and asks. With --dry-run it only shows, and with --yes it does neither. */
+static int preview(struct ctl *ctl, json_t *selector)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    json_t *counts = NULL;
+    if (flags->is_yes && !flags->is_dry_run)
+        return CTL_OK;
+    int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(flags, selector, "dry_run"), NULL, &counts);
+    if (code == CTL_OK)
+        code = flags->is_dry_run ? show_counts(ctl, "would delete ", counts) : confirm(ctl, counts);
+    json_decref(counts);
+    return code;
 }
 
 int ctl_run_messages_delete(struct ctl *ctl)
 {
-    static const char path[] = "/v1/messages:delete";
-    const struct ctl_flags *flags = &ctl->flags;
-    json_t *selector = NULL, *counts = NULL;
+    json_t *selector = NULL, *job = NULL;
     int code = ctl_selector(ctl, &selector);
-    if (code == CTL_OK && (flags->is_dry_run || !flags->is_yes))
-        code = ctl_send(ctl, CLIENT_POST, path, delete_body(flags, selector, true), NULL, &counts);
-    if (code == CTL_OK && counts != NULL)
-        code = flags->is_dry_run ? show_counts(ctl, "would delete ", counts) : confirm(ctl, counts);
-    if (code == CTL_OK && !flags->is_dry_run)
-        code = run_job(ctl, CLIENT_POST, path, delete_body(flags, selector, false));
+    if (code == CTL_OK)
+        code = preview(ctl, selector);
+    if (code == CTL_OK && !ctl->flags.is_dry_run) {
+        code = ctl_job_run(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, NULL), &job);
+        if (code == CTL_UNKNOWN)
+            ctl_fail(code, "some slots may have begun to delete: repeat the command until it succeeds");
+    }
+    if (code == CTL_OK && job != NULL)
+        code = show_deleted(ctl, job);
     json_decref(selector);
-    json_decref(counts);
+    json_decref(job);
+    return code;
+}
+
+/* ---- erase ------------------------------------------------------------------------------------- */
+
+enum { ERASE_POLL_MS = 2000, ERASE_PAUSE_MS = 50 };
+
+/* The salt is on the disk before the job begins. The same request with the same salt is the same job, so a repeated command
+ * continues it. */
+static int save_salt(const char *file, struct buf *salt)
+{
+    char text[CERTIFICATE_SALT_DIGITS + 1];
+    struct buf path = BUF_INIT, line = BUF_INIT;
+    struct why why = {.text = ""};
+    certificate_make_salt(text);
+    buf_append_string(salt, text);
+    buf_printf(&path, "%s" CTL_SALT_SUFFIX, file);
+    buf_printf(&line, "%s\n", text);
+    enum err err = file_write_atomic(buf_string(&path), buf_bytes(&line), 0600, &why);
+    buf_done(&path);
+    buf_done(&line);
+    return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+}
+
+/* Asks until the reply is no 409, and shows what each 409 says. until_ms 0: without a limit. */
+static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t until_ms, struct client_reply *reply)
+{
+    const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
+    struct client_line line;
+    bool is_late = false;
+    client_line_start(&line, ctl->flags.is_quiet);
+    client_line_set(&line, "purging", "the messages are deleted; the nodes remove them from their files");
+    while (!is_late && client_call(ctl->client, &request, reply, NULL) == OK && reply->status == 409) {
+        json_t *problem = NULL;
+        if (jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK)
+            client_line_set(&line, "waiting", jtree_get_text(problem, "detail", "waiting"));
+        json_decref(problem);
+        ctl_sleep_ms(ERASE_PAUSE_MS);
+        is_late = until_ms != 0 && clock_mono_ms() >= until_ms;
+    }
+    client_line_end(&line);
+    if (is_late)
+        return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files yet");
+    return reply->status == 200 ? CTL_OK : ctl_call(ctl, &request, reply); /* it prints the error */
+}
+
+static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t until_ms)
+{
+    struct buf path = BUF_INIT;
+    struct client_reply reply;
+    struct why why = {.text = ""};
+    client_reply_init(&reply);
+    buf_append_bytes(&path, job_path);
+    buf_printf(&path, "/certificate?wait=purged&timeout=%dms", ERASE_POLL_MS);
+    int code = wait_for_certificate(ctl, buf_string(&path), until_ms, &reply);
+    if (code == CTL_OK && file_write_atomic(ctl->flags.file, buf_bytes(&reply.body), 0644, &why) != OK)
+        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+    client_reply_done(&reply);
+    buf_done(&path);
+    return code;
+}
+
+static int erase(struct ctl *ctl, json_t *selector, const char *salt)
+{
+    const char *file = ctl->flags.file;
+    uint64_t until_ms = ctl->flags.has_wait ? clock_mono_ms() + ctl->flags.wait_ms : 0;
+    struct buf job_path = BUF_INIT;
+    json_t *body = delete_body(&ctl->flags, selector, "erase"), *begun = NULL, *job = NULL;
+    json_object_set_new(body, "salt", jtree_text(salt));
+    int code = ctl_send(ctl, CLIENT_POST, delete_path, body, &job_path, &begun);
+    if (code == CTL_OK)
+        code = ctl_job_follow(ctl, buf_string(&job_path), &job);
+    if (code == CTL_OK)
+        code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
+    else if (job != NULL) /* it was cancelled */
+        ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
+    bool may_continue =
+        job == NULL ? begun != NULL || code == CTL_UNKNOWN : strcmp(jtree_get_text(job, "state", ""), "done") == 0;
+    if (code != CTL_OK && may_continue)
+        code = ctl_fail(begun != NULL && code != CTL_LOCAL ? CTL_NOT_YET : code,
+                        "repeat this command to continue the erasure");
+    json_decref(begun);
+    json_decref(job);
+    buf_done(&job_path);
+    return code;
+}
+
+static int check_erase_flags(const struct ctl *ctl)
+{
+    const struct ctl_flags *flags = &ctl->flags;
+    if (ctl->words_count > 0 && flags->from_uid != NULL)
+        return ctl_fail(CTL_USAGE, "give USER or --from-uid, not both");
+    if (flags->is_dry_run)
+        return CTL_OK;
+    if (flags->file == NULL)
+        return ctl_fail(CTL_USAGE, "give --file, the file for the certificate");
+    if (flags->before != NULL && flags->before[0] == '-')
+        return ctl_fail(CTL_USAGE, "--before must be a fixed time here, so that the command can be repeated");
+    if (file_is_there(flags->file))
+        return ctl_fail(CTL_LOCAL,
+                        "%s exists: check it with 'certificate verify', or give another --file for a new erasure",
+                        flags->file);
+    return CTL_OK;
+}
+
+int ctl_run_erase(struct ctl *ctl)
+{
+    const char *file = ctl->flags.file;
+    struct buf salt = BUF_INIT;
+    json_t *selector = NULL;
+    int code = check_erase_flags(ctl);
+    if (ctl->words_count > 0)
+        ctl->flags.from_uid = ctl->words[0];
+    if (code == CTL_OK)
+        code = ctl_selector(ctl, &selector);
+    if (code == CTL_OK && !ctl->flags.is_dry_run)
+        code = ctl_read_salt(file, &salt);
+    if (code == CTL_OK && salt.len > 0)
+        ctl_fail(CTL_OK, "%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure",
+                 file);
+    if (code == CTL_OK)
+        code = preview(ctl, selector);
+    if (code == CTL_OK && !ctl->flags.is_dry_run) {
+        code = salt.len > 0 ? CTL_OK : save_salt(file, &salt);
+        if (code == CTL_OK)
+            code = erase(ctl, selector, buf_string(&salt));
+        if (code == CTL_OK) {
+            ctl_fail(CTL_OK, "keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
+                     file);
+            code = ctl_verify_certificate(ctl, file, true);
+        }
+    }
+    json_decref(selector);
+    buf_done(&salt);
     return code;
 }

@@ -7,13 +7,13 @@
 
 #include "base/alloc.h"
 #include "http/cluster/job_view.h"
+#include "http/cluster/jobs.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 #include "http/request/slot_scan.h"
 #include "sys/clock.h"
-#include "sys/random.h"
 
 enum { LISTED_MAX = 100, SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 2000 };
 enum state { RUNNING, DONE, CANCELLED, STATES }; /* as in struct msg_user_deletion */
@@ -46,14 +46,14 @@ struct user_jobs {
     /* With id: */
     uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
-    uint64_t until_ms, pause_ms; /* of wait=confirmed; 0: it does not wait */
+    uint64_t until_ms, pause_ms; /* of `wait`; 0: it does not wait */
+    bool waits_for_purge;        /* else for the consumers */
+    bool is_purged;              /* on all nodes */
+    const char *unpurged;        /* in the arena: why not, or NULL */
+    /* Of user_jobs_continue: */
+    const struct command *begin;
+    request_handler *begun;
 };
-
-void user_jobs_name(char ret_id[NODE_JOB_ID_BYTES])
-{
-    (void)snprintf(ret_id, NODE_JOB_ID_BYTES, USER_JOBS_PREFIX "%0*llx", USER_JOBS_DIGITS,
-                   (unsigned long long)random_u64());
-}
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
@@ -356,6 +356,51 @@ void user_jobs_read_confirmations(struct request *req, user_job_handler *next)
     slot_scan_start(req);
 }
 
+/* If all slots have the job, its names are not written into their logs again. */
+static void begin_unless_known(struct request *req)
+{
+    const struct user_jobs *jobs = req->state;
+    if (jobs->count > 0 && parts_known(&jobs->jobs[0]) == jobs->scan.end)
+        jobs->begun(req);
+    else
+        slot_commands_send(req, jobs->begin, jobs->begun);
+}
+
+void user_jobs_continue(struct request *req, const struct command *command, request_handler *next)
+{
+    struct user_jobs *jobs = prepare(req, command->user_deletion.job, begin_unless_known);
+    jobs->begin = command;
+    jobs->begun = next;
+    slot_scan_start(req);
+}
+
+static bool is_down(struct request *req, node_id id)
+{
+    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    node_get_cluster(http_node(req->http), cluster);
+    for (uint32_t i = 0; i < cluster->peers_count; i++)
+        if (cluster->peers[i].id == id)
+            return !cluster->peers[i].up;
+    return true;
+}
+
+/* ERR_BUSY: the node cannot be reached, or it is too slow. */
+const char *user_jobs_why_unsigned(struct request *req, const struct node_call *call)
+{
+    return call->err == ERR_BUSY && is_down(req, call->job.node) ? "node_down"
+           : call->err == ERR_BUSY || call->err == ERR_CONFLICT  ? call->why.text
+           : call->err == ERR_OUTCOME_UNKNOWN                    ? "no_answer"
+                                                                 : err_slug(call->err);
+}
+
+void user_jobs_ask_nodes(struct request *req, const struct node_cluster *cluster, request_handler *next)
+{
+    struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
+    for (uint32_t i = 0; i < cluster->peers_count; i++)
+        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_ATTEST, req->name);
+    request_wait_calls(req, calls, cluster->peers_count, next);
+}
+
 /* Fills the item of a slot, and one for each node: whether it has applied the deletes so far. Returns their number.
  * Frees the call's answer. */
 static uint32_t fill_items(const struct open_part *part, struct node_call *call, struct node_job_item *items)
@@ -388,6 +433,9 @@ static void show(struct request *req)
     view.items = items;
     view.items_left_out = view.items_count - jobs->open_count;
     json_object_update_new(view.details, confirmations_json(&jobs->confirmations));
+    if (jobs->waits_for_purge)
+        json_object_set_new(view.details, "purged_everywhere", json_boolean(jobs->is_purged));
+    view.detail = jobs->unpurged != NULL ? jobs->unpurged : view.detail;
     job_reply(req, &view);
 }
 
@@ -398,22 +446,55 @@ static void read_again(struct request *req)
     const struct user_jobs *last = req->state;
     struct user_jobs *jobs = prepare(req, req->name, job_read);
     jobs->until_ms = last->until_ms;
+    jobs->waits_for_purge = last->waits_for_purge;
     jobs->pause_ms = MIN(2 * last->pause_ms, LONGEST_PAUSE_MS); /* each look reads all slots */
     slot_scan_start(req);
+}
+
+/* Reads the job again after a pause, unless the time of `wait` is over. */
+static bool waits(struct request *req, const struct user_jobs *jobs)
+{
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms >= jobs->until_ms || http_is_stopping(req->http))
+        return false;
+    request_wait_until(req, MIN(now_ms + jobs->pause_ms, jobs->until_ms), read_again);
+    return true;
+}
+
+/* A node has purged the job if it can sign that. */
+static void nodes_answered(struct request *req)
+{
+    struct user_jobs *jobs = req->state;
+    for (struct node_call *call = req->calls; call < req->calls + req->calls_count; call++) {
+        char text[sizeof(call->why.text) + 64];
+        if (call->err != OK && jobs->unpurged == NULL) {
+            snprintf(text, sizeof(text), "waits for node %u (%s)", (unsigned)call->job.node,
+                     user_jobs_why_unsigned(req, call));
+            jobs->unpurged = arena_string(&req->arena, bytes_of_string(text));
+        }
+        node_call_free_result(call);
+    }
+    jobs->is_purged = jobs->unpurged == NULL;
+    if (jobs->is_purged || !waits(req, jobs))
+        show(req);
 }
 
 static void consumers_read(struct request *req)
 {
     struct user_jobs *jobs = req->state;
     enum node_job_state state = state_of(jobs, &jobs->jobs[0]);
-    uint64_t now_ms = clock_mono_ms();
     (void)take_confirmations(req, jobs, NULL); /* the reply says if the consumers are not known */
-    req->timed_from_ms = now_ms;
-    if (!jobs->confirmations.is_confirmed && state != NODE_JOB_FAILED && now_ms < jobs->until_ms &&
-        !http_is_stopping(req->http)) {
-        request_wait_until(req, MIN(now_ms + jobs->pause_ms, jobs->until_ms), read_again);
+    req->timed_from_ms = clock_mono_ms();
+    if (jobs->waits_for_purge && state == NODE_JOB_DONE) {
+        struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+        node_get_cluster(http_node(req->http), cluster);
+        user_jobs_ask_nodes(req, cluster, nodes_answered);
         return;
     }
+    bool may_come = jobs->waits_for_purge ? state == NODE_JOB_RUNNING
+                                          : !jobs->confirmations.is_confirmed && state != NODE_JOB_FAILED;
+    if (may_come && waits(req, jobs))
+        return;
     if (jobs->open_count == 0) {
         show(req);
         return;
@@ -442,8 +523,9 @@ void user_jobs_show(struct request *req, uint64_t number)
     struct user_jobs *jobs = prepare(req, req->name, job_read);
     bool has_wait = query_find(&req->query, "wait", &wait);
     (void)number;
-    enum err err = has_wait && !bytes_is_equal(wait, bytes_of_string("confirmed"))
-                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait' must be 'confirmed'")
+    jobs->waits_for_purge = has_wait && bytes_is_equal(wait, bytes_of_string("purged"));
+    enum err err = has_wait && !jobs->waits_for_purge && !bytes_is_equal(wait, bytes_of_string("confirmed"))
+                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait' must be 'purged' or 'confirmed'")
                        : confirmations_read_timeout(req, &jobs->until_ms, &why);
     jobs->until_ms = has_wait ? jobs->until_ms : 0;
     jobs->pause_ms = FIRST_PAUSE_MS;

@@ -5,13 +5,12 @@
 #include <string.h>
 
 #include "certificate/certificate.h"
-#include "http/cluster/jobs.h"
 #include "http/cluster/user_jobs.h"
 #include "http/messages/handlers.h"
 #include "http/request/reply.h"
 #include "sys/clock.h"
 
-enum { ASKS_AGAIN_MAX = 6, FIRST_PAUSE_MS = 50 };
+enum { POLL_MS = 250, DISAGREE_MS = 3000 /* members apply a change of replicas at slightly different times */ };
 
 /* "node 2 (node_down), node 3 (iterator)": the replicas that did not sign. */
 static void list_unsigned(const struct node_admin *members, struct buf *out)
@@ -55,51 +54,48 @@ static struct certificate_part *parts_of(struct request *req, const struct msg_d
     return parts;
 }
 
-static bool is_down(struct request *req, node_id id)
+bool certificate_read_wait(struct request *req)
 {
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    node_get_cluster(http_node(req->http), cluster);
-    for (uint32_t i = 0; i < cluster->peers_count; i++)
-        if (cluster->peers[i].id == id)
-            return !cluster->peers[i].up;
-    return true;
+    struct why why = {.err = OK};
+    struct bytes wait;
+    bool has_wait = query_find(&req->query, "wait", &wait);
+    if (req->certificate_until_ms != 0)
+        return true;
+    enum err err = has_wait && !bytes_is_equal(wait, bytes_of_string("purged"))
+                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait' must be 'purged'")
+                       : confirmations_read_timeout(req, &req->certificate_until_ms, &why);
+    if (!has_wait)
+        req->certificate_until_ms = clock_mono_ms();
+    if (err != OK)
+        reply_problem(req, err, &why);
+    return err == OK;
 }
 
-/* ERR_BUSY: the node cannot be reached, or it is too slow. */
-static const char *why_unsigned(struct request *req, const struct node_call *call)
+/* Begins the request again after a pause, or replies with the conflict if it has waited until grace_ms after its time. */
+static void try_again(struct request *req, request_handler *run, uint64_t grace_ms, const struct why *why)
 {
-    return call->err == ERR_BUSY && is_down(req, call->job.node) ? "node_down"
-           : call->err == ERR_BUSY || call->err == ERR_CONFLICT  ? call->why.text
-           : call->err == ERR_OUTCOME_UNKNOWN                    ? "no_answer"
-                                                                 : err_slug(call->err);
-}
-
-/* Members apply a change of replicas at slightly different times. These routes have no number, so it counts the attempts. */
-static bool asks_again(struct request *req, const struct certificate *certificate)
-{
-    if (req->number == ASKS_AGAIN_MAX || http_is_stopping(req->http))
-        return false;
-    bool is_job = certificate->parts[0].statement.job != NULL;
+    uint64_t now_ms = clock_mono_ms(), until_ms = req->certificate_until_ms + grace_ms;
     buf_clear(&req->out);
-    request_wait_until(req, clock_mono_ms() + ((uint64_t)FIRST_PAUSE_MS << req->number++),
-                       is_job ? job_certificate_run : delete_certificate_run);
-    return true;
+    if (now_ms >= until_ms || http_is_stopping(req->http)) {
+        reply_problem(req, ERR_CONFLICT, why);
+        return;
+    }
+    req->timed_from_ms = MIN(now_ms + POLL_MS, until_ms); /* each attempt has the whole timeout */
+    request_wait_until(req, req->timed_from_ms, run);
 }
 
 static void issue(struct request *req, const struct certificate *certificate)
 {
     struct certificate checked;
     struct why why = {.err = OK}, fault = {.err = OK};
-    enum err err = OK;
     certificate_write(certificate, node_key(http_node(req->http)), &req->out);
-    if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &fault) != OK)
-        err = why_set(&why, ERR_CONFLICT, "the nodes disagree, as they do while replicas move: %s", fault.text);
-    if (err != OK && asks_again(req, certificate))
-        return;
-    if (err == OK)
+    if (certificate_verify(buf_bytes(&req->out), &req->arena, &checked, &fault) == OK) {
         reply_send(req, 200, MEDIA_JSON);
-    else
-        reply_problem(req, err, &why);
+        return;
+    }
+    why_set(&why, ERR_CONFLICT, "the nodes disagree, as they do while replicas move: %s", fault.text);
+    try_again(req, certificate->parts[0].statement.job != NULL ? job_certificate_run : delete_certificate_run,
+              DISAGREE_MS, &why);
 }
 
 /* A certificate has all consumers, also those that the caller may not see elsewhere. */
@@ -138,7 +134,7 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
     if (missing.len > 0) {
         struct why why;
         why_set(&why, ERR_CONFLICT, "not all replicas have purged the delete: %s", buf_string(&missing));
-        reply_problem(req, why.err, &why);
+        try_again(req, delete_certificate_run, 0, &why);
         buf_done(&missing);
         return;
     }
@@ -162,7 +158,10 @@ static void refuse_job(struct request *req, const struct buf *missing, bool is_u
         why_set(&why, ERR_NOT_FOUND, "no job that deletes the messages of a user has this id, or it has expired");
     else
         why_set(&why, ERR_CONFLICT, "not all nodes can sign the certificate: %s", buf_string((struct buf *)missing));
-    reply_problem(req, why.err, &why);
+    if (is_unknown || strstr(why.text, "(cancelled)") != NULL)
+        reply_problem(req, why.err, &why);
+    else
+        try_again(req, job_certificate_run, 0, &why);
 }
 
 /* Each node has answered with its part, or why it cannot sign it. */
@@ -183,7 +182,7 @@ static void job_answered(struct request *req)
         refused += call->err == ERR_CONFLICT;
         if (call->err != OK)
             buf_printf(&missing, "%snode %u (%s)", missing.len == 0 ? "" : ", ", (unsigned)call->job.node,
-                       why_unsigned(req, call));
+                       user_jobs_why_unsigned(req, call));
     }
     if (missing.len == 0 && count > 0)
         reply_parts(req, parts, count, &state->cluster, state->confirmations);
@@ -198,13 +197,12 @@ static void ask_for_job(struct request *req, const struct confirmations *confirm
     struct node_cluster *cluster = &state->cluster;
     state->confirmations = confirmations;
     node_get_cluster(http_node(req->http), cluster);
-    struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
-    for (uint32_t i = 0; i < cluster->peers_count; i++)
-        jobs_prepare_ask(req, &calls[i], cluster->peers[i].id, NODE_JOB_ASK_ATTEST, req->name);
-    request_wait_calls(req, calls, cluster->peers_count, job_answered);
+    user_jobs_ask_nodes(req, cluster, job_answered);
 }
 
 void job_certificate_run(struct request *req)
 {
-    user_jobs_read_confirmations(req, ask_for_job);
+    req->queries_count = 0; /* the request can begin again */
+    if (certificate_read_wait(req))
+        user_jobs_read_confirmations(req, ask_for_job);
 }

@@ -6,7 +6,10 @@
 #include "certificate/certificate.h"
 #include "http/request/confirmations.h"
 
-/* Replies with the certificate, or with an error that names the nodes that have not purged the delete. members is the
+/* Reads `wait` and `timeout` of a request for a certificate. Returns false if it has replied with an error. */
+bool certificate_read_wait(struct request *req);
+/* Replies with the certificate, or with an error that names the nodes that have not purged the delete. With `wait`, it
+ * begins the request again instead. members is the
  * result of NODE_CALL_REPLICAS with the delete's log index. */
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
                        const struct confirmations *confirmations, const struct node_admin *members);

@@ -218,7 +218,7 @@ static void start_status(struct request *req, bool is_certificate)
     state->is_certificate = is_certificate;
     req->queries_count = 0; /* a request for a certificate can begin again */
     enum err err = read_id(req, state, &why);
-    if (err == OK)
+    if (err == OK && !is_certificate)
         err = read_wait(req, state, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -236,7 +236,8 @@ void delete_status_run(struct request *req)
 
 void delete_certificate_run(struct request *req)
 {
-    start_status(req, true);
+    if (certificate_read_wait(req))
+        start_status(req, true);
 }
 
 /* ---- lists of deletes ------------------------------------------------------------------------ */

@@ -2,6 +2,7 @@
 /* Counts the messages of a user (`from_uid`) or of a selector, begins the job that deletes them, and lists and ends
  * blocks. The job is one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and any node
  * can report the job (http/cluster/user_jobs.c). */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -135,8 +136,18 @@ void selector_count_run(struct request *req)
 /* ---- deletes ---------------------------------------------------------------------------------- */
 typedef enum err job_reader(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why);
 
+static enum err take_salt(struct request *req, struct bytes salt, struct why *why)
+{
+    if (!certificate_is_salt(salt))
+        return why_set(why, ERR_BAD_PARAMETER, "'salt' must be %d random hex digits in lower case",
+                       CERTIFICATE_SALT_DIGITS);
+    req->salt = arena_string(&req->arena, salt);
+    return OK;
+}
+
 static enum err read_query(struct request *req, struct command_user_deletion *ret, bool *ret_dry_run, struct why *why)
 {
+    struct bytes salt;
     enum err err = query_texts(&req->query, delete_origin_given(&ret->origin), why);
     if (err == OK)
         err = query_bool(&req->query, "dry_run", ret_dry_run, why);
@@ -144,6 +155,8 @@ static enum err read_query(struct request *req, struct command_user_deletion *re
         err = query_bool(&req->query, "erase", &ret->erases, why);
     if (err == OK)
         err = query_bool(&req->query, "block", &ret->blocks, why);
+    if (query_find(&req->query, "salt", &salt) && err == OK)
+        err = take_salt(req, salt, why);
     return err == OK ? selector_of_user(req, &ret->selection, why) : err;
 }
 
@@ -161,10 +174,11 @@ static enum err read_body(struct request *req, struct command_user_deletion *ret
         err = json_fields_bool(body, "block", &ret->blocks, why);
     if (err == OK)
         err = json_fields_bool(body, "forget_channels", &ret->selection.forget_channels, why);
-    return err;
+    const struct jvalue *salt = err == OK ? jvalue_find(body, "salt") : NULL;
+    return salt == NULL ? err : take_salt(req, salt->kind == JVALUE_STRING ? salt->string : BYTES_NONE, why);
 }
 
-/* The salt is in this reply, and nowhere else. */
+/* No node keeps the salt. */
 static void begun(struct request *req)
 {
     jobs_set_location(req, req->job);
@@ -175,17 +189,27 @@ static void begun(struct request *req)
     reply_send(req, 202, MEDIA_JSON);
 }
 
+/* The id of a job follows from its salt and its request. So a repeated request continues the job, and no other can. */
+static void name_job(struct request *req, struct command *command)
+{
+    struct command_user_deletion *deletion = &command->user_deletion;
+    deletion->selection.names_hash = certificate_hash_names(req->salt, &deletion->selection, &req->arena);
+    struct blob *encoded = command_encode(command);
+    struct bytes hash = certificate_hash_salted(req->salt, blob_bytes(encoded), &req->arena);
+    blob_unref(encoded);
+    (void)snprintf(req->job, sizeof(req->job), USER_JOBS_PREFIX "%.*s", USER_JOBS_DIGITS, (const char *)hash.data);
+    deletion->job = bytes_of_string(req->job);
+}
+
 static void begin_job(struct request *req, job_reader *read)
 {
     struct why why = {.err = OK};
     bool dry_run = false;
-    char id[NODE_JOB_ID_BYTES];
     struct command *command = arena_zero(&req->arena, sizeof(*command));
     struct command_user_deletion *deletion = &command->user_deletion;
-    user_jobs_name(id);
     command->kind = COMMAND_USER_DELETION;
     deletion->step = USER_DELETION_BEGIN;
-    deletion->job = arena_copy(&req->arena, bytes_of_string(id));
+    deletion->job = bytes_of_string(USER_JOBS_PREFIX); /* until name_job */
     enum err err = read(req, deletion, &dry_run, &why);
     access_set_operator(req, &deletion->origin);
     if (err == OK && deletion->blocks && !access_is_unlimited(req))
@@ -198,12 +222,14 @@ static void begin_job(struct request *req, job_reader *read)
         reply_problem(req, err, &why);
     } else if (dry_run) {
         count(req, &deletion->selection, true);
+    } else if (req->salt != NULL && !MUTANT(repeat_is_new_job)) {
+        name_job(req, command);
+        user_jobs_continue(req, command, begun);
     } else {
         char *salt = arena_alloc(&req->arena, CERTIFICATE_SALT_DIGITS + 1);
         certificate_make_salt(salt);
-        deletion->selection.names_hash = certificate_hash_names(salt, &deletion->selection, &req->arena);
         req->salt = salt;
-        memcpy(req->job, id, sizeof(id));
+        name_job(req, command);
         slot_commands_send(req, command, begun);
     }
 }

@@ -118,6 +118,7 @@ struct request {
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
     struct request *together;          /* the next stream of this turn; see request_wait_together */
     char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
+    uint64_t certificate_until_ms;     /* monotonic time until which it waits for a certificate; 0: not known yet */
     const char *salt;                  /* of the job that deletes a selection; in the arena */
 
     /* the reply, set by reply.h */

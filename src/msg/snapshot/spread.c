@@ -90,6 +90,7 @@ static void put_job(struct spread *spread, const struct row_user_deletion *old, 
     else
         *digest = hash128_sub(*digest, row_user_deletion_hash(spread->slot, old));
     if (row.state != USER_DELETION_RUNNING) {
+        row.ended_index = row.ended_index != 0 ? row.ended_index : row.changed_index;
         row.ended_ms = row.ended_ms != 0 ? row.ended_ms : spread->now_ms;
         user_deletion_withhold(&row);
     }
@@ -117,6 +118,7 @@ static void begin_job(struct spread *spread, struct job *job)
                                     .job = job->row.job,
                                     .selection = job->row.selection,
                                     .blocks = job->blocks,
+                                    .has_blocked = job->row.has_blocked,
                                     .erases = job->row.erases,
                                     .origin = job->row.origin,
                                     .began_ms = job->row.began_ms};
@@ -179,6 +181,9 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         if (job->seen_slot != spread->slot + 1 && is_early)
             begin_job(spread, job);
     }
+    if (spread->jobs != NULL) /* a job gets its certificate after a purge of each slot */
+        store_put_mark(spread->batch, spread->slot, STORE_SLOT_REMAINS,
+                       (struct row_mark){spread->applied.index, spread->now_ms});
     store_put_applied(spread->batch, spread->slot, &spread->applied);
     return store_write_applied(spread->store, spread->batch, why);
 }

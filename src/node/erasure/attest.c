@@ -85,11 +85,10 @@ struct job_view {
     const char *leftover; /* why rows of removed replicas may still be in the files; NULL: there are none */
 };
 
-/* The log index that a purge must reach. The end of a block changes the row later, and must not move this. A restore
- * gives the row new indexes. */
+/* The log index that a purge must reach. The end of a block changes the row later, and must not move this. */
 static raft_index end_of(const struct row_user_deletion *row)
 {
-    return MUTANT(unblock_takes_back_purge) ? row->changed_index : MIN(row->ended_index, row->changed_index);
+    return MUTANT(unblock_takes_back_purge) ? row->changed_index : row->ended_index;
 }
 
 static void add_slot(struct job_view *view, const struct group *group, const struct row_user_deletion *row)

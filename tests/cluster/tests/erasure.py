@@ -100,7 +100,7 @@ def check_certificates(context, behind, deletes):
         with open(file_name, "wb") as file:
             file.write(lethectl(behind, "certificate", "get", gone))
         said = lethectl(behind, "certificate", "verify", file_name, "--keys", keys).decode()
-        expect(f"{gone}, {PER_CHANNEL} messages" in said and said.count("  yes\n") == 3, said)
+        expect(said.startswith(f"VALID: {PER_CHANNEL} messages") and f" {gone}\n" in said and "of 3 nodes" in said, said)
 
 
 def run(context):

@@ -48,8 +48,28 @@ START_TEST(other_files_are_not_keys)
         ck_assert_int_eq(file_write_atomic(path, bytes_of_string(texts[i]), 0600, NULL), OK);
         ck_assert_int_eq(certificate_key_open(path, &key, &why), ERR_BAD_FORMAT);
         ck_assert_ptr_null(key);
-        ck_assert_ptr_nonnull(strstr(why.text, "does not have an Ed25519 key"));
+        ck_assert_ptr_nonnull(strstr(why.text, "is damaged"));
     }
+}
+END_TEST
+
+START_TEST(no_flipped_bit_gives_another_key)
+{
+    char path[4096];
+    struct certificate_key *key;
+    struct buf text = BUF_INIT;
+    in_temp_dir(path, "key.pem");
+    ck_assert_int_eq(certificate_key_open(path, &key, NULL), OK);
+    certificate_key_free(key);
+    ck_assert_int_eq(file_read(path, 4096, &text, NULL), OK);
+    for (size_t bit = 0; bit < 8 * text.len; bit++) {
+        FILE *file = fopen(path, "r+");
+        text.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+        ck_assert(fwrite(text.data, 1, text.len, file) == text.len && fclose(file) == 0);
+        text.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+        ck_assert_msg(certificate_key_open(path, &key, NULL) == ERR_BAD_FORMAT, "bit %zu", bit);
+    }
+    buf_done(&text);
 }
 END_TEST
 
@@ -72,5 +92,6 @@ END_TEST
 
 Suite *suite_key(void)
 {
-    return UNIT_SUITE("key", 10, a_key_is_made_once, other_files_are_not_keys, public_keys_have_one_text);
+    return UNIT_SUITE("key", 30, a_key_is_made_once, other_files_are_not_keys, no_flipped_bit_gives_another_key,
+                      public_keys_have_one_text);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands of docs/erasure.md: jq gets the signed texts from a document, and openssl checks the signatures. */
+/* The commands of src/certificate/README.md: jq gets the signed texts from a document, and openssl checks the signatures. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -69,8 +69,9 @@ START_TEST(verify_compares_the_keys)
 {
     struct probe probe = {.rows = {{NULL}}};
     ck_assert_int_eq(verify(&probe, "a heading\nC  1  1  X\nC 3 2 Z\nC 3 2 Y\nother 5 1 X\nC 3 3 Z"), CTL_OK);
-    ck_assert(probe_said(&probe, "12-345, 100 messages of channel 2/room-1, and 1 that were deleted before\n"
-                                 "seqs:      1-100 205\n"));
+    ck_assert(probe_said(&probe, "VALID: 101 messages were erased from all nodes that hold the channel.\n\n"
+                                 "Channel:     2/room-1\n"
+                                 "What:        100 messages, and 1 deleted before; seq 1-100 205\n"));
     static const struct {
         const char *lines, *error;
     } rows[] = {{"", "it has no key of the certificate's cluster"},
@@ -85,7 +86,7 @@ START_TEST(verify_compares_the_keys)
         ck_assert_int_eq(verify(&probe, rows[i].lines), CTL_REFUSED);
         ck_assert(probe_told(&probe, rows[i].error));
         ck_assert(probe_told(&probe, "do not trust this certificate"));
-        ck_assert(!probe_said(&probe, "The signatures are valid"));
+        ck_assert(probe_said(&probe, "NOT VALID") && !probe_said(&probe, "erased"));
     }
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID), CTL_UNPROVEN);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", "LICENSE"), CTL_REFUSED);
@@ -97,12 +98,25 @@ START_TEST(verify_says_what_a_job_has_deleted)
 {
     struct probe probe = {.rows = {{NULL}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB), CTL_UNPROVEN);
-    ck_assert(probe_said(&probe, "job:       user-0123456789abcdef\n"
-                                 "deleted:   2514 messages that the selected users had sent before "
-                                 "2025-06-15T15:06:40.098Z\n"
-                                 "channels:  type 0, ids that begin with room-\n"
-                                 "forgotten: those of these channels that had no messages left, with their names\n"
-                                 "ended:     2025-06-15T15:06:43.002Z\n"));
+    ck_assert_msg(
+        probe_said(
+            &probe,
+            "UNPROVEN: the certificate says that 2,514 messages were erased from all nodes, but its keys were not "
+            "checked.\n\n"
+            "Whose:       users whom the certificate does not name; check a name with --from-uid\n"
+            "What:        2,514 messages: all that were sent before 2025-06-15 15:06:40.098 UTC\n"
+            "Where:       all channels of type 0 whose id begins with room-; those that became empty were removed\n"
+            "Job:         user-0123456789abcdef\n"
+            "Asked by:    anna\n"
+            "Reason:      GDPR request 17\n"
+            "Deleted:     2025-06-15 15:06:43.002 UTC\n"
+            "Gone since:  2025-06-15 15:07:40.002 UTC, from the files of 3 nodes\n\n"
+            "What remains:\n"
+            "- Backups that began before the delete can have the messages.\n"),
+        "%s", probe.out);
+    ck_assert(probe_said(&probe, "- The disks of removed nodes") && !probe_said(&probe, "MCowBQ"));
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--verbose"), CTL_UNPROVEN);
+    ck_assert(probe_said(&probe, "MCowBQ") && probe_said(&probe, "node 9 was removed"));
 }
 END_TEST
 
@@ -111,7 +125,7 @@ START_TEST(verify_checks_the_names_of_a_job)
     struct probe probe = {.rows = {{NULL}}};
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "ann"),
                      CTL_UNPROVEN);
-    ck_assert(probe_said(&probe, "The job was for the names that you gave."));
+    ck_assert(probe_said(&probe, "Whose:       ann\n"));
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", SALT, "--from-uid", "anne"),
                      CTL_REFUSED);
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", VALID_JOB, "--salt", "00", "--from-uid", "ann"),

@@ -9,7 +9,7 @@
 
 #define COUNTS "\"messages\":12,\"channels\":3,\"bytes\":4567"
 #define JOB "user-0123456789abcdef"
-#define BEGUN {"DELETE /v1/users/a%2Fb/messages", "{\"id\":\"" JOB "\"}", 202, 0, "Location: /v1/jobs/" JOB "\r\n"}
+#define BEGUN {"POST /v1/messages:delete ", "{\"id\":\"" JOB "\"}", 202, 0, "Location: /v1/jobs/" JOB "\r\n"}
 
 START_TEST(test_show_and_unblock)
 {
@@ -21,29 +21,6 @@ START_TEST(test_show_and_unblock)
     ck_assert_str_eq(probe.out, "{\"from_uid\":\"a/b\"," COUNTS ",\"blocked\":true}\n");
     ck_assert_int_eq(PROBE(&probe, "user", "unblock", "a/b"), CTL_OK);
     ck_assert_str_eq(probe.out, "messages of a/b are accepted\n");
-}
-END_TEST
-
-START_TEST(test_delete_asks_first)
-{
-    struct probe probe = {.rows = {{"DELETE /v1/users/a%2Fb/messages?before=-1h&channel_type=2&"
-                                    "channel_prefix=team-&dry_run=1 ",
-                                    "{\"dry_run\":true," COUNTS "}"},
-                                   BEGUN}};
-#define FILTERS "--before=-1h", "--channel-type=2", "--channel-prefix=team-"
-    ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--block"), CTL_NOT_CONFIRMED);
-    ck_assert(probe_told(&probe, "would delete 12 messages of a/b in 3 channels, 4.5 KiB, and refuse"));
-    ck_assert(probe_told(&probe, "nodes that are down"));
-    ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--dry-run", "--yes"), CTL_OK);
-    ck_assert_str_eq(probe.out, "would delete 12 messages of a/b in 3 channels, 4.5 KiB\n");
-    const char *first = strstr(probe.requests, "DELETE ");
-    ck_assert(first != NULL && strstr(first, "team- HTTP") == NULL);
-    ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", FILTERS, "--yes", "--no-wait", "--erase", "--block",
-                           "--reason", "a b", "--operator", "me"),
-                     CTL_OK);
-    ck_assert(probe_sent(&probe, "channel_prefix=team-&reason=a%20b&operator=me&erase=1&block=1 "));
-    ck_assert_str_eq(probe.out, JOB "\n");
-#undef FILTERS
 }
 END_TEST
 
@@ -59,14 +36,14 @@ START_TEST(test_delete_waits_for_nodes)
         .rows = {BEGUN,
                  {"GET /v1/jobs/" JOB " ", RUNNING, 200, 1},
                  {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
-    ck_assert_int_eq(PROBE(&probe, "user", "delete", "a/b", "--yes"), CTL_OK);
+    ck_assert_int_eq(PROBE(&probe, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
     ck_assert_msg(probe_told(&probe, "delete_user " JOB ": running 50 %; waits for node 3 (node_down)\n"), "%s",
                   probe.err);
     ck_assert(probe_said(&probe, "deleted 12 messages of a/b on all nodes\n"));
     ck_assert(probe_said(&probe, "lethectl certificate get " JOB "\n"));
     struct probe late = {.rows = {BEGUN, {"GET /v1/jobs/" JOB " ", RUNNING}}};
-    ck_assert_int_eq(PROBE(&late, "user", "delete", "a/b", "--yes", "--wait=100ms"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&late, "messages", "delete", "--from-uid", "a/b", "--yes", "--wait=100ms"), CTL_NOT_YET);
     ck_assert(probe_told(&late, "lethectl job wait " JOB));
 #undef RUNNING
 }
@@ -75,15 +52,78 @@ END_TEST
 /* The exit code never says that nothing was changed when a job may have begun. */
 START_TEST(test_delete_with_unknown_outcome)
 {
-    struct probe partial = {.rows = {{"DELETE /v1/users/a%2Fb/messages", "{\"code\":\"outcome_unknown\"}", 504}}};
-    ck_assert_int_eq(PROBE(&partial, "user", "delete", "a/b", "--yes"), CTL_UNKNOWN);
+    struct probe partial = {.rows = {{"POST /v1/messages:delete ", "{\"code\":\"outcome_unknown\"}", 504}}};
+    ck_assert_int_eq(PROBE(&partial, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_UNKNOWN);
     ck_assert(probe_told(&partial, "repeat the command"));
     struct probe gone = {.rows = {BEGUN, {"GET /v1/jobs/", "{\"code\":\"x\"}", 500}}};
-    ck_assert_int_eq(PROBE(&gone, "user", "delete", "a/b", "--yes"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&gone, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_NOT_YET);
     ck_assert(probe_told(&gone, "lethectl job wait " JOB));
     struct probe silent = {.rows = {BEGUN, {"GET /v1/jobs/", NULL}}};
-    ck_assert_int_eq(PROBE(&silent, "user", "delete", "a/b", "--yes"), CTL_NOT_YET);
+    ck_assert_int_eq(PROBE(&silent, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_NOT_YET);
     ck_assert(probe_told(&silent, "lethectl job wait " JOB));
+}
+END_TEST
+
+static char *certificate_path(void)
+{
+    char *dir = unit_temp_dir(), *path;
+    ck_assert_int_gt(asprintf(&path, "%s/ann.json", dir), 0);
+    free(dir);
+    return path;
+}
+
+START_TEST(erase_asks_first)
+{
+    struct probe probe = {.rows = {{"POST /v1/messages:delete ", "{\"dry_run\":true," COUNTS "}"}}};
+    char *path = certificate_path();
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--block", "--file", path), CTL_NOT_CONFIRMED);
+    ck_assert(probe_told(&probe, "would delete 12 messages of a/b in 3 channels, 4.5 KiB, and refuse"));
+    ck_assert(!probe_sent(&probe, "salt"));
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--dry-run", "--yes"), CTL_OK);
+    ck_assert_str_eq(probe.out, "would delete 12 messages of a/b in 3 channels, 4.5 KiB\n");
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", path, "--before=-1h"), CTL_USAGE);
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "LICENSE"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "/nonexistent/x"), CTL_LOCAL);
+    ck_assert(!probe_sent(&probe, "salt"));
+    free(path);
+}
+END_TEST
+
+START_TEST(erase_continues_its_job)
+{
+    struct buf salt = BUF_INIT, salt_path = BUF_INIT, document = BUF_INIT;
+    char *path = certificate_path();
+#define ERASE "erase", "ann", "--channel-prefix", "room-", "--yes", "--file", path
+    struct probe unknown = {.rows = {{"POST /v1/messages:delete ", "{\"code\":\"outcome_unknown\"}", 504}}};
+    ck_assert_int_eq(PROBE(&unknown, ERASE), CTL_UNKNOWN);
+    ck_assert(probe_told(&unknown, "repeat this command"));
+    buf_printf(&salt_path, "%s.salt", path);
+    ck_assert_int_eq(file_read(buf_string(&salt_path), 100, &salt, NULL), OK);
+    salt.len--;
+    ck_assert(probe_sent(&unknown, buf_string(&salt)));
+
+    struct probe probe = {
+        .rows = {BEGUN,
+                 {"GET /v1/jobs/" JOB " ", "{\"state\":\"done\"}"},
+                 {"GET /v1/jobs/" JOB "/certificate?wait=purged", "{\"detail\":\"node 3 (disk)\"}", 409}}};
+    ck_assert_int_eq(PROBE(&probe, ERASE, "--wait=1ms"), CTL_NOT_YET);
+    ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_told(&probe, "node 3 (disk)") && !file_is_there(path));
+
+    ck_assert_int_eq(file_read("tests/fuzz/corpus/certificate/valid_job", 1 << 20, &document, NULL), OK);
+    ck_assert_int_eq(
+        file_write_atomic(buf_string(&salt_path), bytes_of_string("00112233445566778899aabbccddeeff\n"), 0600, NULL),
+        OK);
+    probe.rows[2] = (struct probe_row){"GET /v1/jobs/" JOB "/certificate", .body = buf_string(&document)};
+    ck_assert_msg(PROBE(&probe, ERASE) == CTL_OK, "%s", probe.err);
+    ck_assert(probe_said(&probe, "VALID: 2,514 messages were erased from all nodes.\n\nWhose:       ann\n"));
+    ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, "--from-uid", "bob"), CTL_REFUSED);
+    ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL); /* it replaces no certificate */
+#undef ERASE
+    buf_done(&salt);
+    buf_done(&salt_path);
+    buf_done(&document);
+    free(path);
 }
 END_TEST
 
@@ -148,7 +188,7 @@ END_TEST
 
 Suite *suite_user(void)
 {
-    return UNIT_SUITE("user", 60, test_show_and_unblock, test_delete_asks_first, test_delete_waits_for_nodes,
-                      test_delete_with_unknown_outcome, test_export_continues, test_export_reports_what_is_missing,
-                      test_export_to_a_full_disk);
+    return UNIT_SUITE("user", 60, test_show_and_unblock, erase_asks_first, erase_continues_its_job,
+                      test_delete_waits_for_nodes, test_delete_with_unknown_outcome, test_export_continues,
+                      test_export_reports_what_is_missing, test_export_to_a_full_disk);
 }

@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Says what a certificate of erasure means, for a reader who does not know Lethe. */
+#include "ctl/deletes/summary.h"
+
+#include <string.h>
+
+#include "ctl/common/show.h"
+#include "sys/clock.h"
+
+static void begin_line(const char *label, struct buf *out)
+{
+    buf_printf(out, "\n%-13s", label);
+}
+
+/* "2025-06-15 15:06:40.098 UTC" */
+static void print_time(uint64_t wall_ms, struct buf *out)
+{
+    char text[CLOCK_TEXT_SIZE];
+    clock_format(wall_ms, text);
+    int day = (int)strcspn(text, "T");
+    buf_printf(out, "%.*s %.*s UTC", day, text, (int)strcspn(text + day + 1, "Z"), text + day + 1);
+}
+
+static void print_messages(uint64_t count, struct buf *out)
+{
+    char text[CLIENT_COUNT_SIZE];
+    buf_printf(out, "%s message%s", client_count_text(count, text), count == 1 ? "" : "s");
+}
+
+void summary_append_claim(const struct certificate *certificate, struct buf *out)
+{
+    const struct msg_delete_record *record = certificate->parts[0].statement.record;
+    uint64_t count =
+        record == NULL ? certificate_sum(certificate).messages : record->deleted_count + record->already_deleted;
+    bool is_edit = record != NULL && delete_is_edit(&record->origin);
+    if (is_edit)
+        buf_append_string(out, "the old text of a message");
+    else
+        print_messages(count, out);
+    buf_printf(out, " %s erased from all nodes", is_edit || count == 1 ? "was" : "were");
+    if (record != NULL)
+        buf_append_string(out, " that hold the channel");
+}
+
+static void print_delete(const struct msg_delete_record *record, struct buf *out)
+{
+    begin_line("Channel:", out);
+    buf_printf(out, "%u/", record->channel.type);
+    client_append_plain(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
+    begin_line("What:", out);
+    if (delete_is_edit(&record->origin))
+        buf_printf(out, "versions up to %llu of 1 message", (unsigned long long)record->origin.replaced_version);
+    else
+        print_messages(record->deleted_count, out);
+    if (record->already_deleted > 0)
+        buf_printf(out, ", and %llu deleted before", (unsigned long long)record->already_deleted);
+    buf_append_string(out, "; seq");
+    for (uint32_t i = 0; i < record->ranges_count; i++) {
+        buf_append_string(out, " ");
+        ctl_print_range(record->ranges[i].start, record->ranges[i].end, out);
+    }
+    begin_line("Delete:", out);
+    buf_printf(out, "%u-%llu", record->slot, (unsigned long long)record->log_index);
+}
+
+static void print_users(const struct certificate_job *job, const struct selection *named, struct buf *out)
+{
+    begin_line("Whose:", out);
+    if ((job->selection.withheld & SELECTION_FROM_UID) == 0) {
+        buf_append_string(out, "all users");
+    } else if (named == NULL) {
+        buf_append_string(out, "users whom the certificate does not name; check a name with --from-uid");
+    } else {
+        for (struct bytes users = named->from_uid, name; selection_next_user(&users, &name);) {
+            client_append_plain(name, out);
+            buf_append_string(out, users.len > 0 ? ", " : "");
+        }
+    }
+}
+
+static void print_channels(const struct selection *selection, const struct selection *named, struct buf *out)
+{
+    const struct selection *known = named == NULL ? selection : named;
+    bool has_id = selection->withheld & SELECTION_CHANNEL_ID;
+    bool has_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
+    struct bytes name = has_id ? known->channel_id : known->channel_prefix;
+    begin_line("Where:", out);
+    buf_append_string(out, "all channels");
+    if (selection->channel_types != 0)
+        buf_printf(out, " of type %u", selection->channel_types - 1);
+    if (has_id || has_prefix) {
+        buf_append_string(out, has_id ? " whose id is " : " whose id begins with ");
+        client_append_plain(name.len > 0 ? name : bytes_of_string("a name that the certificate does not have"), out);
+    }
+    if (selection->forget_channels)
+        buf_append_string(out, "; those that became empty were removed");
+}
+
+static void print_job(const struct certificate *certificate, const struct selection *named, struct buf *out)
+{
+    const struct certificate_job *job = certificate->parts[0].statement.job;
+    struct certificate_total total = certificate_sum(certificate);
+    uint64_t before_ms = job->selection.before_ms;
+    print_users(job, named, out);
+    begin_line("What:", out);
+    print_messages(total.messages, out);
+    buf_append_string(out, ": all that were sent before ");
+    print_time(before_ms == 0 ? total.began_ms : MIN(before_ms, total.began_ms), out);
+    print_channels(&job->selection, named, out);
+    begin_line("Job:", out);
+    client_append_plain(job->id, out);
+}
+
+static void print_given(const char *label, struct bytes text, struct buf *out)
+{
+    begin_line(label, out);
+    client_append_plain(text.len > 0 ? text : bytes_of_string("not recorded"), out);
+}
+
+static void print_remains(const struct certificate *certificate, struct buf *out)
+{
+    const char *words[CERTIFICATE_REMAINS_MAX];
+    uint32_t count = certificate_list_remains(certificate, words);
+    buf_append_string(out, "\n\nWhat remains:\n");
+    for (uint32_t i = 0; i < count; i++)
+        buf_printf(out, "- %s\n", words[i]);
+    for (uint32_t i = 0; i < certificate->consumers_count; i++) {
+        const struct certificate_consumer *consumer = &certificate->consumers[i];
+        buf_printf(out, "- The consumer '%.*s' %s\n", (int)consumer->name.len, (const char *)consumer->name.data,
+                   consumer->is_confirmed ? "says that it has deleted its copies. No node can check that."
+                                          : "has not confirmed the delete, and may still have copies.");
+    }
+}
+
+void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out)
+{
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    const struct delete_origin *origin = first->job == NULL ? &first->record->origin : &first->job->origin;
+    uint64_t purged_ms = 0;
+    if (first->job == NULL)
+        print_delete(first->record, out);
+    else
+        print_job(certificate, named, out);
+    print_given("Asked by:", origin->operator_name, out);
+    print_given("Reason:", origin->reason, out);
+    begin_line("Deleted:", out);
+    print_time(certificate_deleted_ms(certificate), out);
+    for (uint32_t i = 0; i < certificate->parts_count; i++)
+        purged_ms = MAX(purged_ms, certificate->parts[i].statement.purged_ms);
+    begin_line("Gone since:", out);
+    print_time(purged_ms, out);
+    buf_printf(out, ", from the files of %u node%s", certificate->parts_count,
+               certificate->parts_count == 1 ? "" : "s");
+    print_remains(certificate, out);
+}
+
+void summary_append_details(const struct certificate *certificate, struct buf *out)
+{
+    static const char *const heads[] = {">NODE", "PURGED", "BUILD", "KEY", "SLOTS"};
+    const struct certificate_statement *first = &certificate->parts[0].statement;
+    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    buf_append_string(out, "\ncluster ");
+    client_append_plain(bytes_of_string(first->cluster), out);
+    buf_printf(out, "; at least %u nodes have signed for each slot\n", certificate_count_signers(certificate));
+    for (uint32_t i = 0; i < first->removed_count; i++)
+        buf_printf(out, "node %llu was removed, and states nothing\n", (unsigned long long)first->removed[i]);
+    for (const struct certificate_part *part = certificate->parts; part < certificate->parts + certificate->parts_count;
+         part++) {
+        char key[CERTIFICATE_KEY_TEXT_SIZE], time[CLOCK_TEXT_SIZE];
+        struct buf slots = BUF_INIT;
+        certificate_key_format(part->public_key, key);
+        clock_format(part->statement.purged_ms, time);
+        for (uint32_t k = 0; k < part->statement.slots_count; k++)
+            buf_printf(&slots, "%s%u", k == 0 ? "" : ",", part->statement.slots[k].slot);
+        ctl_add_number(table, part->statement.node);
+        client_table_addf(table, "%s", time);
+        client_table_addf(table, "%s", part->statement.build);
+        client_table_addf(table, "%s", key);
+        client_table_add(table, buf_bytes(&slots));
+        buf_done(&slots);
+    }
+    client_table_print(table, out);
+    client_table_free(table);
+}
