@@ -4751,11 +4751,6 @@ components:
         log_index:
           type: integer
           format: int64
-        first_index:
-          type: integer
-          format: int64
-          description: if it is known; no deleted message was stored before this log index
-          example: 17
         previous_index:
           type: integer
           format: int64

@@ -14,8 +14,6 @@ struct delete_origin {
     struct bytes operator_name, reason;
     uint64_t
         previous_index; /* a request that became several deletes: log index of the one before; 0: this is the first */
-    uint64_t
-        first_index; /* no selected message was stored before this log index; 0: unknown. A job has it at its end */
     /* Not 0: an edit has deleted only the text of one message, which had this version */
     uint64_t replaced_version;
 };
@@ -41,17 +39,16 @@ static inline struct fields delete_origin_fields(const struct delete_origin *ori
         {"operator", FIELD_BYTES, FIELD_AT(delete_origin, operator_name), DELETE_TEXT_MAX_BYTES},
         {"reason", FIELD_BYTES, FIELD_AT(delete_origin, reason), DELETE_TEXT_MAX_BYTES},
         {"previous_index", FIELD_NUMBER, FIELD_AT(delete_origin, previous_index), UINT64_MAX},
-        {"first_index", FIELD_NUMBER, FIELD_AT(delete_origin, first_index), UINT64_MAX},
         {"replaced_version", FIELD_NUMBER, FIELD_AT(delete_origin, replaced_version), UINT64_MAX},
     };
     return (struct fields){table, ARRAY_LEN(table), (void *)origin};
 }
 
-/* The fields that are texts: all but the last three. */
+/* The fields that are texts: all but the last two. */
 static inline struct fields delete_origin_texts(const struct delete_origin *origin)
 {
     struct fields all = delete_origin_fields(origin);
-    return (struct fields){all.table, all.count - 3, all.record};
+    return (struct fields){all.table, all.count - 2, all.record};
 }
 
 /* The fields that a client gives: all texts but the first. */

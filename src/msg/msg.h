@@ -141,7 +141,7 @@ struct msg_forgets_query {
     struct channel after;       /* `last` of the previous answer; no id: from the beginning */
 };
 struct msg_forgets {
-    /* Their origins have only first_index. A channel can need several commands: ask until none is left */
+    /* They have no origins. A channel can need several commands: ask until none is left */
     const struct command_forget *commands;
     uint32_t count;
     bool more; /* there may be channels after `last` */

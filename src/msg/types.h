@@ -42,7 +42,6 @@ struct msg_delete_result {
     uint64_t deleted_count, already_deleted;
     uint64_t deleted_bytes; /* payloads; only known where the command was applied */
     uint64_t first_seq, last_seq, deleted_at_ms;
-    uint64_t first_index; /* only in a preview: as in struct delete_origin */
 };
 
 struct msg_edit_result {

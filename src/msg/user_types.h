@@ -43,9 +43,6 @@ struct msg_user {
     bool more;           /* also if this answer has no channels */
     struct channel next; /* with more. The next answer can begin with the last channel of this one */
     uint64_t next_seq;
-    /* Log index at which the users had begun to write in the channels that this answer has looked at, also if those
-     * messages are deleted. UINT64_MAX: there is no such channel. Not sent to other nodes */
-    uint64_t first_index;
     uint64_t applied_index;
 };
 

@@ -375,7 +375,7 @@ enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_de
 static void user_channel_fields(struct codec *codec, void *row)
 {
     struct row_user_channel *channel = row;
-    CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq, &channel->first_index);
+    CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq);
 }
 
 void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row)

@@ -197,7 +197,6 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_slice(&run, from_uid);
     add_number(&run, row->log_index);
     add_number(&run, row->first_seq);
-    add_number(&run, row->first_index);
     return end(&run, KEY_USER_CHANNEL);
 }
 

@@ -73,9 +73,8 @@ struct row_dedup {
 
 /* A user has written in a channel. Deletes leave this row, so the user may have no messages there now. */
 struct row_user_channel {
-    uint64_t log_index;   /* of the last write of this row */
-    uint64_t first_seq;   /* the user has no earlier message in the channel */
-    uint64_t first_index; /* the log index of that message */
+    uint64_t log_index; /* of the last write of this row */
+    uint64_t first_seq; /* the user has no earlier message in the channel */
 };
 
 enum user_deletion_state { USER_DELETION_RUNNING, USER_DELETION_DONE, USER_DELETION_CANCELLED };

@@ -278,8 +278,6 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_string(out, "request_id", record->origin.request_id);
     if (record->origin.previous_index != 0)
         jwrite_member_u64(out, "previous_index", record->origin.previous_index);
-    if (record->origin.first_index != 0)
-        jwrite_member_u64(out, "first_index", record->origin.first_index);
     buf_put_u8(out, '}');
 }
 

@@ -330,7 +330,6 @@ static void delete_resolved(struct request *req)
         write_result(req, state, preview, 0);
     } else {
         state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;
-        state->parts.origin.first_index = preview->first_index;
         state->parts.ranges = preview->ranges;
         state->parts.ranges_count = preview->ranges_count;
         delete_parts_send(req, &state->parts, delete_done);

@@ -114,7 +114,6 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
                                        .ranges_count = 1,
                                        .origin = edit->origin};
     record.origin.previous_index = 0;
-    record.origin.first_index = message_id_log_index(old->message_id); /* it covers all earlier versions */
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
     if (entry->result != NULL)

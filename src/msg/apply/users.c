@@ -263,7 +263,7 @@ void user_wrote(struct msg *msg, struct slot *slot, const struct head *head, str
     if (known->exists)
         slot_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
-        known->row = (struct row_user_channel){.first_seq = seq, .first_index = index};
+        known->row = (struct row_user_channel){.first_seq = seq};
     absent_remove(msg, hash);
     known->exists = true;
     known->row.log_index = index;
@@ -466,7 +466,6 @@ static enum err end(struct msg *msg, struct slot *slot, const struct entry *entr
     row->deletes = command->deletes;
     row->messages = command->messages;
     row->last_index = command->last_index;
-    row->origin.first_index = command->origin.first_index;
     row->blocks = row->blocks && is_done;
     user_deletion_withhold(row);
     put_changed(msg, slot, &old, row);

@@ -159,7 +159,6 @@ static enum err add_earlier(struct msg *msg, const struct store_snapshot *snapsh
             err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " continues a wrong one", record->slot, later);
         if (err != OK)
             break;
-        record->origin.first_index = MIN(record->origin.first_index, part.origin.first_index);
         record->deleted_count += part.deleted_count;
         record->already_deleted += part.already_deleted;
     }

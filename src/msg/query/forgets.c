@@ -8,7 +8,6 @@ enum { PLAN_CHANNELS_MIN = 20000, PLANS_PER_SLOT = 4 };
 struct candidate {
     struct candidate *next;
     struct channel channel;
-    uint64_t first_index;  /* as in struct delete_origin */
     struct bytes selected; /* one user of the selection who has written in it; empty: none */
     struct bytes *users;   /* the others */
     uint32_t count, capacity;
@@ -45,9 +44,7 @@ static enum err consider(struct planner *planner, struct channel channel, const 
         return err;
     struct buf key = BUF_INIT;
     struct candidate *candidate = arena_alloc(planner->arena, sizeof(*candidate));
-    /* Skipped seqs may have been used by an earlier channel of this name. */
-    *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)},
-                                    .first_index = row->skipped.len > 0 ? 0 : created};
+    *candidate = (struct candidate){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
     *planner->last = candidate;
     planner->last = &candidate->next;
     map_put(planner->by_name, name_key(channel, &key), candidate);
@@ -176,8 +173,7 @@ static void make_commands(const struct planner *planner, struct msg_forgets *ret
                                                          .planned_at = planner->view.applied.index,
                                                          .users = one->users,
                                                          .users_count = one->count,
-                                                         .has_more_users = one->has_more,
-                                                         .origin.first_index = one->first_index};
+                                                         .has_more_users = one->has_more};
     }
 }
 

@@ -142,22 +142,6 @@ static enum err add_deleted(struct preview *preview, struct why *why)
     return err != OK || end == 0 ? err : add_range(preview, 1, end, false, why);
 }
 
-/* Log indexes ascend with seqs. If the first message is deleted or damaged, that of the channel's creation is a bound.
- * A channel with skipped seqs has none: a forgotten channel of the same name may have used this seq. */
-static uint64_t first_index_of(const struct preview *preview)
-{
-    const struct view *view = preview->view;
-    struct store_value value;
-    struct row_message row;
-    uint64_t seq = preview->ranges[0].start;
-    store_value_init(&value);
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &value, &row);
-    store_value_done(&value);
-    if (err != OK && view->row.skipped.len > 0)
-        return 0;
-    return message_id_log_index(err == OK ? row.message_id : view->row.number);
-}
-
 static enum err fill_result(const struct preview *preview, struct msg_delete_result *ret, struct why *why)
 {
     *ret = (struct msg_delete_result){.first_seq = preview->view->first_seq, .last_seq = preview->view->last_seq};
@@ -170,7 +154,6 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     if (err == OK)
         err = first_after(preview, &ret->first_seq, why);
     ret->logged = true;
-    ret->first_index = first_index_of(preview);
     ret->ranges = preview->ranges;
     ret->ranges_count = preview->count;
     ret->start_seq = preview->ranges[0].start;

@@ -310,7 +310,6 @@ static enum err look_at_limits(struct looks *looks, struct msg_expired_channel *
                                         .planned_at = view->applied.index,
                                         .max_idle_ms = limits.max_idle_ms,
                                         .origin = origin_for("max_idle")};
-        forget.origin.first_index = view->row.skipped.len > 0 ? 0 : message_id_log_index(view->row.number);
         add_command(looks, item, (struct command){.kind = COMMAND_FORGET, .flags = COMMAND_PLANNED, .forget = forget});
     } else {
         item->awaits_forget = plan.is_idle;

@@ -88,7 +88,6 @@ static bool add(struct walk *walk, struct msg_user_channel *channel, uint64_t se
         channel->messages = walk->messages;
         walk->bytes += message_bytes(row);
     }
-    walk->ret->first_index = MIN(walk->ret->first_index, message_id_log_index(row->message_id));
     walk->found++;
     channel->count++;
     channel->bytes += row->body.payload.len;
@@ -135,13 +134,11 @@ static enum err walk_messages(struct walk *walk, struct channel name, uint64_t s
 }
 
 /* Walks a channel that a row has named. */
-static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq, uint64_t first_index)
+static enum err visit(struct walk *walk, struct channel channel, uint64_t first_seq)
 {
     struct msg_user *ret = walk->ret;
     walk->rows++; /* a channel without messages takes time, too */
     bool is_selected = selection_has_channel(&walk->query->selection, channel) || MUTANT(job_in_any_channel);
-    if (is_selected)
-        ret->first_index = MIN(ret->first_index, first_index);
     if (is_selected && walk->wants_names)
         add_channel(walk, (struct msg_user_channel){.channel = channel});
     enum err err = is_selected && !walk->wants_names ? walk_messages(walk, channel, first_seq) : OK;
@@ -168,7 +165,7 @@ static enum err walk_all_channels(struct walk *walk)
                                                               (int)selection->channel_types - 1, prefix, query->next));
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
-        err = visit(walk, keep_channel(walk, iter), 1, message_id_log_index(store_iter_channel_row(iter)->number));
+        err = visit(walk, keep_channel(walk, iter), 1);
     enum err done = end(walk, iter);
     return err == OK ? done : err;
 }
@@ -177,7 +174,7 @@ static enum err walk_all_channels(struct walk *walk)
 struct user_rows {
     struct store_iter *iter; /* owned; NULL: no row is left */
     struct channel channel;  /* of the current row; borrowed from iter */
-    uint64_t first_seq, first_index;
+    uint64_t first_seq;
 };
 
 static enum err next_row(const struct walk *walk, struct user_rows *rows)
@@ -186,7 +183,6 @@ static enum err next_row(const struct walk *walk, struct user_rows *rows)
     if (store_iter_next(rows->iter)) {
         const struct row_user_channel *row = store_iter_user_channel_row(rows->iter, &from_uid);
         rows->first_seq = row->first_seq;
-        rows->first_index = row->first_index;
         rows->channel = store_iter_channel(rows->iter);
         return OK;
     }
@@ -222,16 +218,15 @@ static enum err walk_channels_of_users(struct walk *walk)
     }
     for (const struct user_rows *first; err == OK && !walk->ret->more && (first = first_of(users, count)) != NULL;) {
         struct channel channel = keep_channel(walk, first->iter);
-        uint64_t first_seq = first->first_seq, first_index = first->first_index;
+        uint64_t first_seq = first->first_seq;
         for (uint32_t i = 0; err == OK && i < count; i++) {
             if (users[i].iter != NULL && channel_is_equal(users[i].channel, channel)) {
                 first_seq = MIN(first_seq, users[i].first_seq);
-                first_index = MIN(first_index, users[i].first_index);
                 err = next_row(walk, &users[i]);
             }
         }
         if (err == OK)
-            err = visit(walk, channel, first_seq, first_index);
+            err = visit(walk, channel, first_seq);
     }
     for (uint32_t i = 0; i < count; i++) {
         enum err done = end(walk, users[i].iter);
@@ -285,7 +280,7 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
                       struct why *why)
 {
     struct row_applied applied;
-    struct msg_user found = {.first_index = UINT64_MAX};
+    struct msg_user found = {0};
     struct store_snapshot *snapshot = store_snapshot_new(msg->store);
     struct walk walk = {.query = query, .store = msg->store, .snapshot = snapshot, .arena = arena, .ret = &found};
     enum err err = store_get_applied(msg->store, walk.snapshot, query->slot, &applied);
@@ -303,28 +298,6 @@ enum err msg_get_user(struct msg *msg, const struct msg_user_query *query, struc
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Another job, or the FORGET of an idle channel, may have removed the rows that tell when a user or a channel began. A
- * raise of the floor may have removed that job, or deletes of this one. */
-static enum err widen_span(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
-                           bool has_earlier_counts, struct msg_user_deletion *item)
-{
-    bool is_alone = true;
-    struct store_iter *iter = store_iter_user_deletions(msg->store, snapshot, slot);
-    while (is_alone && store_iter_next(iter))
-        is_alone = store_iter_user_deletion(iter)->log_index == item->log_index;
-    struct slot_state state;
-    enum err err = store_iter_done(iter);
-    if (err == OK)
-        err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
-    if (err != OK)
-        return err;
-    if (!is_alone || state.floor > 0 || has_earlier_counts || state.forgotten != 0)
-        item->origin.first_index = 0;
-    if (state.floor > item->log_index)
-        item->last_index = MAX(item->last_index, state.floor); /* consumers must confirm all deletes of the job */
-    return OK;
-}
-
 /* A running job has most counts of its deletes in the delete log only. Other deletes may have removed selected messages
  * before the job found them, so consumers must confirm them, too: last_index covers those since the job began. */
 static enum err count_deletes(struct msg *msg, const struct store_snapshot *snapshot, uint32_t slot,
@@ -332,12 +305,9 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
 {
     uint64_t counted = user_deletion_counted(item->log_index, item->last_index);
     struct store_iter *iter = store_iter_delete_log(msg->store, snapshot, slot, NULL, counted + 1, UINT64_MAX);
-    item->origin.first_index = item->log_index;
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_own = bytes_is_equal(record->origin.request_id, item->job);
-        if (is_own)
-            item->origin.first_index = MIN(item->origin.first_index, record->origin.first_index);
         if (is_own && !record->trace.is_last) {
             item->deletes++;
             item->messages += record->deleted_count;
@@ -347,7 +317,12 @@ static enum err count_deletes(struct msg *msg, const struct store_snapshot *snap
         }
     }
     enum err err = store_iter_done(iter);
-    return err == OK ? widen_span(msg, snapshot, slot, counted != item->log_index, item) : err;
+    struct slot_state state;
+    if (err == OK)
+        err = slot_read_state(msg->store, snapshot, slot, &state, NULL);
+    if (err == OK && state.floor > item->log_index) /* the records of some of its deletes may be gone */
+        item->last_index = MAX(item->last_index, state.floor);
+    return err;
 }
 
 static struct msg_user_deletion item_of(uint32_t slot, const struct row_user_deletion *row)

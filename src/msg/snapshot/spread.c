@@ -122,7 +122,6 @@ static void begin_job(struct spread *spread, struct job *job)
                                     .erases = job->row.erases,
                                     .origin = job->row.origin,
                                     .began_ms = job->row.began_ms};
-    row.origin.first_index = 0; /* a log index of the other slot */
     if (runs)
         row.selection.withheld = 0;
     put_job(spread, NULL, row);

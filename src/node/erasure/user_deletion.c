@@ -46,7 +46,6 @@ struct deletion {
     raft_index log_index;
     uint64_t began_ms;
     uint64_t deletes, messages, last_index; /* when it is clean */
-    raft_index first_index;                 /* as in struct delete_origin, of what the passes have seen */
     struct channel next;                    /* where the pass continues; id owned. No id: from the beginning */
     uint64_t next_seq;
     struct plan *plan;      /* owned; NULL: none is left, or the background thread has it */
@@ -194,7 +193,6 @@ static struct deletion *new_item(struct bytes id, const struct selection *select
         item->users = bytes_of(alloc_copy(selection->from_uid.data, selection->from_uid.len), selection->from_uid.len);
     item->wants_forget = selection->forget_channels;
     item->log_index = log_index;
-    item->first_index = log_index;
     item->began_ms = began_ms;
     return item;
 }
@@ -242,7 +240,6 @@ static enum err propose_delete(struct group *group, const struct msg_user_deleti
                                           .ranges = channel->ranges,
                                           .ranges_count = channel->ranges_count,
                                           .origin = job->origin}};
-    command.delete_.origin.first_index = work_of(group->node)->found.first_index;
     return route_propose_own(group, &command, ret_pos);
 }
 
@@ -269,7 +266,6 @@ static void take_found(struct group *group, struct led_slot *slot, struct deleti
 {
     struct user_deletions_work *work = work_of(group->node);
     const struct msg_user *found = &work->found;
-    item->first_index = MIN(item->first_index, found->first_index);
     if (found->has_damage) {
         item->has_damage = true;
         damage_found(group->node, group->slot);
@@ -294,7 +290,6 @@ static void take_found(struct group *group, struct led_slot *slot, struct deleti
     item->has_found = item->has_damage = false;
     if (!is_clean)
         return;
-    item->first_index = MIN(item->first_index, work->deletion.origin.first_index); /* an earlier leader has seen more */
     item->deletes = work->deletion.deletes;
     item->messages = work->deletion.messages;
     item->last_index = work->deletion.last_index;
@@ -314,7 +309,6 @@ static void take_plan(struct group *group, struct led_slot *slot, struct deletio
         struct command command = {
             .kind = COMMAND_FORGET, .flags = erases ? COMMAND_ERASE : 0, .forget = plan->commands[i]};
         command.forget.origin = job->origin;
-        command.forget.origin.first_index = plan->commands[i].origin.first_index;
         if (route_propose_own(group, &command, &pos) != OK) { /* the next pass finds the others */
             slot->retry_ms = group->node->now_ms + NODE_SECOND_MS;
             break;
@@ -458,7 +452,6 @@ static void end_clean_jobs(struct group *group)
         struct command command = {.kind = COMMAND_USER_DELETION,
                                   .user_deletion = {.step = USER_DELETION_END,
                                                     .job = item->id,
-                                                    .origin.first_index = item->first_index,
                                                     .deletes = item->deletes,
                                                     .messages = item->messages,
                                                     .last_index = item->last_index}};

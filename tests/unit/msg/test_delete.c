@@ -503,29 +503,6 @@ START_TEST(retention_is_kept_in_the_row)
 }
 END_TEST
 
-/* A message during a job writes the user's row again. */
-START_TEST(a_job_knows_the_index_of_a_deleted_message)
-{
-    struct rig rig = {0};
-    struct msg_user found;
-    const struct msg_user_query query = {
-        .slot = rig_slot(channel_of("room")), .selection.from_uid = bytes_of_string("ann"), .wants = MSG_USER_RANGES};
-    const struct command begin = {
-        .kind = COMMAND_USER_DELETION,
-        .user_deletion = {.step = USER_DELETION_BEGIN, .job = bytes_of_string("job"), .selection = query.selection}};
-    rig_open_memory(&rig);
-    rig_fill(&rig, "room", 2);
-    uint64_t index = rig_append(&rig, "room", message_from("first", "ann", "1")).log_index;
-    (void)rig_delete(&rig, "room", 3, 3);
-    msg_result_free(rig_apply(&rig, query.slot, &begin));
-    (void)rig_append(&rig, "room", message_from("second", "ann", "2"));
-    (void)rig_check(&rig, query.slot);
-    ck_assert_ok(msg_get_user(rig.msg, &query, &rig.arena, &found, why));
-    ck_assert_uint_eq(found.first_index, index);
-    rig_close(&rig);
-}
-END_TEST
-
 START_TEST(a_job_covers_its_collected_deletes)
 {
     struct rig rig = {0};
@@ -542,7 +519,6 @@ START_TEST(a_job_covers_its_collected_deletes)
     msg_result_free(rig_apply(&rig, slot, &(struct command){.kind = COMMAND_RAISE_FLOOR, .raise_floor = {began + 1}}));
     rig_flush(&rig);
     ck_assert_ok(msg_get_running_job(rig.msg, slot, began, true, &rig.arena, &job, why));
-    ck_assert_uint_eq(job.origin.first_index, 0);
     ck_assert_uint_eq(job.last_index, began + 1);
     rig_close(&rig);
 }
@@ -605,11 +581,11 @@ END_TEST
 
 Suite *suite_delete(void)
 {
-    return UNIT_SUITE(
-        "delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete, repeating_a_delete_is_harmless,
-        beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete, long_deletes_take_several_commands,
-        a_wide_delete_writes_what_it_changes, a_deleted_seq_names_its_delete, previews_resolve_every_form,
-        the_delete_log_lists_and_filters, skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
-        retention_is_kept_in_the_row, a_job_knows_the_index_of_a_deleted_message, a_job_covers_its_collected_deletes,
-        a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
+    return UNIT_SUITE("delete", 60, a_delete_is_listed_and_explained, last_seq_survives_a_tail_delete,
+                      repeating_a_delete_is_harmless, beyond_the_end_is_refused_or_cut, several_ranges_are_one_delete,
+                      long_deletes_take_several_commands, a_wide_delete_writes_what_it_changes,
+                      a_deleted_seq_names_its_delete, previews_resolve_every_form, the_delete_log_lists_and_filters,
+                      skipped_seqs_are_not_deleted_messages, deletes_above_an_index_are_counted,
+                      retention_is_kept_in_the_row, a_job_covers_its_collected_deletes,
+                      a_job_counts_its_collected_deletes, a_job_covers_the_deletes_of_others);
 }

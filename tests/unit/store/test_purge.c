@@ -255,7 +255,7 @@ START_TEST(names_in_keys_are_in_no_file)
         for (int i = 0; i < PAYLOAD_BYTES; i++)
             names.payloads[m][i] = (uint8_t)rng_next(&rng);
     struct bytes name = bytes_of(names.payloads[0], PAYLOAD_BYTES);
-    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"), &(struct row_user_channel){1, 1, 1});
+    store_put_user_channel(f.batch, 3, name, channel_of(2, "a"), &(struct row_user_channel){1, 1});
     fixture_write(&f, true);
     assert_ok(store_flush(f.store, &f.why));
     store_remove_user_channel(f.batch, 3, name, channel_of(2, "a"));

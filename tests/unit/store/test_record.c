@@ -326,8 +326,6 @@ START_TEST(row_hashes_cover_every_field)
     ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("b"), &user)));
     user.first_seq = 2;
     ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("a"), &user)));
-    user = (struct row_user_channel){.first_seq = 1, .first_index = 1};
-    ck_assert(!hash128_is_equal(hash, row_user_channel_hash(3, channel, TEXT("a"), &user)));
     struct row_user_deletion deletion = {.job = TEXT("j")};
     hash = row_user_deletion_hash(3, &deletion);
     deletion.blocks = true;
