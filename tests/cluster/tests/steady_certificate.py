@@ -42,7 +42,7 @@ def chat(node, first, stop, statuses):
 def erase(context, node, user):
     """Returns the path of the certificate's job, and the certificate."""
     path = os.path.join(context.directory, user + ".json")
-    retry(lambda: run_program([LETHECTL, "-s", f"127.0.0.1:{node.http_port}", "erase", user, "--yes", "--file", path]),
+    retry(lambda: run_program([LETHECTL, "-s", node.address, "erase", user, "--yes", "--file", path]),
           PATIENCE, f"{user} is erased")
     with open(path, "rb") as file:
         document = file.read()
