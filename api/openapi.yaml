@@ -168,7 +168,6 @@ paths:
       - $ref: '#/components/parameters/timestamp'
       - $ref: '#/components/parameters/ttl'
       - $ref: '#/components/parameters/if_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -216,8 +215,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/SendResult'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     get:
@@ -242,27 +239,14 @@ paths:
       - $ref: '#/components/parameters/from_uid'
       - $ref: '#/components/parameters/since'
       - $ref: '#/components/parameters/until'
-      - name: position
-        in: query
-        description: >-
-          The `position` of an earlier page or sync. The page then has the messages after it, and `deleted` has all
-          seqs that were deleted since, also below the page. Drop those first, and then store the messages. While
-          `more` is true, ask again with the new position. Only for JSON, and not with other parameters that select
-          messages. Errors: 400 `bad_position`; 410 `unknown_history`: drop your copy of the channel and read it again.
-        schema:
-          type: string
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
-      - $ref: '#/components/parameters/long_poll'
       - $ref: '#/components/parameters/if_none_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
-          description: >-
-            A page. NDJSON has only the messages; the headers `Lethe-Deleted`, `Lethe-Last-Seq`,
-            `Lethe-Position` and `Lethe-Next-Cursor` have the other data.
+          description: A page.
           headers:
             X-Request-Id:
               $ref: '#/components/headers/RequestId'
@@ -272,27 +256,12 @@ paths:
               $ref: '#/components/headers/AppliedIndex'
             ETag:
               $ref: '#/components/headers/ETag'
-            Lethe-Deleted:
-              $ref: '#/components/headers/Deleted'
-            Lethe-Last-Seq:
-              $ref: '#/components/headers/LastSeq'
-            Lethe-Position:
-              description: NDJSON only. The `position` of the page.
-              schema:
-                type: string
-            Lethe-Next-Cursor:
-              $ref: '#/components/headers/NextCursor'
           content:
             application/json:
               schema:
                 $ref: '#/components/schemas/Page'
-            application/x-ndjson:
-              schema:
-                $ref: '#/components/schemas/Message'
         '304':
           $ref: '#/components/responses/NotModified'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     delete:
@@ -311,7 +280,6 @@ paths:
       - $ref: '#/components/parameters/clamp'
       - $ref: '#/components/parameters/erase'
       - $ref: '#/components/parameters/if_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -327,8 +295,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/DeleteResult'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/messages:batch:
@@ -341,7 +307,6 @@ paths:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
       - $ref: '#/components/parameters/atomic'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -376,8 +341,6 @@ paths:
               schema:
                 $ref: '#/components/schemas/BatchResult'
             application/x-ndjson: {}
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/messages/{message_seq}:
@@ -394,7 +357,6 @@ paths:
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
       - $ref: '#/components/parameters/if_none_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -421,8 +383,6 @@ paths:
             application/octet-stream: {}
         '304':
           $ref: '#/components/responses/NotModified'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     put:
@@ -450,7 +410,6 @@ paths:
       - $ref: '#/components/parameters/erase'
       - $ref: '#/components/parameters/reason'
       - $ref: '#/components/parameters/operator'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -480,8 +439,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/EditResult'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     delete:
@@ -497,7 +454,6 @@ paths:
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/dry_run'
       - $ref: '#/components/parameters/erase'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -513,8 +469,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/DeleteResult'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/deletes:
@@ -522,14 +476,13 @@ paths:
       operationId: deleteMessages
       tags:
       - deletes
-      summary: Deletes messages. The body selects them by range, ranges, seqs, through_seq, keep or before.
+      summary: Deletes messages. The body selects them by range, ranges, seqs, keep or before.
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
       - $ref: '#/components/parameters/clamp'
       - $ref: '#/components/parameters/dry_run'
       - $ref: '#/components/parameters/if_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -558,8 +511,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/DeleteResult'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     get:
@@ -578,7 +529,6 @@ paths:
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/cursor'
       - $ref: '#/components/parameters/consistency'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -596,12 +546,7 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Deletes'
-            application/x-ndjson:
-              schema:
-                $ref: '#/components/schemas/DeleteRecord'
             text/csv: {}
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}:
@@ -617,7 +562,6 @@ paths:
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
       - $ref: '#/components/parameters/if_none_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -639,8 +583,6 @@ paths:
                 $ref: '#/components/schemas/Channel'
         '304':
           $ref: '#/components/responses/NotModified'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     delete:
@@ -657,7 +599,6 @@ paths:
       - $ref: '#/components/parameters/clamp'
       - $ref: '#/components/parameters/erase'
       - $ref: '#/components/parameters/if_match'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -673,8 +614,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/DeleteResult'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels:
@@ -819,31 +758,6 @@ paths:
             application/x-ndjson: {}
         default:
           $ref: '#/components/responses/Error'
-  /v1/messages:stream:
-    post:
-      operationId: streamToChannels
-      tags:
-      - messages
-      summary: Sends single messages to any channels for as long as the connection lasts.
-      description: >-
-        Send `Connection: Upgrade` and `Upgrade: ndjson`, without a body. After the reply 101, both directions carry
-        lines of JSON. Each line of the client is a message as in `POST /v1/messages:batch`. It cannot be a hole, or
-        have `message_seq`, `version`, `edited_at` or `expires_at`. Each line is answered in order,
-        with what its item in the reply of a batch would be, as soon as the message is stored or refused. The last line
-        has `done`, and a `code` if the server ended the stream. Messages that are not answered before it were not
-        stored.
-      responses:
-        '101':
-          description: One line per message, in the order of the messages.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/x-ndjson: {}
-        default:
-          $ref: '#/components/responses/Error'
   /v1/deletes/{delete_id}/certificate:
     get:
       operationId: getCertificate
@@ -857,7 +771,6 @@ paths:
       - $ref: '#/components/parameters/delete_id'
       - $ref: '#/components/parameters/certificate_wait'
       - $ref: '#/components/parameters/timeout'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -873,8 +786,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Certificate'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/deletes/{delete_id}:
@@ -887,7 +798,6 @@ paths:
       - $ref: '#/components/parameters/delete_id'
       - $ref: '#/components/parameters/wait'
       - $ref: '#/components/parameters/timeout'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -903,8 +813,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/DeleteStatus'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/deletes:
@@ -943,9 +851,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Deletes'
-            application/x-ndjson:
-              schema:
-                $ref: '#/components/schemas/DeleteRecord'
             text/csv: {}
         default:
           $ref: '#/components/responses/Error'
@@ -1369,28 +1274,6 @@ paths:
                 $ref: '#/components/schemas/RetentionRule'
         default:
           $ref: '#/components/responses/Error'
-    get:
-      operationId: getRule
-      tags:
-      - channels
-      summary: Returns a retention rule.
-      parameters:
-      - $ref: '#/components/parameters/rule'
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The rule.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/RetentionRule'
-        default:
-          $ref: '#/components/responses/Error'
     delete:
       operationId: removeRule
       tags:
@@ -1542,51 +1425,6 @@ paths:
                 $ref: '#/components/schemas/Cluster'
         default:
           $ref: '#/components/responses/Error'
-  /v1/nodes:
-    get:
-      operationId: listNodes
-      tags:
-      - cluster
-      summary: Lists all nodes, as this node sees them.
-      parameters:
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The nodes.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/Nodes'
-        default:
-          $ref: '#/components/responses/Error'
-  /v1/nodes/{node_id}:
-    get:
-      operationId: getNode
-      tags:
-      - cluster
-      summary: Returns one node.
-      parameters:
-      - $ref: '#/components/parameters/node_id'
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The node.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/Node'
-        default:
-          $ref: '#/components/responses/Error'
   /v1/slots:
     get:
       operationId: listSlots
@@ -1691,119 +1529,6 @@ paths:
                 $ref: '#/components/schemas/TransferResult'
         default:
           $ref: '#/components/responses/Error'
-  /:
-    get:
-      operationId: getStatusPageAtRoot
-      security: []
-      tags:
-      - health
-      summary: Returns the status page, as `/ui/` does.
-      responses:
-        '200':
-          description: The HTML page.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            ETag:
-              $ref: '#/components/headers/ETag'
-          content:
-            text/html:
-              schema:
-                type: string
-        '304':
-          $ref: '#/components/responses/NotModified'
-        default:
-          $ref: '#/components/responses/Error'
-  /ui/:
-    get:
-      operationId: getStatusPage
-      security: []
-      tags:
-      - health
-      summary: Returns the status page for browsers.
-      responses:
-        '200':
-          description: The HTML page.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            ETag:
-              $ref: '#/components/headers/ETag'
-          content:
-            text/html:
-              schema:
-                type: string
-        '304':
-          $ref: '#/components/responses/NotModified'
-        default:
-          $ref: '#/components/responses/Error'
-  /ui:
-    get:
-      operationId: getStatusPageShort
-      security: []
-      tags:
-      - health
-      summary: Returns the status page, without the final slash in the path.
-      responses:
-        '200':
-          description: The HTML page.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            ETag:
-              $ref: '#/components/headers/ETag'
-          content:
-            text/html:
-              schema:
-                type: string
-        '304':
-          $ref: '#/components/responses/NotModified'
-        default:
-          $ref: '#/components/responses/Error'
-  /ui/{file}:
-    get:
-      operationId: getStatusPageFile
-      security: []
-      tags:
-      - health
-      summary: Returns a file of the status page.
-      parameters:
-      - name: file
-        in: path
-        required: true
-        description: '`app.css`, `app.js` or `icon.svg`'
-        schema:
-          type: string
-      responses:
-        '200':
-          description: The file.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-            ETag:
-              $ref: '#/components/headers/ETag'
-          content:
-            text/css:
-              schema:
-                type: string
-            text/javascript:
-              schema:
-                type: string
-            image/svg+xml:
-              schema:
-                type: string
-        '304':
-          $ref: '#/components/responses/NotModified'
-        default:
-          $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/messages:tail:
     get:
       operationId: tailMessages
@@ -1819,7 +1544,7 @@ paths:
         also without a leader. The id of each event is a position. To continue after a disconnect, send the last one in
         `Last-Event-ID`, to any node; it takes precedence over the parameters. The node returns 503 if it has not applied
         that position yet. If a seq is missing, its message was deleted, and a delete event says so. Or a restore
-        skipped this seq. A client that reads nothing for 30 s is disconnected. If too many long polls and streams are
+        skipped this seq. A client that reads nothing for 30 s is disconnected. If too many waiting syncs and streams are
         open, the reply is 503.
       parameters:
       - $ref: '#/components/parameters/channel_type'
@@ -1828,7 +1553,6 @@ paths:
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       - name: position
         in: query
@@ -1858,8 +1582,6 @@ paths:
             application/x-ndjson:
               schema:
                 $ref: '#/components/schemas/TailEvent'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/changes:
@@ -1957,7 +1679,6 @@ paths:
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -1973,8 +1694,6 @@ paths:
             application/x-ndjson:
               schema:
                 $ref: '#/components/schemas/ExportLine'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/channels/{channel_type}/{channel_id}/retention:
@@ -1990,7 +1709,6 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       requestBody:
         required: true
@@ -2016,8 +1734,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Retention'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     get:
@@ -2031,7 +1747,6 @@ paths:
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2047,8 +1762,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Retention'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
     delete:
@@ -2059,7 +1772,6 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/redirect'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2075,8 +1787,6 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/Retention'
-        '307':
-          $ref: '#/components/responses/Redirect'
         default:
           $ref: '#/components/responses/Error'
   /v1/admin/leaders/balance:
@@ -2109,37 +1819,6 @@ paths:
                 $ref: '#/components/schemas/BalanceResult'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/slots/{slot}/compact-log:
-    post:
-      operationId: compactSlotLog
-      tags:
-      - admin
-      summary: Compacts the log of a slot on every replica, regardless of the configured minimum retention.
-      parameters:
-      - $ref: '#/components/parameters/slot_number'
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: false
-        content:
-          application/json:
-            schema:
-              $ref: '#/components/schemas/CompactRequest'
-            example:
-              keep: 1000
-      responses:
-        '200':
-          description: The result of each replica.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/CompactResult'
-        default:
-          $ref: '#/components/responses/Error'
   /v1/admin/compact-log:
     post:
       operationId: compactAllLogs
@@ -2153,7 +1832,7 @@ paths:
         content:
           application/json:
             schema:
-              $ref: '#/components/schemas/CompactAllRequest'
+              $ref: '#/components/schemas/CompactRequest'
             example:
               keep: 1000
       responses:
@@ -3043,68 +2722,6 @@ paths:
                 $ref: '#/components/schemas/WukongMessages'
         default:
           $ref: '#/components/responses/WukongError'
-  /messages:
-    post:
-      operationId: wukongFindMessages
-      tags:
-      - wukongim
-      summary: >-
-        Returns messages of a channel by seq, id or client_msg_no, in ascending order. Each message is
-        returned once. `more` is 1 if the reply ended at about 1 MiB; then ask again for the missing messages.
-      parameters:
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                login_uid:
-                  type: string
-                message_seqs:
-                  type: array
-                  items:
-                    type: integer
-                    format: int64
-                message_ids:
-                  type: array
-                  description: An id can also be a string of digits, like `message_idstr`. JavaScript rounds numbers of this size.
-                  items:
-                    type: integer
-                    format: int64
-                client_msg_nos:
-                  type: array
-                  items:
-                    type: string
-                channel_id:
-                  type: string
-                channel_type:
-                  type: integer
-                  format: int64
-              required:
-              - channel_id
-              - channel_type
-            example:
-              channel_id: group1
-              channel_type: 2
-              message_seqs:
-              - 1
-              - 2
-      responses:
-        '200':
-          description: The messages that exist.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/WukongMessages'
-        default:
-          $ref: '#/components/responses/WukongError'
   /channel/max_message_seq:
     get:
       operationId: wukongGetLastSeq
@@ -3149,46 +2766,6 @@ paths:
                     format: int64
                 required:
                 - message_seq
-        default:
-          $ref: '#/components/responses/WukongError'
-  /channel/last_message:
-    get:
-      operationId: wukongGetLastMessage
-      tags:
-      - wukongim
-      summary: Returns the newest visible message, or 400 if there is none.
-      parameters:
-      - name: channel_id
-        in: query
-        required: true
-        schema:
-          type: string
-      - name: channel_type
-        in: query
-        required: true
-        schema:
-          type: integer
-          format: int64
-      - name: login_uid
-        in: query
-        description: >-
-          uid of the caller; needed in conversations of two persons, where `channel_id` is the uid of the
-          other person
-        schema:
-          type: string
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The channel's last message.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                $ref: '#/components/schemas/WukongMessage'
         default:
           $ref: '#/components/responses/WukongError'
   /health:
@@ -3305,231 +2882,6 @@ paths:
                 - data
         default:
           $ref: '#/components/responses/WukongError'
-  /cluster/nodes:
-    get:
-      operationId: wukongListNodes
-      tags:
-      - wukongim
-      summary: Lists the nodes.
-      parameters:
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The nodes.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  total:
-                    type: integer
-                    format: int64
-                  data:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        id:
-                          type: integer
-                          format: int64
-                        cluster_addr:
-                          type: string
-                        api_server_addr:
-                          type: string
-                        online:
-                          type: integer
-                          format: int64
-                        slot_count:
-                          type: integer
-                          format: int64
-                        slot_leader_count:
-                          type: integer
-                          format: int64
-                        app_version:
-                          type: string
-                      required:
-                      - id
-                      - cluster_addr
-                      - api_server_addr
-                      - online
-                      - slot_count
-                      - slot_leader_count
-                      - app_version
-                required:
-                - total
-                - data
-        default:
-          $ref: '#/components/responses/WukongError'
-  /cluster/slots:
-    get:
-      operationId: wukongListSlots
-      tags:
-      - wukongim
-      summary: Lists all slots, as this node sees them.
-      parameters:
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The slots.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  total:
-                    type: integer
-                    format: int64
-                  data:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        id:
-                          type: integer
-                          format: int64
-                        leader_id:
-                          type: integer
-                          format: int64
-                        term:
-                          type: integer
-                          format: int64
-                        replicas:
-                          type: array
-                          items:
-                            type: integer
-                            format: int64
-                        log_index:
-                          type: integer
-                          format: int64
-                      required:
-                      - id
-                      - leader_id
-                      - term
-                      - replicas
-                      - log_index
-                required:
-                - total
-                - data
-        default:
-          $ref: '#/components/responses/WukongError'
-  /cluster/slots/{slot}/replicas:
-    get:
-      operationId: wukongListReplicas
-      tags:
-      - wukongim
-      summary: Returns the replicas of a slot, as its leader sees them.
-      parameters:
-      - $ref: '#/components/parameters/slot_number'
-      - $ref: '#/components/parameters/pretty'
-      responses:
-        '200':
-          description: The replicas of the slot.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  total:
-                    type: integer
-                    format: int64
-                  data:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        replica_id:
-                          type: integer
-                          format: int64
-                        leader_id:
-                          type: integer
-                          format: int64
-                        role_format:
-                          type: string
-                          enum:
-                          - leader
-                          - follower
-                        running:
-                          type: integer
-                          format: int64
-                        applied_index:
-                          type: integer
-                          format: int64
-                      required:
-                      - replica_id
-                      - leader_id
-                      - role_format
-                      - running
-                      - applied_index
-                required:
-                - total
-                - data
-        default:
-          $ref: '#/components/responses/WukongError'
-  /cluster/slots/{slot}/migrate:
-    post:
-      operationId: wukongMoveSlot
-      tags:
-      - wukongim
-      summary: Transfers the leadership of a slot from one node to another.
-      description: Only the leadership can be moved. `migrate_from` must be the leader.
-      parameters:
-      - $ref: '#/components/parameters/slot_number'
-      - $ref: '#/components/parameters/pretty'
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                migrate_from:
-                  type: integer
-                  format: int64
-                migrate_to:
-                  type: integer
-                  format: int64
-              required:
-              - migrate_from
-              - migrate_to
-            example:
-              migrate_from: 1
-              migrate_to: 2
-      responses:
-        '200':
-          description: The leadership was transferred.
-          headers:
-            X-Request-Id:
-              $ref: '#/components/headers/RequestId'
-            Lethe-Node:
-              $ref: '#/components/headers/Node'
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  status:
-                    type: integer
-                    enum:
-                    - 200
-                required:
-                - status
-        default:
-          $ref: '#/components/responses/WukongError'
 components:
   securitySchemes:
     token:
@@ -3622,7 +2974,6 @@ components:
       - not_acceptable
       - too_large
       - unsupported_media_type
-      - upgrade_required
       - headers_too_large
       - bad_range
       - not_supported
@@ -3676,7 +3027,6 @@ components:
         not_acceptable: '406: this route has no media type that ''Accept'' allows'
         too_large: '413: a value exceeds its size limit'
         unsupported_media_type: '415: this route does not support this content type'
-        upgrade_required: '426: this route needs an upgrade of the connection'
         headers_too_large: '431: the request headers are too large'
         bad_range: '422: invalid range'
         not_supported: '501: not supported by this version'
@@ -4083,13 +3433,6 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Message'
-        edited:
-          type: array
-          description: >-
-            Only with `position`. Messages that were edited since the position, as they are now, in any order. Replace those that you
-            have. They do not count towards a limit of messages.
-          items:
-            $ref: '#/components/schemas/Message'
         deleted:
           type: array
           items:
@@ -4379,11 +3722,6 @@ components:
             maximum: 9223372036854775807
           minItems: 1
           maxItems: 10000
-        through_seq:
-          type: integer
-          format: int64
-          minimum: 1
-          maximum: 9223372036854775807
         keep:
           type: integer
           minimum: 0
@@ -4405,7 +3743,7 @@ components:
         clamp:
           type: boolean
       description: >-
-        Exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `through_seq`, `keep` and `before`.
+        Exactly one of `start_seq` with `end_seq`, `ranges`, `seqs`, `keep` and `before`.
         Ranges include both ends. `keep`, `before` and `clamp` depend on the messages that exist when the
         request arrives. To be able to repeat such a delete, get its `ranges` with `dry_run`, then delete these.
     DeleteResult:
@@ -4989,18 +4327,6 @@ components:
       - slots
       - nodes
       - moves
-    Nodes:
-      type: object
-      properties:
-        nodes:
-          type: array
-          items:
-            $ref: '#/components/schemas/Node'
-        more:
-          type: boolean
-      required:
-      - nodes
-      - more
     Cluster:
       type: object
       properties:
@@ -5297,18 +4623,13 @@ components:
       - moves
       - before
       - after
-    CompactAllRequest:
-      type: object
-      properties:
-        keep:
-          type: integer
-          format: int64
-          minimum: 0
-          maximum: 9223372036854775807
-          description: number of applied entries to keep; default 0
     CompactRequest:
       type: object
       properties:
+        slot:
+          type: integer
+          minimum: 0
+          description: Only this slot. Required with `through_index`.
         through_index:
           type: integer
           format: int64
@@ -7102,15 +6423,6 @@ components:
         application/json:
           schema:
             $ref: '#/components/schemas/WukongError'
-    Redirect:
-      description: 'With `redirect=1`: `Location` has the address of the leader.'
-      headers:
-        X-Request-Id:
-          $ref: '#/components/headers/RequestId'
-        Lethe-Node:
-          $ref: '#/components/headers/Node'
-        Location:
-          $ref: '#/components/headers/Location'
     NotModified:
       description: The ETag in `If-None-Match` is current.
       headers:
@@ -7237,12 +6549,6 @@ components:
       name: pretty
       in: query
       description: Indents the JSON reply, at most its first MiB.
-      schema:
-        type: boolean
-    redirect:
-      name: redirect
-      in: query
-      description: Replies with a redirect to the leader (307) instead of forwarding the request.
       schema:
         type: boolean
     from_uid:
@@ -7374,7 +6680,6 @@ components:
         type: string
         enum:
         - linearizable
-        - leader
         - local
     max_staleness:
       name: max_staleness
@@ -7394,16 +6699,6 @@ components:
         format: int64
         minimum: 0
         maximum: 9223372036854775807
-    long_poll:
-      name: wait
-      in: query
-      description: >-
-        Long poll: if there is nothing after `after_seq`, waits up to this time, at most 45s, for a message or
-        a deleted seq. With `position`, any delete ends the wait too. The page is empty if none arrives. Only allowed
-        with `after_seq` or `position`, `limit` and the parameters for consistency. Returns 503 if too many long polls and streams are open.
-      schema:
-        type: string
-      example: 25s
     start_seq:
       name: start_seq
       in: query
@@ -7607,15 +6902,6 @@ components:
         type: integer
     Timestamp:
       description: '`timestamp`, if the reply is the payload alone'
-      schema:
-        type: integer
-        format: int64
-    Deleted:
-      description: '`deleted`, if the reply is NDJSON: ranges like `4-7,9-9`, with `...` if there are more'
-      schema:
-        type: string
-    LastSeq:
-      description: '`last_seq`, if the reply is NDJSON'
       schema:
         type: integer
         format: int64

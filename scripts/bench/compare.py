@@ -101,20 +101,12 @@ class Lethe(Cluster):
         yield "put-1k-256", self.run("single", "-c", "256", "-s", "1024")
         yield "bulk", self.run("batch", "-c", "16", "-b", "100", unit=messages)
         yield "bulk-ndjson", self.run("ndjson", "-c", "16", "-b", "100", unit=messages)
-        yield "stream", self.run("stream", "-c", "16", "-b", "100")
         yield "point", self.run("point", "-c", "64", "--preload", "1000")
         yield "point-local", self.run("point", "-c", "64", "--preload", "1000", "--consistency", "local")
         yield "page", self.run("page", "-c", "64", "--preload", "1000", "--limit", "100")
         # 20 deletes took less time than a flush of the database, which may run meanwhile.
         yield "delete-10k", self.run("delete", "-c", "1", "--channels", "20", "--preload", "50000", "--delete-size", "10000",
                                      count=100)
-
-
-def pipelined(bench):
-    """The peers have no batches, so two rows show the same measurement."""
-    got = bench(clients=16, window=100)
-    yield "bulk", got
-    yield "stream", got
 
 
 class Etcd(Cluster):
@@ -192,7 +184,7 @@ class Nats(Cluster):
         yield "put-64", bench(clients=64)
         yield "put-256", bench(clients=256)
         yield "put-1k-256", bench(clients=256, size=1024)
-        yield from pipelined(bench)
+        yield "bulk", bench(clients=16, window=100)
 
 
 class Redis(Cluster):
@@ -267,7 +259,7 @@ class Rabbitmq(Cluster):
         yield "put-64", bench(clients=64)
         yield "put-256", bench(clients=256)
         yield "put-1k-256", bench(clients=256, size=1024)
-        yield from pipelined(bench)
+        yield "bulk", bench(clients=16, window=100)
 
 
 SYSTEMS = (Lethe, Etcd, Rabbitmq, Nats, Redis)
@@ -275,7 +267,7 @@ ROWS = (
     ("put-1", "one message of 128 B per request, 1 client"), ("put-64", "the same, 64 clients"),
     ("put-256", "the same, 256 clients"), ("put-1k-256", "1 KiB, 256 clients"),
     ("bulk", "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16 connections"),
-    ("bulk-ndjson", "the same, NDJSON"), ("stream", "single messages, 100 in progress on each of 16 connections (Lethe: streams)"),
+    ("bulk-ndjson", "the same, NDJSON"),
     ("point", "read of one message, linearizable, 64 clients"),
     ("point-local", "read of one message from the local replica"), ("page", "read of 100 messages, linearizable, 64 clients"),
     ("page-local", "read of 100 messages from the local replica"),

@@ -29,7 +29,6 @@ WORK = {  # name: operations, flags of lethe-bench
     "put-1k-256": (50000, ["single", "-c", "256", "-s", "1024"]),
     "bulk": (6000, ["batch", *BULK]),
     "bulk-ndjson": (6000, ["ndjson", *BULK]),
-    "stream": (400000, ["stream", *BULK]),
     "point": (100000, ["point", *READ]),
     "point-local": (100000, ["point", *READ, "--consistency", "local"]),
     "page": (30000, ["page", *READ, "--limit", "100"]),

@@ -16,7 +16,7 @@ arm64-check: ## cross-build for arm64 in a new Debian 13, and run the unit tests
 	    make -s -j$(JOBS) all; scripts/run-tests "unit -j$(JOBS)" demo-check'
 
 # What another version of RocksDB, libmicrohttpd or the compilers can break.
-LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access,streams
+LIBRARY_CLUSTER_TESTS := damaged_table,damaged_row,damaged_log,erasure,access
 test-libraries:
 	$(Q)scripts/install-deps build test fuzz
 	$(Q)$(MAKE) --no-print-directory -j$(JOBS) all cluster-tools $(BUILD)/unit/store $(BUILD)/unit/http

@@ -24,7 +24,6 @@
     X(NOT_ACCEPTABLE, "not_acceptable", INPUT, "this route has no media type that 'Accept' allows")                    \
     X(TOO_LARGE, "too_large", INPUT, "a value exceeds its size limit")                                                 \
     X(UNSUPPORTED_MEDIA, "unsupported_media_type", INPUT, "this route does not support this content type")             \
-    X(UPGRADE_REQUIRED, "upgrade_required", INPUT, "this route needs an upgrade of the connection")                    \
     X(HEADERS_TOO_LARGE, "headers_too_large", INPUT, "the request headers are too large")                              \
     X(BAD_RANGE, "bad_range", INPUT, "invalid range")                                                                  \
     X(NOT_SUPPORTED, "not_supported", INPUT, "not supported by this version")                                          \

@@ -147,7 +147,6 @@ static void close_connection(struct connection *connection)
     connection->read_event = connection->write_event = NULL;
     connection->fd = -1;
     connection->state = CONNECTION_CLOSED;
-    connection->is_stream = false;
     buf_clear(&connection->in);
 }
 
@@ -241,36 +240,13 @@ static enum load_outcome settle(struct connection *connection, int status, struc
     return outcome;
 }
 
-/* Counts the outcome of the oldest message of a stream. */
-static void settle_line(struct connection *connection, int status, struct bytes answer)
-{
-    const struct load_line *line = &connection->lines[connection->lines_first];
-    connection->lines_first = (connection->lines_first + 1) % connection->worker->load->options->batch;
-    connection->lines_count--;
-    connection->planned_us = line->begun_us;
-    connection->request = (struct load_request){
-        .kind = LOAD_APPEND, .channel = line->channel, .messages = 1, .first_number = line->number};
-    if (settle(connection, status, answer) != LOAD_GOOD)
-        connection->not_before_us = clock_mono_us() + PAUSE_US;
-}
-
-/* Handles messages of a stream that have no answer. */
-static void lose_lines(struct connection *connection, int status)
-{
-    bool is_repeated = connection->worker->load->options->has_numbers;
-    while (connection->lines_count > 0 && !is_repeated)
-        settle_line(connection, status, BYTES_NONE);
-}
-
 /* Handles a connection that failed or timed out. */
 static void break_connection(struct connection *connection)
 {
     struct worker *worker = connection->worker;
     struct load *load = worker->load;
     bool was_open = connection->state != CONNECTION_OPENING;
-    worker->counts.broken += connection->lines_count > 0 && connection->is_stream;
     close_connection(connection);
-    lose_lines(connection, 0);
     connection->target = (connection->target + 1) % load->targets_count;
     connection->not_before_us = clock_mono_us() + PAUSE_US;
     if (!connection->has_request)
@@ -294,57 +270,10 @@ static uint64_t refused_pause_us(struct worker *worker, uint32_t retry_after_s)
     return asked_us + rng_below(&worker->rng, asked_us / 2);
 }
 
-/* Takes the reply to the request for a stream. */
-static void begin_stream(struct connection *connection, const struct reply *reply)
-{
-    if (reply->status != 101) {
-        connection->worker->counts.failed++;
-        keep_sample(connection->worker->load, reply->status, reply->body);
-        break_connection(connection);
-        return;
-    }
-    connection->is_stream = true;
-    connection->state = CONNECTION_IDLE;
-    buf_clear(&connection->in); /* nothing follows before the first message */
-    buf_clear(&connection->out);
-    connection->sent = 0;
-    for (size_t i = 0; i < connection->lines_count; i++) /* of the connection before */
-        load_put_line(connection->worker->load, connection,
-                      &connection->lines[(connection->lines_first + i) % connection->worker->load->options->batch]);
-    start_next(connection);
-}
-
-static void take_answers(struct connection *connection)
-{
-    static const char last[] = "{\"done\"";
-    struct buf *in = &connection->in;
-    size_t at = 0;
-    const uint8_t *end;
-    while ((end = memchr(in->data + at, '\n', in->len - at)) != NULL) {
-        struct bytes answer = bytes_of(in->data + at, (size_t)(end - in->data) - at);
-        if (connection->lines_count == 0 || bytes_has_prefix(answer, bytes_of_string(last))) {
-            lose_lines(connection, 503); /* the server has not stored them */
-            break_connection(connection);
-            return;
-        }
-        settle_line(connection, 200, answer);
-        at += answer.len + 1;
-    }
-    in->len -= at;
-    memmove(in->data, in->data + at, in->len);
-    connection->started_us = clock_mono_us();
-    connection->state = CONNECTION_IDLE;
-    start_next(connection);
-}
-
 static void take_reply(struct connection *connection, const struct reply *reply)
 {
     struct worker *worker = connection->worker;
     uint64_t now = clock_mono_us();
-    if (!connection->has_request) {
-        begin_stream(connection, reply);
-        return;
-    }
     connection->state = CONNECTION_IDLE;
     /* Repeating a request reveals its outcome. */
     bool is_unknown = reply->status == 504 || reply->status == 500;
@@ -410,10 +339,6 @@ static void on_readable(evutil_socket_t fd, short what, void *arg)
     }
     if (len <= 0 || connection->state != CONNECTION_BUSY) {
         break_connection(connection);
-        return;
-    }
-    if (connection->is_stream) {
-        take_answers(connection);
         return;
     }
     struct reply reply;
@@ -498,8 +423,6 @@ static void wind_up(struct connection *connection)
 {
     if (connection->has_request)
         settle(connection, 0, BYTES_NONE);
-    while (connection->lines_count > 0)
-        settle_line(connection, 0, BYTES_NONE);
     finish(connection);
 }
 
@@ -511,32 +434,6 @@ static void skip_late(struct worker *worker, uint64_t now)
         worker->planned++;
         worker->counts.unsent++;
     }
-}
-
-/* Sends as many messages as may be in progress. */
-static void continue_stream(struct connection *connection, uint64_t now)
-{
-    struct load *load = connection->worker->load;
-    if (!connection->is_stream) {
-        load_ask_stream(load, connection);
-        send_request(connection);
-        return;
-    }
-    if (connection->sent == connection->out.len) {
-        buf_clear(&connection->out);
-        connection->sent = 0;
-    }
-    while (connection->lines_count < load->options->batch && now >= connection->not_before_us && take_turn(load)) {
-        size_t at = (connection->lines_first + connection->lines_count++) % load->options->batch;
-        connection->lines[at] = load_next_line(load, connection);
-        load_put_line(load, connection, &connection->lines[at]);
-    }
-    if (connection->lines_count == 0) {
-        finish(connection);
-        return;
-    }
-    connection->state = CONNECTION_BUSY;
-    send_more(connection);
 }
 
 static void begin_request(struct connection *connection, uint64_t now)
@@ -568,10 +465,7 @@ static void start_next(struct connection *connection)
     bool is_under_way = connection->state == CONNECTION_BUSY || connection->state == CONNECTION_OPENING;
     if (connection->is_finished || connection->is_aside || is_under_way)
         return;
-    bool over = is_over(connection->worker->load, now);
-    if (connection->is_stream && connection->lines_count > 0 && (over || now < connection->not_before_us))
-        connection->state = CONNECTION_BUSY; /* until the answers have arrived */
-    else if (over)
+    if (is_over(connection->worker->load, now))
         wind_up(connection);
     else if (now < connection->not_before_us)
         return; /* on_tick calls this again */
@@ -579,8 +473,6 @@ static void start_next(struct connection *connection)
         open_connection(connection);
     else if (connection->has_request)
         send_request(connection); /* from before the connection broke */
-    else if (connection->worker->load->options->workload == BENCH_STREAM)
-        continue_stream(connection, now);
     else
         begin_request(connection, now);
 }
@@ -694,8 +586,6 @@ static void init_worker(struct load *load, size_t index, uint64_t *next_numbers)
         connection->payload = &worker->payload;
         connection->fill_channel = connection->client;
         connection->next_number = next_numbers[connection->client];
-        if (options->workload == BENCH_STREAM)
-            connection->lines = alloc_array(options->batch, sizeof(*connection->lines));
     }
 }
 
@@ -707,7 +597,6 @@ static void done_worker(struct worker *worker, uint64_t *next_numbers)
         close_connection(connection);
         buf_done(&connection->in);
         buf_done(&connection->out);
-        free(connection->lines);
     }
     free(worker->connections);
     free(worker->idle);

@@ -33,12 +33,6 @@ struct load_request {
     bool is_in_doubt;            /* an earlier attempt had no reply, or a 504 */
 };
 
-/* A message of a stream, as needed to check its answer. */
-struct load_line {
-    uint32_t channel;
-    uint64_t number, begun_us;
-};
-
 enum connection_state { CONNECTION_CLOSED, CONNECTION_OPENING, CONNECTION_IDLE, CONNECTION_BUSY };
 
 struct connection {
@@ -57,9 +51,6 @@ struct connection {
     bool is_aside;    /* fixed rate: is in worker->idle */
     uint64_t next_number;
     uint64_t planned_us, started_us, not_before_us;
-    bool is_stream;          /* the server has upgraded the connection */
-    struct load_line *lines; /* owned; ring of the messages without an answer */
-    size_t lines_first, lines_count;
     uint64_t fill_channel, fill_done; /* preload: position of this client */
     struct rng *rng;                  /* borrowed: the worker's */
     struct buf *body, *payload;       /* borrowed: buffers of the worker */
@@ -120,11 +111,6 @@ MUST_USE enum err load_find_led_channels(struct load *load, size_t index, struct
 
 /* Writes the next request to connection->out. False if this client has none left. */
 bool load_next_request(struct load *load, struct connection *connection);
-/* The same for the request that begins a stream. */
-void load_ask_stream(struct load *load, struct connection *connection);
-/* Chooses the next message of a stream, and appends a message to connection->out. */
-struct load_line load_next_line(struct load *load, struct connection *connection);
-void load_put_line(struct load *load, struct connection *connection, const struct load_line *line);
 /* Evaluates a reply; status 0: none arrived. Appends journal events to lines. */
 enum load_outcome { LOAD_GOOD, LOAD_REFUSED, LOAD_UNKNOWN, LOAD_FAILED };
 enum load_outcome load_take_answer(struct load *load, struct connection *connection, int status, struct bytes body,

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const char *const workload_names[BENCH_WORKLOADS] = {"single", "batch", "ndjson", "raw",   "stream",
-                                                            "page",   "point", "delete", "mixed", "chat"};
+static const char *const workload_names[BENCH_WORKLOADS] = {"single", "batch",  "ndjson", "raw", "page",
+                                                            "point",  "delete", "mixed",  "chat"};
 
 /* Values of flags that need further parsing. */
 struct raw_flags {
@@ -37,7 +37,7 @@ struct raw_flags {
     FLAG("prefix", 0, TEXT, &(options)->prefix, "TEXT", "prefix of channel ids (default: unique to each run)"), \
     FLAG("size", 's', NUMBER, &(options)->size, "BYTES", "payload size (default: 128)", .min = 32, .max = 1048576, .is_given = &(raw)->has_size), \
     FLAG("encoding", 0, TEXT, &(raw)->encoding, "utf8|base64", "encoding of payloads in JSON (default: utf8)"), \
-    FLAG("batch", 'b', NUMBER, &(options)->batch, "N", "messages per request of batch, ndjson and chat, or in progress on each connection of stream (default: 100; in chat, 1)", .min = 1, .max = 1024, .is_given = &(raw)->has_batch), \
+    FLAG("batch", 'b', NUMBER, &(options)->batch, "N", "messages per request of batch, ndjson and chat (default: 100; in chat, 1)", .min = 1, .max = 1024, .is_given = &(raw)->has_batch), \
     FLAG("limit", 0, NUMBER, &(options)->page_limit, "N", "messages per page (default: 100; in chat, 50)", .min = 1, .max = 10000, .is_given = &(raw)->has_limit), \
     FLAG("delete-size", 0, NUMBER, &(options)->delete_size, "N", "messages per delete (default: 10000; in mixed, 1 to 100 at random; in chat, 1)", .min = 1), \
     FLAG("preload", 0, NUMBER, &(options)->preload, "N", "messages stored in each channel before page, point, delete and mixed", .is_given = &(raw)->has_preload), \
@@ -46,7 +46,7 @@ struct raw_flags {
     FLAG("stored", 0, NUMBER, &(options)->stored, "N", "chat: continue after N messages that were sent with the same --prefix, --seed and --channels", .max = 100000000000), \
     FLAG("sentences", 0, TEXT, &(options)->sentences, "FILE", "chat: the texts of messages, one on each line (default: from the changelogs of installed Debian packages)"), \
     FLAG("uniform", 0, SWITCH, &(options)->is_uniform, NULL, "chat: all rooms get the same number of messages"), \
-    FLAG("consistency", 0, TEXT, &(options)->consistency, "LEVEL", "of reads: linearizable, leader or local (default: linearizable)"), \
+    FLAG("consistency", 0, TEXT, &(options)->consistency, "LEVEL", "of reads: linearizable or local (default: linearizable)"), \
     FLAG("numbers", 0, SWITCH, &(options)->has_numbers, NULL, "send a client_msg_no, and repeat requests of unknown outcome"), \
     FLAG("timeout", 0, TIME, &(options)->timeout_ms, "TIME", "time limit of each request (default: 15s)"), \
     FLAG("token", 0, TEXT, &(options)->token, "TOKEN", "access token (default: $LETHE_TOKEN)"), \
@@ -70,8 +70,7 @@ const char *bench_workload_name(enum bench_workload workload)
 
 bool bench_is_append(enum bench_workload workload)
 {
-    return workload == BENCH_SINGLE || workload == BENCH_BATCH || workload == BENCH_NDJSON || workload == BENCH_RAW ||
-           workload == BENCH_STREAM;
+    return workload == BENCH_SINGLE || workload == BENCH_BATCH || workload == BENCH_NDJSON || workload == BENCH_RAW;
 }
 
 /* NULL if the variable is unset or empty. */
@@ -229,8 +228,6 @@ static enum err check(const struct bench_options *options, const struct raw_flag
         return why_set(why, ERR_BAD_PARAMETER, "--leaders is not supported for the workload delete");
     if (options->patience_ms != 0 && options->rate == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--patience needs --rate");
-    if (options->rate != 0 && options->workload == BENCH_STREAM)
-        return why_set(why, ERR_BAD_PARAMETER, "--rate is not supported for streams");
     if (options->rate != 0 && options->count == 0 && options->duration_ms == 0)
         return why_set(why, ERR_BAD_PARAMETER, "--rate needs a --duration or a --count");
     if (options->token != NULL && !client_is_plain(options->token))
@@ -307,7 +304,6 @@ void bench_options_help(struct buf *out)
                       "  batch    store --batch messages of a channel per request, as JSON\n"
                       "  ndjson   the same, as lines of JSON\n"
                       "  raw      store one message per request, with the payload as the body\n"
-                      "  stream   store single messages over streams, --batch of them in progress on each\n"
                       "  page     read --limit messages from a random position\n"
                       "  point    read one message by its seq\n"
                       "  delete   delete ranges of --delete-size messages\n"

@@ -11,7 +11,6 @@ enum bench_workload {
     BENCH_BATCH,
     BENCH_NDJSON,
     BENCH_RAW,
-    BENCH_STREAM,
     BENCH_PAGE,
     BENCH_POINT,
     BENCH_DELETE,

@@ -118,7 +118,7 @@ enum reply_state reply_parse(struct bytes in, struct buf *scratch, struct reply 
         ret->body = buf_bytes(scratch);
         return state;
     }
-    bool has_no_body = head.status == 101 || head.status == 204 || head.status == 304;
+    bool has_no_body = head.status == 204 || head.status == 304;
     if (head.content_length < 0 && !has_no_body)
         return REPLY_BROKEN;
     size_t len = has_no_body ? 0 : (size_t)head.content_length;

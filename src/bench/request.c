@@ -213,30 +213,6 @@ static void append_chat(struct load *load, struct connection *connection)
     put_rest(load, connection, "application/json", body);
 }
 
-void load_ask_stream(struct load *load, struct connection *connection)
-{
-    buf_clear(&connection->out);
-    PUT(&connection->out, "POST /v1/messages:stream");
-    put_rest(load, connection, NULL, NULL);
-    connection->out.len -= strlen("\r\n"); /* two headers more */
-    PUT(&connection->out, "Connection: Upgrade\r\nUpgrade: ndjson\r\n\r\n");
-}
-
-struct load_line load_next_line(struct load *load, struct connection *connection)
-{
-    return (struct load_line){
-        .channel = pick_channel(load, connection), .number = connection->next_number++, .begun_us = clock_mono_us()};
-}
-
-void load_put_line(struct load *load, struct connection *connection, const struct load_line *line)
-{
-    struct buf *out = &connection->out;
-    PUT(out, "{");
-    put_channel_members(load, out, line->channel);
-    put_members(load, connection, line->number, out);
-    PUT(out, "\n");
-}
-
 static void put_consistency(struct load *load, struct buf *out, char separator)
 {
     if (load->options->consistency == NULL)
@@ -403,7 +379,6 @@ bool load_next_request(struct load *load, struct connection *connection)
     case BENCH_CHAT:
         next_mixed(load, connection);
         break;
-    case BENCH_STREAM:
     case BENCH_WORKLOADS:
         assert(false);
         break;
@@ -461,8 +436,7 @@ static enum load_outcome take_append(struct load *load, struct connection *conne
     const struct load_request *request = &connection->request;
     enum load_outcome outcome = outcome_of_status(status);
     enum bench_workload workload = load->options->workload;
-    bool is_many = load->is_preload || workload == BENCH_BATCH || workload == BENCH_NDJSON ||
-                   workload == BENCH_STREAM || request->messages > 1;
+    bool is_many = load->is_preload || workload == BENCH_BATCH || workload == BENCH_NDJSON || request->messages > 1;
     if (outcome != LOAD_GOOD) {
         note_rest(load, connection, 0, outcome, lines);
         return outcome;

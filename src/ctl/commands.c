@@ -25,7 +25,7 @@ const struct ctl_command ctl_commands[] = {
      "show the messages, edits and deletes of all channels since --cursor, and the next cursor; with -f, also new ones",
      ctl_run_changes, false},
     {"delete", "TYPE/ID [SEQ|START-END ...]", 1, CTL_WORDS_MAX,
-     " through keep before seqs all clamp erase reason operator dry-run yes ",
+     " keep before seqs all clamp erase reason operator dry-run yes ",
      "delete messages permanently; first show them, and ask for confirmation", ctl_run_delete, false},
     {"deletes", "[TYPE/ID|DELETE_ID]", 0, 1,
      " slot channel-type channel-prefix since until limit operator reason purged confirmed wait ",

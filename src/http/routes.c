@@ -15,11 +15,11 @@
 #define DELETE_OPTIONS DELETE_ORIGIN " dry_run clamp erase"
 #define READ_PARAMETERS                                                                            \
     "from_seq to_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
-    "until position consistency max_staleness min_index wait redirect"
+    "until consistency max_staleness min_index"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq version edited_at expires_at deleted skipped"
 #define SELECTOR "from_uid channel_type channel_id channel_prefix before all"
-#define LISTED {MEDIA_JSON, MEDIA_NDJSON, MEDIA_CSV}
+#define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
 #define WUKONG .write_problem = wukong_write_problem
@@ -44,43 +44,41 @@ const struct route routes[] = {
     {"GET", "/ui/{file}", "ui", ui_file_run, PUBLIC, .offers = {MEDIA_SCRIPT, MEDIA_CSS, MEDIA_SVG}},
 
     {"POST", CHANNEL "/messages", "send", send_run, ROLE_WRITE, .offers = JSON,
-     .parameters = "from_uid client_msg_no expected_last_seq timestamp ttl redirect", .takes = TAKES_JSON | TAKES_RAW,
+     .parameters = "from_uid client_msg_no expected_last_seq timestamp ttl", .takes = TAKES_JSON | TAKES_RAW,
      .members = MESSAGE_MEMBERS, .takes_if_match = true, .needs_queue_space = true},
-    {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = {MEDIA_JSON, MEDIA_NDJSON},
+    {"GET", CHANNEL "/messages", "read", messages_run, ROLE_READ, .offers = JSON,
      .parameters = READ_PARAMETERS},
     {"DELETE", CHANNEL "/messages", "delete_range", delete_range_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "start_seq end_seq " DELETE_OPTIONS " redirect", .takes_if_match = true},
+     .parameters = "start_seq end_seq " DELETE_OPTIONS, .takes_if_match = true},
     {"POST", CHANNEL "/messages:batch", "send_batch", batch_channel_run, ROLE_WRITE,
-     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic redirect", .takes = TAKES_JSON | TAKES_NDJSON,
+     .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "atomic", .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = BATCH_MEMBERS},
     {"GET", CHANNEL "/messages:tail", "tail", tail_run, ROLE_READ,
-     .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "position after_seq consistency max_staleness min_index redirect"},
+     .offers = {MEDIA_EVENTS, MEDIA_NDJSON}, .parameters = "position after_seq consistency max_staleness min_index"},
     {"GET", "/v1/changes", "changes", feed_run, ROLE_READ | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON, MEDIA_EVENTS},
      .parameters = "channel_type channel_prefix slots from cursor"},
     {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
-     .parameters = "from_seq to_seq consistency max_staleness min_index redirect"},
+     .parameters = "from_seq to_seq consistency max_staleness min_index"},
     {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ,
-     .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = "consistency max_staleness min_index redirect"},
+     .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = "consistency max_staleness min_index"},
     {"PUT", CHANNEL "/messages/{message_seq}", "edit", edit_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "expected_version erase " DELETE_ORIGIN " redirect", .takes = TAKES_JSON | TAKES_RAW,
+     .parameters = "expected_version erase " DELETE_ORIGIN, .takes = TAKES_JSON | TAKES_RAW,
      .members = "payload payload_encoding expected_version", .needs_queue_space = true},
     {"DELETE", CHANNEL "/messages/{message_seq}", "delete_one", delete_one_run, ROLE_DELETE, .offers = JSON,
-     .parameters = DELETE_ORIGIN " dry_run erase redirect"},
+     .parameters = DELETE_ORIGIN " dry_run erase"},
     {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "clamp dry_run redirect", .takes = TAKES_JSON,
-     .members = "start_seq end_seq ranges seqs through_seq keep before " DELETE_OPTIONS, .takes_if_match = true},
+     .parameters = "clamp dry_run", .takes = TAKES_JSON,
+     .members = "start_seq end_seq ranges seqs keep before " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
-     .offers = LISTED, .parameters = "since_index since until operator reason limit cursor consistency redirect"},
-    {"PUT", CHANNEL "/retention", "set_retention", retention_put_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "redirect", .takes = TAKES_JSON, .members = "max_age max_messages max_bytes", .takes_null = true},
+     .offers = LISTED, .parameters = "since_index since until operator reason limit cursor consistency"},
+    {"PUT", CHANNEL "/retention", "set_retention", retention_put_run, ROLE_DELETE, .offers = JSON, .takes = TAKES_JSON, .members = "max_age max_messages max_bytes", .takes_null = true},
     {"GET", CHANNEL "/retention", "retention", retention_get_run, ROLE_READ | ROLE_DELETE,
-     .offers = JSON, .parameters = "consistency max_staleness min_index redirect"},
-    {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "redirect"},
+     .offers = JSON, .parameters = "consistency max_staleness min_index"},
+    {"DELETE", CHANNEL "/retention", "end_retention", retention_delete_run, ROLE_DELETE, .offers = JSON},
     {"GET", CHANNEL, "channel", channel_run, ROLE_READ, .offers = JSON,
-     .parameters = "consistency max_staleness min_index redirect"},
+     .parameters = "consistency max_staleness min_index"},
     {"DELETE", CHANNEL, "delete_channel", delete_channel_run, ROLE_DELETE, .offers = JSON,
-     .parameters = DELETE_OPTIONS " redirect", .takes_if_match = true},
+     .parameters = DELETE_OPTIONS, .takes_if_match = true},
     {"GET", "/v1/channels", "channels", channels_run, ROLE_READ | ACCESS_IN_BODY,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .parameters = "prefix type slot limit cursor consistency"},
     {"POST", "/v1/channels:sync", "sync", sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait",
@@ -88,12 +86,10 @@ const struct route routes[] = {
     {"POST", "/v1/messages:batch", "batch", batch_run, ROLE_WRITE | ACCESS_IN_BODY,
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = "channel_type channel_id " BATCH_MEMBERS},
-    {"POST", "/v1/messages:stream", "send_stream", stream_run, ROLE_WRITE | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON},
-     .message_members = "channel_type channel_id " MESSAGE_MEMBERS},
     {"GET", "/v1/deletes/{delete_id}/certificate", "delete_certificate", delete_certificate_run,
-     ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait timeout redirect"},
+     ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait timeout"},
     {"GET", "/v1/deletes/{delete_id}", "delete_status", delete_status_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
-     .offers = JSON, .parameters = "wait timeout redirect"},
+     .offers = JSON, .parameters = "wait timeout"},
     {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
      .parameters = "slot since_index channel_type channel_id channel_prefix operator reason since until limit cursor "
                    "consistency"},
@@ -114,7 +110,6 @@ const struct route routes[] = {
 
     {"PUT", "/v1/retention/{rule}", "set_rule", rule_put_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, .members = "channel_type channel_prefix all max_age max_messages max_bytes max_idle dry_run"},
-    {"GET", "/v1/retention/{rule}", "rule", rule_get_run, SEES_RULE, .offers = JSON},
     {"DELETE", "/v1/retention/{rule}", "remove_rule", rule_delete_run, ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON},
     {"GET", "/v1/retention", "rules", rules_run, SEES_RULE, .offers = JSON},
 
@@ -126,8 +121,6 @@ const struct route routes[] = {
     {"GET", "/v1/consumers", "consumers", consumers_run, SEES_CONSUMER, .offers = JSON},
 
     {"GET", "/v1/cluster", "cluster", cluster_run, TELLS_STATE, .offers = JSON},
-    {"GET", "/v1/nodes", "nodes", nodes_run, TELLS_STATE, .offers = JSON},
-    {"GET", "/v1/nodes/{node_id}", "node", node_run, TELLS_STATE, .offers = JSON},
     {"GET", "/v1/slots", "slots", slots_run, TELLS_STATE, .offers = JSON},
     {"GET", "/v1/slots/{slot}", "slot", slot_run, TELLS_STATE, .offers = JSON},
     {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, TELLS_STATE, .offers = JSON},
@@ -136,10 +129,8 @@ const struct route routes[] = {
 
     {"POST", "/v1/admin/leaders/balance", "balance_leaders", leaders_balance_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "dry_run"},
-    {"POST", "/v1/admin/slots/{slot}/compact-log", "compact_log", compact_log_run, ROLE_ADMIN, .offers = JSON,
-     .takes = MAYBE_JSON, .members = "through_index keep"},
-    {"POST", "/v1/admin/compact-log", "compact_log", compact_all_logs_run, ROLE_ADMIN, .offers = JSON,
-     .takes = MAYBE_JSON, .members = "keep"},
+    {"POST", "/v1/admin/compact-log", "compact_log", compact_log_run, ROLE_ADMIN, .offers = JSON,
+     .takes = MAYBE_JSON, .members = "slot through_index keep"},
     {"POST", "/v1/admin/slots/{slot}/full-sync", "full_sync", full_sync_run, ROLE_ADMIN, .offers = JSON,
      .takes = TAKES_JSON, .members = "node"},
     {"POST", "/v1/admin/delete-log/collect", "collect_delete_log", collect_delete_log_run, ROLE_ADMIN, .offers = JSON,
@@ -181,22 +172,12 @@ const struct route routes[] = {
      .takes = TAKES_JSON, WUKONG},
     {"POST", "/channel/messagesync", "wukong_sync", wukong_sync_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
      .takes = TAKES_JSON, WUKONG},
-    {"POST", "/messages", "wukong_find", wukong_find_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
-     .takes = TAKES_JSON, WUKONG},
     {"GET", "/channel/max_message_seq", "wukong_max_seq", wukong_max_seq_run, ROLE_READ | ACCESS_IN_BODY,
      .offers = JSON, .parameters = "channel_id channel_type login_uid", WUKONG},
-    {"GET", "/channel/last_message", "wukong_last", wukong_last_run, ROLE_READ | ACCESS_IN_BODY, .offers = JSON,
-     .parameters = "channel_id channel_type login_uid", WUKONG},
     {"GET", "/health", "wukong_health", wukong_health_run, PUBLIC, .offers = JSON, .is_always_served = true, WUKONG},
     {"POST", "/messages/deleteRange", "wukong_delete", wukong_delete_range_run, ROLE_DELETE | ACCESS_IN_BODY,
      .offers = JSON, .takes = TAKES_JSON,
      .members = "login_uid channel_id channel_type start_msg_seq end_msg_seq start_message_seq end_message_seq", WUKONG},
-    {"GET", "/cluster/nodes", "wukong_nodes", wukong_nodes_run, TELLS_STATE, .offers = JSON, WUKONG},
-    {"GET", "/cluster/slots", "wukong_slots", wukong_slots_run, TELLS_STATE, .offers = JSON, WUKONG},
-    {"GET", "/cluster/slots/{slot}/replicas", "wukong_replicas", wukong_replicas_run, TELLS_STATE, .offers = JSON,
-     WUKONG},
-    {"POST", "/cluster/slots/{slot}/migrate", "wukong_migrate", wukong_migrate_run, ROLE_ADMIN, .offers = JSON,
-     .takes = TAKES_JSON, WUKONG},
 };
 /* clang-format on */
 

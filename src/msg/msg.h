@@ -89,9 +89,6 @@ MUST_USE enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, s
  * an answer can be empty and still have `more`. */
 MUST_USE enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, struct arena *arena,
                                          struct msg_page *ret, struct why *why);
-/* Finds a message of the channel by message_id. ERR_NOT_FOUND */
-MUST_USE enum err msg_find_message_id(struct msg *msg, struct channel channel, uint64_t message_id, struct arena *arena,
-                                      struct msg_message *ret, struct why *why);
 /* An unknown channel is OK, with zeros. */
 MUST_USE enum err msg_get_channel(struct msg *msg, struct channel channel, struct arena *arena, struct msg_channel *ret,
                                   struct why *why);

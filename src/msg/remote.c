@@ -55,7 +55,7 @@ static void preview_query_fields(struct codec *codec, struct msg_delete_request 
     codec_channel(codec, &query->channel, false);
     codec_u8(codec, &query->form, MSG_DELETE_ALL);
     codec_ranges(codec, &query->ranges, &query->ranges_count, DELETE_RANGES_MAX);
-    CODEC_NUMBERS(codec, &query->through_seq, &query->keep, &query->before_ms);
+    CODEC_NUMBERS(codec, &query->keep, &query->before_ms);
     codec_bool(codec, &query->clamp);
     codec_bool(codec, &query->erase);
 }
@@ -194,7 +194,6 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
         CODEC_ARRAY(codec, query->names, query->names_count, 1, text_field);
         return true;
     case MSG_QUERY_MESSAGE:
-    case MSG_QUERY_MESSAGE_ID:
     case MSG_QUERY_SEQS:
     case MSG_QUERY_CLIENT_MSG_NO:
     case MSG_QUERY_CHANNEL:
@@ -406,7 +405,6 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         page_fields(codec, &answer->page);
         return;
     case MSG_QUERY_MESSAGE:
-    case MSG_QUERY_MESSAGE_ID:
         found_message_fields(codec, &answer->message);
         return;
     case MSG_QUERY_CHANNEL:

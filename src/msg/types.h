@@ -179,11 +179,10 @@ struct msg_deletes {
 
 /* The messages that a delete request selects. */
 enum msg_delete_form {
-    MSG_DELETE_RANGES,  /* the given ranges */
-    MSG_DELETE_THROUGH, /* 1 to through_seq */
-    MSG_DELETE_KEEP,    /* all but the newest `keep` visible messages */
-    MSG_DELETE_BEFORE,  /* all messages older than before_ms */
-    MSG_DELETE_ALL      /* all messages stored so far */
+    MSG_DELETE_RANGES, /* the given ranges */
+    MSG_DELETE_KEEP,   /* all but the newest `keep` visible messages */
+    MSG_DELETE_BEFORE, /* all messages older than before_ms */
+    MSG_DELETE_ALL     /* all messages stored so far */
 };
 
 struct msg_delete_request {
@@ -191,7 +190,7 @@ struct msg_delete_request {
     uint8_t form;               /* enum msg_delete_form */
     const struct range *ranges; /* RANGES: ascending, without overlaps */
     uint32_t ranges_count;
-    uint64_t through_seq, keep, before_ms;
+    uint64_t keep, before_ms;
     bool clamp; /* cut ranges at the last seq instead of failing */
     bool erase; /* KEEP, BEFORE: also select the deleted messages before the first one that stays */
 };
@@ -230,7 +229,6 @@ enum msg_query_kind {
     MSG_QUERY_MESSAGE,        /* channel, number: the seq */
     MSG_QUERY_SEQS,           /* channel, seqs, number; fills answer.page */
     MSG_QUERY_CLIENT_MSG_NO,  /* channel, names, from_uid, number; fills answer.page */
-    MSG_QUERY_MESSAGE_ID,     /* channel, number: the message_id; fills answer.message */
     MSG_QUERY_CHANNEL,        /* channel */
     MSG_QUERY_CHANNELS,       /* channels */
     MSG_QUERY_DELETES,        /* deletes */

@@ -99,7 +99,7 @@ void jobs_request(struct group *group, struct node_call *call)
         return;
     }
     if (node_find_peer(node, call->job.node) == NULL) {
-        (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/nodes lists them",
+        (void)snprintf(text, sizeof(text), "there is no node %" PRIu64 " in this cluster: GET /v1/cluster lists them",
                        (uint64_t)call->job.node);
         waiter_finish(node, call, ERR_NOT_FOUND, text);
         return;

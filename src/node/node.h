@@ -41,7 +41,7 @@ struct node_options {
     const struct node_member *members;
     uint32_t members_count;
     char listen[NODE_ADDRESS_MAX_BYTES];       /* host:port for other nodes; "": none */
-    char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes, for redirects */
+    char http_address[NODE_ADDRESS_MAX_BYTES]; /* host:port; reported to other nodes */
     uint32_t catchup_chunk_rows;               /* 0: as many as fit (tests set it) */
     /* How long this node keeps a replica after its slot has moved to other nodes; 10 s */
     uint64_t leave_delay_ms;
@@ -254,7 +254,6 @@ struct node_call {
     /* COMMAND, MEMBER, TELL, JOB: node_call_start takes the caller's reference, also on failure */
     struct blob *command;
     uint64_t deadline_ms; /* clock_mono_ms: the call ends at this time or earlier */
-    bool no_forward;      /* end with ERR_NOT_LEADER, and set leader, instead of forwarding */
     /* for logs (base/origin.h); borrowed until on_done; NULL: none */
     const char *request_id, *trace_id;
     void (*on_done)(struct node_call *call, void *arg); /* once, on the loop: must not block */

@@ -7,7 +7,7 @@ import re
 from ..cluster.lib import Failure, check, equal
 
 # Headers that are not part of the contract: those of HTTP itself, and those for browsers and proxies.
-GENERAL_HEADERS = {"connection", "content-length", "content-type", "date", "transfer-encoding", "upgrade", "vary", "cache-control",
+GENERAL_HEADERS = {"connection", "content-length", "content-type", "date", "transfer-encoding", "vary", "cache-control",
                    "access-control-allow-origin", "access-control-expose-headers", "content-security-policy",
                    "referrer-policy", "x-content-type-options", "x-accel-buffering"}
 
@@ -118,6 +118,8 @@ class Contract:
         where = f"{reply.method} {reply.target[:100]} -> {reply.status}"
         if reply.method == "OPTIONS" and reply.status == 204:  # described for all paths at once
             check("allow" in reply.headers, where, "lacks 'allow'")
+            return
+        if reply.status < 400 and re.match(r"/(ui(/[\w.]*)?)?(\?|$)", reply.target):  # the status page is not described
             return
         response = self.response_of(reply, where)
         self.check_headers(reply, response.get("headers", {}), where)

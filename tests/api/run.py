@@ -6,7 +6,7 @@ import sys
 from ..cluster.lib import Daemon, Runner, check, tests_in
 
 # From simple to complex. The last module compares the replies of all others with the contract.
-MODULES = ["test_health", "test_send", "test_read", "test_batch", "test_stream", "test_deletes", "test_certificate", "test_users",
+MODULES = ["test_health", "test_send", "test_read", "test_batch", "test_deletes", "test_certificate", "test_users",
            "test_selectors", "test_sync", "test_consumers", "test_edits", "test_import",
            "test_lists", "test_reply_sizes", "test_members", "test_history", "test_wukong", "test_retention",
            "test_http", "test_bad_input", "test_connections", "test_access", "test_cors", "test_reload", "test_feed",

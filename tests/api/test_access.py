@@ -268,7 +268,7 @@ def test_access_log(_daemon):
         it.ask("app", "GET", "/v1/channels", expect=200)
         check(" access: " not in it.daemon.log_text())
     with Guarded("--log-level", "error", "--log-access=true") as it:
-        sent = it.ask("app", "POST", "/v1/channels/2/room%201/messages?redirect=0", {"payload": SECRET, "from_uid": "somebody"},
+        sent = it.ask("app", "POST", "/v1/channels/2/room%201/messages?pretty=0", {"payload": SECRET, "from_uid": "somebody"},
                       expect=201)
         it.ask("app", "GET", "/v1/channels/2/room%201/messages/7", expect=404)
         it.ask(None, "GET", "/v1/channels", expect=401, token="lethe_stray-token-of-32-letters-xyz")
@@ -280,7 +280,7 @@ def test_access_log(_daemon):
             "token=- method=- path=/nowhere status=404")[0]
         check(f" request_id={sent.headers['x-request-id']}" in line and " client=127.0.0.1:" in line, line)
         log = it.daemon.log_text()
-        for secret in [*it.tokens.values(), SECRET, PLAIN, "stray-token", "somebody", "redirect"]:
+        for secret in [*it.tokens.values(), SECRET, PLAIN, "stray-token", "somebody", "pretty"]:
             check(secret not in log, secret)
     with Daemon("--log-access=true") as daemon:
         client, began, sent = Client(daemon, record=False), time.monotonic(), 0

@@ -56,7 +56,7 @@ def test_erase_of_messages_that_are_deleted(daemon):
                                                ({"before": "2020-01-01T00:00:00Z"}, ("1-4", 0, 4))]):
         channel = (2, f"certificate-again-{number}")
         client.fill(channel, 10)
-        client.post(f"{path_of(channel)}/deletes", {"through_seq": 4}, expect=200)
+        client.post(f"{path_of(channel)}/deletes", {"start_seq": 1, "end_seq": 4}, expect=200)
         again = client.post(f"{path_of(channel)}/deletes", {**form, "erase": True}, expect=200).json
         equal(certified(client, again["delete_id"]), expected, form)
 

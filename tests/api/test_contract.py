@@ -32,7 +32,7 @@ def test_every_route_was_tested(daemon):
     missing = [(method, name) for _, name, operations in contract.paths for method in operations
                if (method, name) not in asked]
     # Transfers of leadership and full copies need a second node.
-    missing = [row for row in missing if not any(word in row[1] for word in ("transfer-leader", "full-sync", "migrate"))]
+    missing = [row for row in missing if not any(word in row[1] for word in ("transfer-leader", "full-sync"))]
     check(not missing, "never answered well:", missing)
 
 
@@ -44,8 +44,7 @@ def test_examples_are_accepted(daemon):
         for method, operation in operations.items():
             content = operation.get("requestBody", {}).get("content", {})
             example = content.get("application/json", {}).get("example")
-            if example is None or "transfer-leader" in name or "full-sync" in name or "migrate" in name \
-                    or "admin/nodes" in name:
+            if example is None or "transfer-leader" in name or "full-sync" in name or "admin/nodes" in name:
                 continue
             target = concrete(name, channel_type=7, channel_id="example", slot=7)
             reply = client.ask(method.upper(), target, example)

@@ -41,7 +41,7 @@ def test_forms(daemon):
                        ({"ranges": [[1, 2], [19, 20]]}, range(3, 19)),
                        ({"ranges": [[5, 6], [1, 2], [2, 5]]}, range(7, 21)),
                        ({"seqs": [7, 9, 7]}, [n for n in range(1, 21) if n not in (7, 9)]),
-                       ({"through_seq": 18}, [19, 20]), ({"keep": 2}, [19, 20]), ({"keep": 0}, []),
+                       ({"start_seq": 1, "end_seq": 18}, [19, 20]), ({"keep": 2}, [19, 20]), ({"keep": 0}, []),
                        ({"before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))}, []),
                        ({"before": int(time.time() * 1000) + 100000}, [])]:
         channel, path = filled(client, f"delete-form-{form}")
@@ -77,7 +77,7 @@ def test_nothing_to_delete(daemon):
     channel, path = filled(client, "delete-nothing")
     before = client.get(path, expect=200)
     for form in [{"keep": 20}, {"keep": 100}, {"before": "2020-01-01T00:00:00Z"},
-                 {"through_seq": 5, "dry_run": True}]:
+                 {"start_seq": 1, "end_seq": 5, "dry_run": True}]:
         answer = client.post(f"{path}/deletes", form, expect=200).json
         equal((answer["delete_id"], answer["log_index"]), (None, None), form)
         equal(answer["deleted_count"], 5 if "dry_run" in form else 0, form)
@@ -95,7 +95,7 @@ def test_nothing_to_delete(daemon):
 def test_clamp(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-clamp", 10)
-    for form in [{"start_seq": 5, "end_seq": 11}, {"through_seq": 11}, {"ranges": [[1, 2], [9, 12]]},
+    for form in [{"start_seq": 5, "end_seq": 11}, {"start_seq": 1, "end_seq": 11}, {"ranges": [[1, 2], [9, 12]]},
                  {"seqs": [3, 11]}]:
         answer = client.post(f"{path}/deletes", form, expect=422).json
         equal((answer["code"]), "end_beyond_last", form)
@@ -188,7 +188,7 @@ def test_erase(_daemon):
         client = Client(daemon)
         folder = daemon.data_dir
         forms = {"range": lambda path: client.delete(f"{path}/messages?start_seq=1&end_seq=3&erase=1", expect=200),
-                 "body": lambda path: client.post(f"{path}/deletes", {"through_seq": 3, "erase": True}, expect=200),
+                 "body": lambda path: client.post(f"{path}/deletes", {"start_seq": 1, "end_seq": 3, "erase": True}, expect=200),
                  "channel": lambda path: client.delete(f"{path}?erase=true", expect=200)}
         for name, delete in forms.items():
             path = f"/v1/channels/2/erase-{name}"
@@ -229,7 +229,7 @@ def test_if_match(daemon):
 def test_repeated_by_its_ranges(daemon):
     """A delete that is repeated by the ranges of its dry run never takes newer messages."""
     client = Client(daemon)
-    for number, form in enumerate(({"keep": 0}, {"keep": 5}, {"before": "-0s"}, {"through_seq": 99, "clamp": True})):
+    for number, form in enumerate(({"keep": 0}, {"keep": 5}, {"before": "-0s"}, {"start_seq": 1, "end_seq": 99, "clamp": True})):
         channel, path = filled(client, f"delete-again-{number}")
         time.sleep(0.05)  # the messages are older than "-0s" by at least a millisecond
         ranges = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json["ranges"]
@@ -258,8 +258,6 @@ def test_log(daemon):
     rest = client.get(f"{path}/deletes?limit=2&cursor={page['next_cursor']}", expect=200).json
     equal([r["delete_id"] for r in rest["deletes"]], ids[2:])
     client.get(f"/v1/deletes?cursor={page['next_cursor']}", expect=400)
-    lines = client.get(f"{path}/deletes", {"Accept": "application/x-ndjson"}, expect=200).lines
-    equal([r["delete_id"] for r in lines], ids)
     text = client.get(f"{path}/deletes", {"Accept": "text/csv"}, expect=200).body.decode()
     rows = text.split("\r\n")
     equal((len(rows), rows[0].split(",")[0]), (5, "delete_id"))

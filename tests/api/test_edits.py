@@ -63,9 +63,8 @@ def test_readers_get_edits(daemon):
         equal(texts(told(stream, "edit")), [(2, 2, "new")])
     client.send(room, "4")
     edit(client, room, 4, 1, "four")
-    page, synced = client.page(room, f"position={position}"), sync(client, [item(room[1], position)])[1][room[1]]
-    for reply in (page, synced):
-        equal((texts(reply["edited"]), texts(reply["messages"])), ([(2, 2, "new")], [(4, 2, "four")]))
+    synced = sync(client, [item(room[1], position)])[1][room[1]]
+    equal((texts(synced["edited"]), texts(synced["messages"])), ([(2, 2, "new")], [(4, 2, "four")]))
     equal(sync(client, [item(room[1], synced["position"])]), (False, {}))
 
 

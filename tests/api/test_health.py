@@ -229,10 +229,7 @@ def test_cluster(daemon):
     cluster = client.get("/v1/cluster", expect=200).json
     equal(len(cluster["nodes"]), 1)
     equal(cluster["slots"]["total"], cluster["slots"]["with_leader"])
-    nodes = client.get("/v1/nodes", expect=200).json["nodes"]
-    equal([(n["id"], n["state"]) for n in nodes], [(1, "up")])
-    equal(client.get("/v1/nodes/1", expect=200).json["id"], 1)
-    client.get("/v1/nodes/2", expect=404)
+    equal([(n["id"], n["state"]) for n in cluster["nodes"]], [(1, "up")])
 
 
 def test_slots(daemon):
@@ -274,12 +271,12 @@ def test_log_operations(daemon):
         client.send((3, "orders"), payload="hi")
     deleted = client.delete("/v1/channels/3/orders/messages?start_seq=1&end_seq=2", expect=200).json
     slot = sent["slot"]
-    done = client.post(f"/v1/admin/slots/{slot}/compact-log", {"keep": 2}, expect=200).json
+    done = client.post("/v1/admin/compact-log", {"slot": slot, "keep": 2}, expect=200).json
     equal(done["failed"], [])
     equal([(item["slot"], item["node"]) for item in done["items"]], [(slot, 1)])
     check(done["items"][0]["first_index_after"] >= done["items"][0]["first_index_before"], done)
-    client.post(f"/v1/admin/slots/{slot}/compact-log", {"keep": -1}, expect=400)
-    client.post("/v1/admin/slots/64/compact-log", {}, expect=404)
+    client.post("/v1/admin/compact-log", {"slot": slot, "keep": -1}, expect=400)
+    client.post("/v1/admin/compact-log", {"slot": 64}, expect=400)
     done = client.ask("POST", "/v1/admin/compact-log", expect=200).json
     equal((len(done["items"]), done["failed"]), (64, []))
     client.post("/v1/admin/compact-log", {"through_index": 5}, expect=400)
@@ -311,7 +308,7 @@ def test_compactions(_daemon):
         item = job["items"][0]
         equal((item["family"], item["result"], item["slot"], item["nodes"]), ("messages", "ok", None, []))
         check(item["bytes_after"] > 18 * 60000, item)  # an estimate
-        client.post("/v1/channels/2/big/deletes", {"through_seq": 20}, expect=200)
+        client.post("/v1/channels/2/big/deletes", {"start_seq": 1, "end_seq": 20}, expect=200)
         job = wait_job(client, client.post("/v1/admin/compactions", {}, expect=202).headers["location"])
         equal([i["family"] for i in job["items"]],
               ["default", "slots", "messages", "channels", "deleted", "delete_log", "dedup", "users"])

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Long polls, tails and exports."""
+"""Syncs that wait, tails and exports."""
 import contextlib
 import http.client
 import itertools
@@ -22,121 +22,48 @@ def later(seconds, action):
     return timer
 
 
-# ---- long poll -------------------------------------------------------------------------------------
-def test_wait_ends_with_a_message(daemon):
-    client, channel = Client(daemon), (4, "poll")
-    client.fill(channel, 3)
-    started = time.monotonic()
-    timer = later(0.4, lambda: Client(daemon).send(channel))
-    page = client.page(channel, "after_seq=3&wait=20s")
-    took = time.monotonic() - started
-    timer.join()
-    equal(seqs(page), [4])
-    check(0.3 < took < 15, took)
-    equal(page["read"]["consistency"], "linearizable")
-    # Existing messages are returned at once.
-    started = time.monotonic()
-    equal(seqs(client.page(channel, "after_seq=1&wait=20s&limit=2")), [2, 3])
-    check(time.monotonic() - started < 15)
+# ---- syncs that wait -------------------------------------------------------------------------------
+def known(client, channel):
+    """The body of a sync that knows all of a channel."""
+    return {"channels": [{"channel_type": channel[0], "channel_id": channel[1], "position": client.page(channel)["position"]}]}
 
 
-def test_wait_ends_with_its_time(daemon):
-    client, channel = Client(daemon), (4, "nothing comes")
-    client.fill(channel, 1)
-    started = time.monotonic()
-    page = client.page(channel, "after_seq=1&wait=700ms&consistency=local")
-    took = time.monotonic() - started
-    equal((seqs(page), page["more"]), ([], False))
-    check(0.6 < took < 15, took)
-    # An unknown channel waits too, and so does a channel that ends far below after_seq.
-    for target in ["nobody", "nothing%20comes"]:
-        started = time.monotonic()
-        page = client.get(f"/v1/channels/4/{target}/messages?after_seq=9&wait=300ms", expect=200).json
-        equal(page["messages"], [])
-        check(time.monotonic() - started > 0.25)
-    # Nothing new, although the ETag of the previous page is sent.
-    tag = client.get(path_of(channel) + "/messages?after_seq=1").headers["etag"]
-    client.get(path_of(channel) + "/messages?after_seq=1&wait=300ms", {"If-None-Match": tag}, expect=304)
-
-
-def test_wait_is_not_woken_by_others(daemon):
-    """Messages in other channels of the slot and deletes of older messages do not end the wait."""
+def test_wait_ends_with_a_message_of_its_channel(daemon):
+    """Messages in other channels of the slot do not end the wait."""
     client, channel = Client(daemon), (4, "quiet")
-    client.fill(channel, 5)
+    client.fill(channel, 3)
     slot = client.get(path_of(channel), expect=200).json["slot"]
     other = next(name for name in (f"busy-{n}" for n in range(10000))
                  if client.get(path_of((4, name)), expect=200).json["slot"] == slot)
-
-    def others():
-        mine = Client(daemon)
-        for _ in range(20):
-            mine.send((4, other))
-        mine.delete(f"{path_of(channel)}/messages?start_seq=1&end_seq=2", expect=200)
-    timer = later(0.1, others)
-    started = time.monotonic()
-    page = client.page(channel, "after_seq=5&wait=1s")
+    body = known(client, channel)
+    timer = later(0.1, lambda: [Client(daemon).send(one) for one in [(4, other)] * 5 + [channel]])
+    changed = client.post("/v1/channels:sync?wait=30s", body, expect=200).json["channels"]
     timer.join()
-    equal(seqs(page), [])
-    check(time.monotonic() - started > 0.9)
+    equal([seqs(one) for one in changed], [[4]])
 
 
-def test_wait_reports_a_deleted_message(daemon):
-    """A message that is deleted before the client reads it is reported as a deleted range."""
-    client, channel = Client(daemon), (4, "gone")
-
-    def send_and_delete():
-        mine = Client(daemon)
-        mine.fill(channel, 3)
-        mine.delete(f"{path_of(channel)}/messages?start_seq=1&end_seq=3", expect=200)
-    send_and_delete()
-    page = client.page(channel, "after_seq=0&wait=20s")
-    equal((seqs(page), page["deleted"]), ([], [{"start_seq": 1, "end_seq": 3}]))
-
-
-def test_wait_passes_skipped_seqs(daemon):
-    """After a restore, each channel ends with such seqs. A client that asks after its last message must not spin."""
-    client, channel = Client(daemon), (4, "skips")
-    client.send(channel)
-    client.post(f"{path_of(channel)}/messages:batch", {"messages": [{"skipped": {"start_seq": 2, "end_seq": 9}}]}, expect=200)
-    started = time.monotonic()
-    page = client.page(channel, "after_seq=1&wait=300ms")
-    check(time.monotonic() - started > 0.25, "it has not waited")
-    equal((seqs(page), page["deleted"], page["last_seq"]), ([], [], 9))
-    timer = later(0.1, lambda: Client(daemon).send(channel))
-    equal(seqs(client.page(channel, "after_seq=1&wait=30s")), [10])
-    timer.join()
-
-
-def test_wait_is_checked(daemon):
-    client, path = Client(daemon), path_of((4, "x")) + "/messages"
-    for query in ["wait=25s", "after_seq=1&wait=", "after_seq=1&wait=soon", "after_seq=1&wait=46s",
-                  "after_seq=1&wait=-1s", "from_seq=1&wait=1s", "after_seq=1&to_seq=3&wait=1s",
-                  "after_seq=1&before_seq=3&wait=1s", "after_seq=1&since=-1h&wait=1s",
-                  "after_seq=1&order=desc&wait=1s", "seqs=1&wait=1s", "cursor=AQ&wait=1s"]:
-        client.get(f"{path}?{query}", expect=400)
-
-
-def test_long_polls_are_limited_and_end_on_a_stop(_daemon):
-    """At most half of the connections can be long polls, and one address has 8 of these 10. A stop ends them at once."""
-    answers, path = [], path_of((4, "stop")) + "/messages?after_seq=0&wait=45s"
+def test_waits_are_limited_and_end_on_a_stop(_daemon):
+    """At most half of the connections can wait, and one address has 8 of these 10. A stop ends them at once."""
+    answers, path = [], "/v1/channels:sync?wait=45s"
 
     def read():
         reader = Client(daemon, record=False)
-        while (reply := reader.get(path)).json["code"] == "busy":  # the ninth had its place
+        while (reply := reader.post(path, body)).json["code"] == "busy":  # the ninth had its place
             time.sleep(0.02)
         Client.replies.append(reply)
         answers.append(reply.status)
     threads = [threading.Thread(target=read) for _ in range(8)]
     with Daemon("--http-max-connections", "20", "--node-stop-timeout", "60s") as daemon:
+        client = Client(daemon)
+        body = known(client, (4, "stop"))
         for thread in threads:
             thread.start()
-        client = Client(daemon)
 
         def refusal():
             time.sleep(0.1)  # the others come first
-            reply = client.get(path.replace("45s", "50ms"))
+            reply = client.post(path.replace("45s", "50ms"), body)
             return reply.status == 503 and reply
-        refused = wait_until(refusal, 60, "the ninth long poll is refused", pause=0)
+        refused = wait_until(refusal, 60, "the ninth wait is refused", pause=0)
         equal(refused.json["code"], "busy")
         check(int(refused.headers["retry-after"]) >= 1)
         client.send((5, "other channel"))
@@ -455,12 +382,14 @@ def test_places_of_readers(_daemon):
     """An EventSource that finds no place receives a retry time. A place is free soon after its client has left."""
     def ask(target, accept="*/*"):
         sock = socket.create_connection(("127.0.0.1", daemon.port), timeout=40)
-        sock.sendall(f"GET /v1/channels/2/a/{target} HTTP/1.1\r\nHost: x\r\nAccept: {accept}\r\n\r\n".encode())
+        text = json.dumps(body) if target.startswith("POST") else ""
+        sock.sendall(f"{target} HTTP/1.1\r\nHost: x\r\nAccept: {accept}\r\nContent-Type: application/json\r\n"
+                     f"Content-Length: {len(text)}\r\n\r\n{text}".encode())
         return sock
 
     def wait_for(status, target=None):
         def has_status():
-            if Client(daemon, record=False).get("/v1/channels/2/a/messages?after_seq=0&wait=1ms").status == status:
+            if Client(daemon, record=False).post("/v1/channels:sync?wait=100ms", body).status == status:
                 return True
             for sock in select.select(readers, [], [], 0)[0] if target else []:
                 if sock.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 503":  # the request above had its place
@@ -469,10 +398,11 @@ def test_places_of_readers(_daemon):
             return False
         wait_until(has_status, 12, f"a reply with {status}", pause=0.1)  # a tail writes something after 15 s
     with Daemon("--http-max-connections", "8") as daemon:
-        for target in ("messages:tail", "messages?after_seq=0&wait=45s"):
+        tail, body = "GET /v1/channels/2/a/messages:tail", known(Client(daemon), (2, "a"))
+        for target in (tail, "POST /v1/channels:sync?wait=45s"):
             readers = [ask(target) for _ in range(4)]
             wait_for(503, target)
-            with ask("messages:tail", "text/event-stream") as sock, sock.makefile("rb") as file:
+            with ask(tail, "text/event-stream") as sock, sock.makefile("rb") as file:
                 equal(file.readline(), b"HTTP/1.1 200 OK\r\n")
                 check(b"retry: 1000\n" in file)
             for sock in readers:

@@ -81,10 +81,6 @@ def test_deleted_ranges(daemon):
     equal((page["first_seq"], page["last_seq"]), (3, 30))
     # Deleted ranges are limited to the range of the page.
     equal(client.page(channel, "from_seq=7&to_seq=10")["deleted"], [{"start_seq": 7, "end_seq": 9}])
-    reply = client.get(f"{path_of(channel)}/messages?from_seq=1",
-                       {"Accept": "application/x-ndjson"}, expect=200)
-    equal(reply.headers["lethe-deleted"], "1-2,5-9,20-20")
-    equal(len(reply.lines), 22)
 
 
 def test_one_message(daemon):
@@ -112,7 +108,7 @@ def test_unknown_channel_is_empty(daemon):
 
 def test_consistency(daemon):
     client = Client(daemon)
-    for word in ["linearizable", "leader", "local"]:
+    for word in ["linearizable", "local"]:
         read = client.page(CHANNEL, f"consistency={word}&limit=1")["read"]
         equal((read["consistency"], read["leader"], read["served_by"]), (word, 1, 1))
     client.page(CHANNEL, "consistency=local&max_staleness=60s&limit=1")
@@ -120,7 +116,7 @@ def test_consistency(daemon):
     page = client.page(CHANNEL, f"min_index={sent['log_index']}&consistency=local&limit=1")
     check(page["read"]["applied_index"] >= sent["log_index"])
     equal(seqs(page), [sent["message_seq"]])
-    for query in ["consistency=strong", "consistency=", "max_staleness=2s",
+    for query in ["consistency=leader", "consistency=", "max_staleness=2s",
                   "consistency=local&max_staleness=x", "min_index=-1", "min_index=x"]:
         client.get(f"{PATH}?{query}", expect=400)
 

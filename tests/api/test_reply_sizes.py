@@ -50,19 +50,6 @@ def test_search(daemon):
     equal(seqs(client.get(target.replace("old", "new"), expect=200).json), [12002])
 
 
-def test_wukong_find(daemon):
-    client, room = Client(daemon, record=False), (2, "found")
-    fill_large(client, room, 6)
-    ask = {"login_uid": "u", "channel_id": "found", "channel_type": 2}
-    found = client.post("/messages", {**ask, "message_seqs": [1] * 1000}, expect=200).json
-    equal((len(found["messages"]), found["more"]), (1, 0))
-    message_id = found["messages"][0]["message_id"]
-    reply = client.post("/messages", {**ask, "message_ids": [message_id] * 1000}, expect=200)
-    equal((len(reply.json["messages"]), reply.json["more"]), (1, 0))
-    reply = client.post("/messages", {**ask, "message_seqs": [1, 2, 3, 4, 5, 6]}, expect=200)
-    equal((len(reply.json["messages"]), reply.json["more"]), (3, 1))
-
-
 def test_pretty(daemon):
     """Indentation can multiply the size of nested JSON."""
     client, room = Client(daemon, record=False), (2, "nested")

@@ -91,7 +91,7 @@ def test_rules(_daemon):
 
         rule = put("a", channel_type=2, channel_prefix="a-", max_messages=2)
         equal(rule, {"name": "a", "channel_type": 2, "channel_prefix": "a-", "max_age": None, "max_messages": 2, "max_bytes": None, "max_idle": None})
-        equal(client.get("/v1/retention/a", expect=200).json, rule)
+        equal(client.get("/v1/retention", expect=200).json["rules"], [rule])
         with concurrent.futures.ThreadPoolExecutor(4) as threads:  # none of them is lost
             list(threads.map(lambda n: put(f"all-{n}", all=True, max_messages=4 + n, max_age="30d"), range(4)))
         equal(len(client.get("/v1/retention", expect=200).json["rules"]), 5)
@@ -102,12 +102,11 @@ def test_rules(_daemon):
         check(b"\"idle\"" not in client.get("/v1/deletes", expect=200).body, "the name of the idle channel")
         equal(client.delete("/v1/retention/a", expect=200).json, rule)
         client.delete("/v1/retention/a", expect=404)
-        client.get("/v1/retention/a", expect=404)
 
         code, out, _ = lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 --dry-run")
         equal((code, out), (0, "would delete 3 messages in 1 channels now\n"))
         check(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-messages 1 </dev/null")[0] != 0, "it asks")
-        client.get("/v1/retention/b", expect=404)
+        check("b" not in [one["name"] for one in client.get("/v1/retention", expect=200).json["rules"]])
         equal(lethectl(daemon, "lethectl retention set b --channel-prefix b- --max-age 9d </dev/null")[0], 0)
         check("9d" in lethectl(daemon, "lethectl retention list")[1], "the list")
         equal(lethectl(daemon, "lethectl retention remove b --yes")[:2], (0, "removed\n"))
@@ -123,7 +122,7 @@ def test_tokens_and_rules(_daemon):
         for wider in ({"channel_prefix": "r"}, {"channel_type": 3}, {"channel_prefix": "r", "dry_run": True}):
             it.ask("part", "PUT", "/v1/retention/mine", rooms | wider, expect=403)
         it.ask("part", "PUT", "/v1/retention/wide", rooms, expect=403)
-        it.ask("part", "GET", "/v1/retention/wide", expect=404)
+        equal(it.ask("part", "GET", "/v1/retention", expect=200).json["rules"], [])
         it.ask("part", "DELETE", "/v1/retention/wide", expect=404)
         for number in range(17):
             it.ask("part", "PUT", f"/v1/retention/mine-{number}", rooms, expect=200 if number < 16 else 409)

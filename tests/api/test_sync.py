@@ -26,36 +26,22 @@ def delete(client, name, *ranges):
     client.post(f"{path_of((2, name))}/deletes", {"ranges": list(ranges)}, expect=200)
 
 
-def deleted(page):
-    return [[one["start_seq"], one["end_seq"]] for one in page["deleted"]]
-
-
 def forged(position, index, seq):
     """Returns a position of the same channel and cluster (src/http/request/position.c)."""
     data = base64.urlsafe_b64decode(position + "=" * (-len(position) % 4))[:13] + varint(index) + varint(seq)
     return base64.urlsafe_b64encode(data + crc32c(data).to_bytes(4, "little")).decode().rstrip("=")
 
 
-def test_page_after_a_position(daemon):
+def test_sync_after_a_page(daemon):
     client, room = Client(daemon), (2, "position")
     client.fill(room, 5)
-    position = client.page(room)["position"]
-    same = client.page(room, f"position={position}")
-    equal((seqs(same), deleted(same), same["first_seq"], same["last_seq"], same["more"]), ([], [], 1, 5, False))
+    position, part = client.page(room)["position"], client.page(room, "from_seq=1&to_seq=3")["position"]
+    equal(sync(client, [item(room[1], position)]), (False, {}))
     client.fill(room, 4)
     delete(client, room[1], [2, 2], [7, 7])
-    first = client.page(room, f"position={position}&limit=2&consistency=local")
-    equal((seqs(first), deleted(first), first["more"]), ([6, 8], [[2, 2], [7, 7]], True))
-    rest = client.page(room, f"position={first['position']}")
-    equal((seqs(rest), deleted(rest), rest["more"]), ([9], [], False))
-
-    path = f"{path_of(room)}/messages?position="
-    lines = {"Accept": "application/x-ndjson"}
-    client.get(path + position, lines, expect=406)
-    client.get(path + position + "&after_seq=1", expect=400)
-    equal(client.get(path + position[:-2], expect=400).json["code"], "bad_position")
-    header = client.get(f"{path_of(room)}/messages?to_seq=3", lines, expect=200).headers["lethe-position"]
-    equal(seqs(client.page(room, f"position={header}")), [4, 5, 6, 8, 9])
+    for known, new in (position, [6, 8, 9]), (part, [4, 5, 6, 8, 9]):
+        change = sync(client, [item(room[1], known)])[1][room[1]]
+        equal((seqs(change), change["deleted"]), (new, [[2, 2], [7, 7]]))
 
 
 def test_position_covers_earlier_pages(daemon):
@@ -66,8 +52,8 @@ def test_position_covers_earlier_pages(daemon):
         first = client.page((2, name), query + "&limit=2")
         delete(client, name, [gone, gone])
         last = client.page((2, name), f"cursor={first['next_cursor']}")
-        after = client.page((2, name), f"position={last['position']}")
-        equal((seqs(after), deleted(after)), ([], [[gone, gone]]), name)
+        after = sync(client, [item(name, last["position"])])[1][name]
+        equal((seqs(after), after["deleted"]), ([], [[gone, gone]]), name)
 
 
 def test_inbox(daemon):
@@ -126,7 +112,6 @@ def test_a_bad_position_fails_alone(daemon):
     equal([(one["status"], one.get("code")) for one in got.values()],
           [(400, "bad_position")] * 3 + [(410, "unknown_history"), (400, "bad_position"), (200, None)])
     check("another channel" in got["b"]["detail"] and "ahead" in got["c"]["detail"], got)
-    client.get(f"/v1/channels/2/d/messages?position={foreign}", expect=410)
 
     # A client that asks again at once does not spin. A slow machine can only make this longer.
     began = time.monotonic()
@@ -159,14 +144,11 @@ def test_a_delete_ends_a_wait(daemon):
     client.fill(room, 2)
     _, got = sync(client, [item("waited"), item("waited-not")])
     items = [item(name, one["position"]) for name, one in got.items()]
-    equal(sync(client, items, "?wait=50ms"), (False, {}))
-    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
         synced = pool.submit(sync, Client(daemon), items, "?wait=35s")
-        polled = pool.submit(Client(daemon).page, room, f"position={got['waited']['position']}&wait=35s")
-        equal(seqs(client.page(room, f"position={got['waited']['position']}&wait=200ms")), [])
+        equal(sync(client, items, "?wait=200ms"), (False, {}))
         delete(client, "waited", [1, 1])
         equal({name: one["deleted"] for name, one in synced.result()[1].items()}, {"waited": [[1, 1]]})
-        equal(deleted(polled.result()), [[1, 1]])
 
 
 def test_ten_thousand_waits_fit_into_the_default_memory(_daemon):

@@ -167,27 +167,9 @@ def test_paging_walks(daemon):
         refused(client, "/channel/messagesync", {"channel_id": "wk-walk", "channel_type": 2, **change})
 
 
-def test_find(daemon):
-    client, name = Client(daemon), {"channel_id": "wk-find", "channel_type": 2}
-    sent = [client.post("/message/send", {**name, "client_msg_no": f"n{i}", "from_uid": "u", "payload": b64(str(i))},
-                        expect=200).json["data"] for i in range(1, 6)]
-    client.delete(f"{path_of((2, 'wk-find'))}/messages?start_seq=4&end_seq=4", expect=200)
-
-    def find(**body):
-        reply = client.post("/messages", {**name, **body}, expect=200).json
-        equal((list(reply), reply["more"]), (["start_message_seq", "end_message_seq", "more", "messages"], 0))
-        return [message["message_seq"] for message in reply["messages"]]
-    equal(find(), [])
-    equal(find(message_seqs=[5, 1, 4, 9, 1]), [1, 5])
-    equal(find(message_ids=[sent[2]["message_id"], sent[3]["message_id"], 7]), [3])
-    equal(find(message_ids=[sent[2]["message_idstr"]]), [3])
+def test_other_audiences_are_refused(daemon):
     for more in [{"header": {"no_persist": 1}}, {"header": {"sync_once": 1}}, {"subscribers": ["u2"]}]:
-        refused(client, "/message/send", {**name, "payload": "aGk=", **more})
-    equal(find(client_msg_nos=["n2", "n4", "none"]), [2])
-    equal(find(message_seqs=[5], message_ids=[sent[0]["message_id"]], client_msg_nos=["n1", "n3"]), [1, 3, 5])
-    for body in [{"message_seqs": 1}, {"message_seqs": [0]}, {"message_seqs": ["1"]}, {"message_ids": [1.5]},
-                 {"client_msg_nos": [""]}, {"client_msg_nos": [1]}, {"message_seqs": [1] * 1001}]:
-        refused(client, "/messages", {**name, **body})
+        refused(Client(daemon), "/message/send", {"channel_id": "wk-some", "channel_type": 2, "payload": "aGk=", **more})
 
 
 def test_ends(daemon):
@@ -197,11 +179,8 @@ def test_ends(daemon):
     equal(client.get(f"/channel/max_message_seq{query}", expect=200).json, {"message_seq": 7})
     client.delete(f"{path_of((2, 'wk-end'))}/messages?start_seq=6&end_seq=7", expect=200)
     equal(client.get(f"/channel/max_message_seq{query}", expect=200).json, {"message_seq": 7})
-    last = client.get(f"/channel/last_message{query}", expect=200).json
-    equal((last["message_seq"], list(last)), (5, MESSAGE_KEYS))
     equal(client.get("/channel/max_message_seq?channel_id=nobody&channel_type=2", expect=200).json, {"message_seq": 0})
-    for target in ["/channel/last_message?channel_id=nobody&channel_type=2", "/channel/last_message?channel_id=x",
-                   "/channel/max_message_seq?channel_type=2", "/channel/max_message_seq?channel_id=x&channel_type=y",
+    for target in ["/channel/max_message_seq?channel_type=2", "/channel/max_message_seq?channel_id=x&channel_type=y",
                    "/channel/max_message_seq?channel_id=x&channel_type=2&more=1"]:
         equal(sorted(client.get(target, expect=400).json), ["msg", "status"])
     equal(client.get("/health", expect=200).json, {"status": "ok"})
@@ -231,23 +210,3 @@ def test_delete_range(daemon):
         refused(client, "/messages/deleteRange", {**name, **change})
     equal(client.page((2, "wk-del"))["first_seq"], 1, "nothing was deleted")
     equal(len(client.page((2, "wk-del"))["messages"]), 4, "nothing was deleted")
-
-
-def test_cluster(daemon):
-    client = Client(daemon)
-    nodes = client.get("/cluster/nodes", expect=200).json
-    equal((list(nodes), nodes["total"]), (["total", "data"], 1))
-    equal({key: nodes["data"][0][key] for key in ("id", "online", "slot_count", "slot_leader_count")},
-          {"id": 1, "online": 1, "slot_count": 64, "slot_leader_count": 64})
-    slots = client.get("/cluster/slots", expect=200).json
-    equal((slots["total"], [slot["id"] for slot in slots["data"]]), (64, list(range(64))))
-    check(all(slot["leader_id"] == 1 and slot["replicas"] == [1] and slot["term"] > 0 for slot in slots["data"]))
-    replicas = client.get("/cluster/slots/5/replicas", expect=200).json
-    equal(replicas["total"], 1)
-    equal({k: replicas["data"][0][k] for k in ("replica_id", "leader_id", "role_format", "running")},
-          {"replica_id": 1, "leader_id": 1, "role_format": "leader", "running": 1})
-    for slot in ["64", "x", "-1"]:
-        equal(sorted(client.get(f"/cluster/slots/{slot}/replicas", expect=400).json), ["msg", "status"])
-    for body in [{}, {"migrate_from": 1}, {"migrate_from": 1, "migrate_to": 1}, {"migrate_from": 2, "migrate_to": 1},
-                 {"migrate_from": "1", "migrate_to": 2}]:
-        refused(client, "/cluster/slots/5/migrate", body)

@@ -242,14 +242,14 @@ class Checkers(unittest.TestCase):
     def test_c2_forms_name_what_they_say(self):
         world = story()  # ten messages; 1-3, 5, 6 and 8 are deleted
         for number, (form, ranges) in enumerate([
-                ({"keep": 2}, [(1, 7)]), ({"through_seq": 8}, [(1, 8)]), ({"seqs": [9, 4]}, [(4, 4), (9, 9)]),
+                ({"keep": 2}, [(1, 7)]), ({"start_seq": 1, "end_seq": 8}, [(1, 8)]), ({"seqs": [9, 4]}, [(4, 4), (9, 9)]),
                 ({"start_seq": 9, "end_seq": 99}, [(9, 10)]), ({}, [(1, 10)])]):
             world.delete(f"form{number}", ranges, form=form)
         self.assertEqual([], [str(f) for f in checkers.check(world.records, world.dumps())])
 
     def test_c2_delete_covers_more_than_asked(self):
         for form, ranges in (({"start_seq": 2, "end_seq": 4}, [(2, 5)]), ({"seqs": [4, 7]}, [(4, 7)]),
-                             ({"keep": 3}, [(1, 9)]), ({"through_seq": 4}, [(1, 5)])):
+                             ({"keep": 3}, [(1, 9)]), ({"start_seq": 1, "end_seq": 4}, [(1, 5)])):
             world = story()
             world.delete("wide", ranges, form=form)
             self.refuse("C2", world)
@@ -297,7 +297,7 @@ class Checkers(unittest.TestCase):
     def test_p_dry_runs_of_all_forms(self):
         world = story()
         for form, ranges in (({}, [[1, 10]]), ({"keep": 0}, [[4, 10]]), ({"keep": 4}, []),
-                             ({"through_seq": 4}, [[1, 4]]), ({"seqs": [9, 10, 4]}, [[4, 4], [9, 10]]),
+                             ({"start_seq": 1, "end_seq": 4}, [[1, 4]]), ({"seqs": [9, 10, 4]}, [[4, 4], [9, 10]]),
                              ({"ranges": [[11, 12]]}, []), ({"before": 1}, []),
                              ({"before": world.state.messages[9].timestamp}, [[4, 7]])):
             world.preview(form, ranges)

@@ -139,7 +139,7 @@ class Set:
             node, "GET", self.path(channel, f"/messages?from_seq=1&limit=1000&"
                                             f"consistency={consistency}"))
         check(status == 200, f"{consistency} read at node {node}: {status} {reply}")
-        check(reply["read"]["served_by"] == id_of(self, node) or consistency == "leader",
+        check(reply["read"]["served_by"] == id_of(self, node),
               f"node {node} did not serve itself: {reply['read']}")
         return [(m["message_seq"], m["payload"]) for m in reply["messages"]]
 
@@ -293,18 +293,6 @@ def deletes_reach_all(one):
     one.check_equal()
     status, reply = one.call(2, "GET", one.path(CHANNELS[0], "/messages/3"))
     check(status == 410, f"a deleted message reads as {status} {reply}")
-
-
-def redirect_works(one):
-    """?redirect=1 names an address that other containers reach"""
-    seen = set()
-    for channel in CHANNELS:
-        reply = ask(one.ports[1], "POST", one.path(channel, "/deletes?redirect=1"),
-                    {"start_seq": 1, "end_seq": 1, "dry_run": True})
-        seen.add(reply.status)
-        if reply.status == 307:
-            docker("exec", one.container(1), "lethectl", "health", "-s", urllib.parse.urlsplit(reply.headers["Location"]).netloc)
-    check(307 in seen and seen <= {200, 307}, f"statuses {seen}")
 
 
 def survives_a_kill(one):
@@ -501,7 +489,7 @@ def is_watched(one):
 
 
 TESTS = [image_is_sane, runs_read_only, refuses_to_be_open, starts_in_any_order, all_become_healthy,
-         any_node_answers, deletes_reach_all, redirect_works, survives_a_kill, comes_back_by_itself,
+         any_node_answers, deletes_reach_all, survives_a_kill, comes_back_by_itself,
          survives_a_partition, restarts_as_a_whole, survives_new_containers, lethectl_works_inside, saves_over_tls,
          is_watched, replaces_a_lost_volume, refuses_an_old_volume, waits_after_two_lost_volumes, saves_and_restores]
 

@@ -36,12 +36,6 @@ uint32_t node_slot_count(const struct node *node)
     return SLOTS;
 }
 
-void node_get_cluster(struct node *node, struct node_cluster *ret)
-{
-    (void)node, (void)ret;
-    abort(); /* no request asks for a redirect */
-}
-
 /* The token of this request may not access channels that begin with an x. */
 enum err access_check_channel(struct request *req, struct channel channel, struct why *why)
 {
@@ -75,31 +69,6 @@ void request_wait_calls(struct request *req, struct node_call *calls, uint32_t c
     req->calls = calls;
     req->calls_count = count;
     next_handler = next;
-}
-
-/* Used only by streams. */
-void request_wait_together(struct request *req, request_handler *next)
-{
-    (void)req, (void)next;
-    abort();
-}
-
-void request_begin_calls(struct request *req, uint32_t count)
-{
-    (void)req, (void)count;
-    abort();
-}
-
-void request_end_call(struct request *req)
-{
-    (void)req;
-    abort();
-}
-
-enum err node_call_start(struct node *node, struct node_call *call, struct why *why)
-{
-    (void)node, (void)call, (void)why;
-    abort();
 }
 
 /* ---- node ------------------------------------------------------------------------------------------ */

@@ -198,8 +198,6 @@ static bool form_takes(const struct msg_delete_request *request, uint64_t seq, c
                        uint64_t newer)
 {
     switch (request->form) {
-    case MSG_DELETE_THROUGH:
-        return seq <= request->through_seq;
     case MSG_DELETE_KEEP:
         return newer >= request->keep;
     case MSG_DELETE_BEFORE:
@@ -234,26 +232,20 @@ static void judge_preview(const struct model_channel *channel, const struct msg_
 /* Deletes that the leader resolves into ranges: through, keep, before, all. */
 static void do_delete_form(struct run *run)
 {
-    static const enum msg_delete_form forms[] = {MSG_DELETE_THROUGH, MSG_DELETE_KEEP, MSG_DELETE_BEFORE,
-                                                 MSG_DELETE_ALL};
+    static const enum msg_delete_form forms[] = {MSG_DELETE_KEEP, MSG_DELETE_BEFORE, MSG_DELETE_ALL};
     const struct model_channel *channel = any_channel(run);
     uint8_t head = reader_u8(&run->in);
     uint64_t number = reader_u8(&run->in);
     uint64_t last = channel->last_seq;
     struct msg_delete_request request = {.channel = channel_of(channel->name),
-                                         .form = forms[head % 4],
+                                         .form = forms[head % ARRAY_LEN(forms)],
                                          .clamp = head >= 128,
-                                         .through_seq = 1 + number,
                                          .keep = number};
     request.before_ms = last == 0 ? number : channel->messages[number % last].timestamp_ms + head / 4 % 2;
     struct rig *leader = &run->pair.leader;
     struct msg_delete_result got;
     rig_flush(leader);
     ck_assert_ok(msg_preview_delete(leader->msg, &request, &run->arena, &got, NULL, why));
-    if (request.form == MSG_DELETE_THROUGH && !request.clamp && request.through_seq > last) {
-        ck_assert_int_eq(got.err, ERR_END_BEYOND_LAST);
-        return;
-    }
     ck_assert_int_eq(got.err, OK);
     judge_preview(channel, &request, &got);
     if (got.ranges_count > 0)

@@ -94,7 +94,7 @@ def deletes(rng):
         Form("POST", room + "/deletes", {"ranges": [[start, end], [end + 2, end + 3]],
                                          "clamp": True, **why}),
         Form("POST", room + "/deletes", {"seqs": [start, end + 5], **why}, also=beyond),
-        Form("POST", room + "/deletes?clamp=1", {"through_seq": start}),
+        Form("POST", room + "/deletes?clamp=1", {"start_seq": 1, "end_seq": start}),
         Form("POST", room + "/deletes", {"keep": 40 + start}),
         Form("POST", room + "/deletes", {"before": "2020-01-01T00:00:00Z"}),
         Form("POST", room + "/deletes", {"before": 1760000000000 + start, "dry_run": True}),
@@ -109,8 +109,7 @@ def reads(rng):
         Form("GET", room + "/messages?limit=5&order=desc"),
         Form("GET", room + f"/messages?from_seq={seq}&to_seq={seq + 9}&consistency=local"),
         Form("GET", room + f"/messages?seqs={seq},{seq + 2}"),
-        Form("GET", room + f"/messages?after_seq={seq}&since=2020-01-01T00:00:00Z",
-             accept="application/x-ndjson"),
+        Form("GET", room + f"/messages?after_seq={seq}&since=2020-01-01T00:00:00Z"),
         Form("GET", room + "/messages?client_msg_no=k1&from_uid=u1"),
         Form("GET", room + f"/messages/{seq}", also={404, 410}),
         Form("GET", room + "/messages:export"),
@@ -118,7 +117,7 @@ def reads(rng):
         Form("GET", room + "/deletes?limit=3"), Form("GET", room + "/deletes", accept="text/csv"),
         Form("GET", "/v1/channels?prefix=room&limit=3"),
         Form("GET", "/v1/channels?type=2", accept="application/x-ndjson"),
-        Form("GET", "/v1/deletes?limit=3", accept="application/x-ndjson"),
+        Form("GET", "/v1/deletes?limit=3"),
         Form("GET", "/v1/deletes/3-1", also={404, 410}),
     ]
 
@@ -133,13 +132,10 @@ def wukong(rng):
                                        "from_uid": "u1", "header": {"red_dot": 1}}),
         Form("POST", "/channel/messagesync", {**named, "start_message_seq": start, "limit": 5,
                                               "pull_mode": rng.randrange(2)}),
-        Form("POST", "/messages", {**named, "message_seqs": [start, start + 1]}),
         Form("POST", "/messages/deleteRange", {**named, "start_msg_seq": start,
                                                "end_msg_seq": start + 1}, also=also),
         Form("GET", "/channel/max_message_seq?" + where),
-        Form("GET", "/channel/last_message?" + where, also=also),
-        Form("GET", "/health"), Form("GET", "/cluster/nodes"), Form("GET", "/cluster/slots"),
-        Form("GET", "/cluster/slots/3/replicas"),
+        Form("GET", "/health"),
     ]
 
 
@@ -148,8 +144,7 @@ def operations(rng):
     slot = rng.randrange(16)
     return [
         Form("GET", "/livez"), Form("GET", "/readyz?verbose=1"), Form("GET", "/version"),
-        Form("GET", "/metrics"), Form("GET", "/v1/cluster"), Form("GET", "/v1/nodes"),
-        Form("GET", "/v1/nodes/1"), Form("GET", "/v1/slots"),
+        Form("GET", "/metrics"), Form("GET", "/v1/cluster"), Form("GET", "/v1/slots"),
         Form("GET", f"/v1/slots/{slot}"), Form("GET", f"/v1/slots/{slot}/local"),
         Form("GET", "/v1/jobs"), Form("GET", "/v1/jobs/1-1-1", also={404}),
         Form("GET", "/v1/alarms"), Form("GET", "/v1/admin/config", also={501}),
@@ -157,7 +152,7 @@ def operations(rng):
         Form("POST", "/v1/admin/checks", {"slot": slot}, also={409, 429}),
         Form("POST", "/v1/admin/compactions", {"family": "messages"}, also={409, 429}),
         Form("POST", "/v1/admin/compact-log", {"keep": 1000}),
-        Form("POST", f"/v1/admin/slots/{slot}/compact-log", {"keep": 1000}),
+        Form("POST", "/v1/admin/compact-log", {"slot": slot, "keep": 1000}),
         Form("POST", f"/v1/admin/slots/{slot}/transfer-leader", {"to": 1}, also={409}),
         Form("POST", f"/v1/admin/slots/{slot}/full-sync", {"node": 1}, also={404, 409}),
         Form("POST", "/v1/admin/delete-log/collect", {"force_floor": False}, also={409}),

@@ -137,7 +137,7 @@ def test_other_servers():
         code, _, err = ops("rolling-restart", "--command", "true", token="s3cret",
                            server=f"127.0.0.1:1,{refusing.name},{closing.name},http://{last.name}/")
         check(code == 1 and "403 forbidden" in err, f"{code} {err}")
-        check(last.requests[1:] == [("GET", "/v1/nodes", "", "Bearer s3cret")], f"{last.requests}")
+        check(last.requests[1:] == [("GET", "/v1/cluster", "", "Bearer s3cret")], f"{last.requests}")
         code, _, err = ops("rolling-restart", "--command", "true", server=refusing.name)
         check(code == 1 and "503 no_leader" in err, f"{code} {err}")
 

@@ -2,7 +2,7 @@
 """Tests the configurations in docs/proxies.md. The arguments name proxies (default: nginx and haproxy).
 
 Starts three nodes, and each proxy with the configuration from the page; only addresses, ports and temporary folders
-are replaced. Clients send, read, tail and poll through the proxy while each node is killed in turn. A proxy that is not
+are replaced. Clients send, read, tail and sync through the proxy while each node is killed in turn. A proxy that is not
 installed is skipped.
 """
 import contextlib
@@ -138,11 +138,13 @@ class Load:
             self.acked[name] = self.proxy.repeat("POST", f"{self.proxy.path}/messages", body)["message_seq"]
 
     def poll(self):
-        after = 0
-        while self.last_seq is None or after < self.last_seq:
-            page = self.proxy.repeat("GET", f"{self.proxy.path}/messages?after_seq={after}&wait=5s")
-            self.polled += [message["message_seq"] for message in page["messages"]]
-            after = max([after, *self.polled[-1:]])
+        kind, name = self.proxy.path.split("/")[-2:]
+        known = {"channel_type": int(kind), "channel_id": name}
+        while self.last_seq is None or max(self.polled, default=0) < self.last_seq:
+            for change in self.proxy.repeat("POST", "/v1/channels:sync?wait=5s", {"channels": [known]})["channels"]:
+                if change["status"] != 503:
+                    self.polled += [message["message_seq"] for message in change["messages"]]
+                    known["position"] = change["position"]
 
     def finish(self):
         """Every send and read succeeds after some tries."""
@@ -170,21 +172,6 @@ def check_requests(proxy):
     check(reply["ok"] == 8, f"body of 8 MiB: {reply}")
 
 
-def check_stream(proxy):
-    """Messages and answers of a stream pass one by one."""
-    connection = http.client.HTTPConnection("127.0.0.1", proxy.port, timeout=20)
-    connection.request("POST", "/v1/messages:stream", headers={"Connection": "Upgrade", "Upgrade": "ndjson"})
-    check(connection.getresponse().status == 101, "the proxy does not forward the upgrade")
-    stream = connection.sock.makefile("rw", encoding="utf-8")
-    for number in range(1, 6):
-        stream.write(json.dumps({"channel_type": 2, "channel_id": f"stream-{proxy.name}", "payload": ""}) + "\n")
-        stream.flush()
-        answer = json.loads(stream.readline())
-        check(answer.get("message_seq") == number, f"{answer}")
-    stream.close()
-    connection.close()
-
-
 def check_tail(proxy, cluster):
     """Each event of a tail arrives alone, about as early as from the node itself."""
     path = f"{proxy.path}-tail"
@@ -210,7 +197,7 @@ def check_stored(load, tail):
         stored += [(message["client_msg_no"], message["message_seq"]) for message in page]
         cursor += 1000
     check(sorted(load.acked.items()) == sorted(stored), f"{len(load.acked)} acknowledged, {len(stored)} stored")
-    check(load.polled == [seq for _, seq in stored], "long polls missed messages")
+    check(load.polled == [seq for _, seq in stored], "syncs missed messages")
     retry(lambda: len(tail.seen) >= len(stored), 60, "the tail has all messages")
     tail.is_ended = True
     check([seq for seq, _ in tail.seen] == load.polled, "the tail missed messages")
@@ -246,7 +233,6 @@ def test(runner, names):
         proxies = [Proxy(name, cluster, stack) for name in names]
         for proxy in proxies:
             run(proxy, check_requests, proxy)
-            run(proxy, check_stream, proxy)
             run(proxy, check_tail, proxy, cluster)
         loads = [Load(proxy) for proxy in proxies]
         tails = [Tail(proxy.port, proxy.path) for proxy in proxies]

@@ -20,7 +20,7 @@ int ctl_run_node_list(struct ctl *ctl)
         {"NODE", "id"},           {"NAME", "name"},       {"STATE", "state"},
         {"HTTP", "http_address"}, {"PEERS", "address"},   {">SLOTS", "slots"},
         {">LEADERS", "leaders"},  {"VERSION", "version"}, {">LAST CONTACT MS", "last_contact_ms"}};
-    return show_list(ctl, "/v1/nodes", "nodes", columns, ARRAY_LEN(columns));
+    return show_list(ctl, "/v1/cluster", "nodes", columns, ARRAY_LEN(columns));
 }
 
 int ctl_run_slots(struct ctl *ctl)

@@ -71,7 +71,6 @@ static int check_scope(const struct ctl *ctl)
 int ctl_run_log_compact(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    struct buf path = BUF_INIT;
     int code = check_scope(ctl);
     if (code == CTL_OK && flags->has_through_index && !flags->has_slot)
         code = ctl_fail(CTL_USAGE, "--through-index needs --slot: each slot has its own log");
@@ -82,16 +81,11 @@ int ctl_run_log_compact(struct ctl *ctl)
                            "when it returns.",
                            "Delete them?");
     if (code == CTL_OK) {
-        if (flags->has_slot)
-            buf_printf(&path, "/v1/admin/slots/%llu/compact-log", (unsigned long long)flags->slot);
-        else
-            buf_append_string(&path, "/v1/admin/compact-log");
         json_t *body =
-            JTREE_OBJECT({"keep", jtree_u64(flags->keep)},
+            JTREE_OBJECT({"slot", flags->has_slot ? jtree_u64(flags->slot) : NULL}, {"keep", jtree_u64(flags->keep)},
                          {"through_index", flags->has_through_index ? jtree_u64(flags->through_index) : NULL});
-        code = post_and_show(ctl, buf_string(&path), body, show_compacted);
+        code = post_and_show(ctl, "/v1/admin/compact-log", body, show_compacted);
     }
-    buf_done(&path);
     return code;
 }
 

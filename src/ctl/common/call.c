@@ -187,17 +187,16 @@ int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list)
     return code;
 }
 
-/* Writes a page. Pages after the first have no CSV heading. Returns the number of
- * items. */
-static uint64_t write_page(const struct ctl *ctl, struct bytes page, bool is_first, int *ret_code)
+/* Writes a page of CSV. Pages after the first have no heading. Returns the number of items. */
+static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
 {
     uint64_t lines = 0;
     bool is_quoted = false; /* a quoted field of CSV may have line breaks */
     for (size_t i = 0; i < page.len; i++) {
-        is_quoted ^= ctl->is_csv && page.data[i] == '"';
+        is_quoted ^= page.data[i] == '"';
         lines += page.data[i] == '\n' && !is_quoted;
     }
-    const uint8_t *end = ctl->is_csv ? memchr(page.data, '\n', page.len) : NULL;
+    const uint8_t *end = memchr(page.data, '\n', page.len);
     size_t heading = end != NULL ? (size_t)(end - page.data) + 1 : 0;
     size_t skipped = is_first ? 0 : heading;
     *ret_code = ctl_write(bytes_of(page.data + skipped, page.len - skipped));
@@ -244,9 +243,8 @@ int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit
     return code;
 }
 
-int ctl_write_lines(struct ctl *ctl, const char *path)
+static int write_csv(struct ctl *ctl, const char *path, uint64_t left)
 {
-    uint64_t left = ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX;
     struct buf full = BUF_INIT;
     struct client_reply reply;
     int code = CTL_OK;
@@ -255,11 +253,11 @@ int ctl_write_lines(struct ctl *ctl, const char *path)
     while (code == CTL_OK && left > 0 && (is_first || reply.next.len > 0)) {
         const struct client_request request = {.method = CLIENT_GET,
                                                .path = page_path(path, left, buf_string(&reply.next), &full),
-                                               .accept = ctl->is_csv ? "text/csv" : "application/x-ndjson",
+                                               .accept = "text/csv",
                                                .may_repeat = true};
         code = ctl_call(ctl, &request, &reply);
         if (code == CTL_OK) {
-            uint64_t count = write_page(ctl, buf_bytes(&reply.body), is_first, &code);
+            uint64_t count = write_page(buf_bytes(&reply.body), is_first, &code);
             left -= MIN(count, left);
         }
         is_first = false;
@@ -267,4 +265,19 @@ int ctl_write_lines(struct ctl *ctl, const char *path)
     client_reply_done(&reply);
     buf_done(&full);
     return code;
+}
+
+static int write_item(const json_t *item, void *arg)
+{
+    struct buf line = BUF_INIT;
+    (void)arg;
+    jtree_append(&line, item);
+    buf_put_u8(&line, '\n');
+    return ctl_write_take(&line);
+}
+
+int ctl_write_lines(struct ctl *ctl, const char *path, const char *list)
+{
+    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX;
+    return ctl->is_csv ? write_csv(ctl, path, limit) : ctl_each(ctl, path, list, limit, write_item, NULL, NULL);
 }

@@ -24,12 +24,12 @@ struct ctl_flags {
     uint64_t timeout_ms;
     bool is_help, is_insecure, is_quiet, is_yes, is_dry_run, is_all, is_raw, is_wide, is_clamped, is_ready;
     bool is_lagging, is_erasing, is_purged, is_no_wait, is_forced, is_learner, is_blocking, is_forgetting;
-    uint64_t limit, from_seq, to_seq, after_seq, through_seq, keep, slot, type;
+    uint64_t limit, from_seq, to_seq, after_seq, keep, slot, type;
     uint64_t expected_last_seq, connections, batch, through_index;
     uint64_t from_line;
     bool is_appending;
     uint64_t min_lag, wait_ms, watch_ms, count, channel_type;
-    bool has_from_seq, has_to_seq, has_after_seq, has_through_seq, has_keep;
+    bool has_from_seq, has_to_seq, has_after_seq, has_keep;
     bool has_slot, has_type, has_expected_last_seq, has_limit, has_channel_type;
     bool has_through_index, has_wait, has_watch, has_count, is_following, is_waiting_for_health;
     const char *prefix, *consistency, *from_uid, *client_msg_no, *encoding;
@@ -162,7 +162,7 @@ int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit
              int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more);
 /* Gets all pages of a list in the format of -o, ndjson or csv, and writes them as they come, at most --limit
  * items. */
-int ctl_write_lines(struct ctl *ctl, const char *path);
+int ctl_write_lines(struct ctl *ctl, const char *path, const char *list);
 
 /* ---- parse.c --------------------------------------------------------------------------------- */
 

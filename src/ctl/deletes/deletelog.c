@@ -251,8 +251,8 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
     for (size_t i = 0; i < ARRAY_LEN(filters); i++)
         if (filters[i][1] != NULL)
             client_url_append_query(&path, filters[i][0], filters[i][1]);
-    int code =
-        ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path)) : list_newest(ctl, buf_string(&path));
+    int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), "deletes")
+                                             : list_newest(ctl, buf_string(&path));
     buf_done(&path);
     return code;
 }

@@ -19,8 +19,8 @@ enum { TRIES_MAX = 3, RETRY_MS = 500 };
 static unsigned forms_used(const struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    return (unsigned)(ctl->words_count > 1) + flags->has_through_seq + flags->has_keep + (flags->before != NULL) +
-           (flags->seqs != NULL) + flags->is_all;
+    return (unsigned)(ctl->words_count > 1) + flags->has_keep + (flags->before != NULL) + (flags->seqs != NULL) +
+           flags->is_all;
 }
 
 static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why)
@@ -64,10 +64,8 @@ static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
         return append_seqs(flags->seqs, body, why);
     if (flags->has_keep || flags->is_all)
         jwrite_member_u64(body, "keep", flags->is_all ? 0 : flags->keep);
-    else if (flags->before != NULL)
-        jwrite_member_text(body, "before", flags->before);
     else
-        jwrite_member_u64(body, "through_seq", flags->through_seq);
+        jwrite_member_text(body, "before", flags->before);
     return OK;
 }
 
@@ -181,7 +179,7 @@ int ctl_run_delete(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (forms_used(ctl) != 1)
         return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --seqs, "
-                                   "--through, --keep, --before or --all");
+                                   "--keep, --before or --all");
     int code = preview(ctl, &channel, &planned);
     const struct jvalue *ranges = client_json_find(planned, "ranges");
     if (code == CTL_OK && (ctl->flags.is_dry_run || client_json_count(ranges) == 0)) {

@@ -213,7 +213,7 @@ static int delete_with(struct drill *drill, unsigned form)
     static const struct {
         enum client_method method;
         const char *suffix, *body;
-    } forms[FORMS] = {{CLIENT_POST, "/deletes", "{\"erase\":true,\"through_seq\":10}"},
+    } forms[FORMS] = {{CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[[1,10]]}"},
                       {CLIENT_DELETE, "/messages?erase=true&start_seq=11&end_seq=20", NULL},
                       {CLIENT_POST, "/deletes", "{\"erase\":true,\"start_seq\":21,\"end_seq\":30}"},
                       {CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[[31,35],[36,40]]}"},

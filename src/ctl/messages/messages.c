@@ -258,7 +258,8 @@ int ctl_run_channels(struct ctl *ctl)
         client_url_append_query_u64(&path, "type", ctl->flags.type);
     if (ctl->flags.has_slot)
         client_url_append_query_u64(&path, "slot", ctl->flags.slot);
-    int code = ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path)) : show_channels(ctl, buf_string(&path));
+    int code =
+        ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path), "channels") : show_channels(ctl, buf_string(&path));
     buf_done(&path);
     return code;
 }

@@ -61,25 +61,6 @@ void cluster_run(struct request *req)
                                  {"served_by", jtree_u64(cluster->self)}, {"version", jtree_text(LETHE_VERSION)}));
 }
 
-void nodes_run(struct request *req)
-{
-    reply_json_take(req, 200, JTREE_OBJECT({"nodes", peers_json(get_cluster(req))}, {"more", json_false()}));
-}
-
-void node_run(struct request *req)
-{
-    const struct node_cluster *cluster = get_cluster(req);
-    for (uint32_t i = 0; i < cluster->peers_count; i++) {
-        if (cluster->peers[i].id == req->number) {
-            reply_json_take(req, 200, peer_json(&cluster->peers[i]));
-            return;
-        }
-    }
-    struct why why;
-    why_set(&why, ERR_NOT_FOUND, "there is no node %llu", (unsigned long long)req->number);
-    reply_problem(req, ERR_NOT_FOUND, &why);
-}
-
 /* ---- slots ---------------------------------------------------------------------------------------- */
 static json_t *transfer_json(const struct node_replica *replica)
 {

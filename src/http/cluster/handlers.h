@@ -6,10 +6,10 @@
 #include "http/request/request.h"
 
 /* cluster.c */
-request_handler cluster_run, nodes_run, node_run, slots_run, slot_run, slot_local_run;
+request_handler cluster_run, slots_run, slot_run, slot_local_run;
 request_handler transfer_leader_run;
 /* leaders.c, slot_operations.c */
-request_handler leaders_balance_run, compact_log_run, compact_all_logs_run;
+request_handler leaders_balance_run, compact_log_run;
 request_handler full_sync_run, collect_delete_log_run, config_run;
 /* nodes.c */
 request_handler nodes_add_run, nodes_promote_run, nodes_drain_run, nodes_undrain_run;

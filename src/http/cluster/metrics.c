@@ -155,8 +155,7 @@ void metrics_run(struct request *req)
     write_checks(out, prefix, metrics);
     metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.",
                   req->http->connections_count[LISTENER_MAIN] + req->http->connections_count[LISTENER_ADMIN]);
-    metrics_write(out, prefix, "http_readers", "gauge", "Long polls, syncs that wait, and streams.",
-                  req->http->readers_count);
+    metrics_write(out, prefix, "http_readers", "gauge", "Syncs that wait, and streams.", req->http->readers_count);
     metrics_write(out, prefix, "http_inflight_bytes", "gauge", "Size of the request bodies and replies in memory.",
                   req->http->inflight_bytes);
     metrics_write(out, prefix, "http_connections_refused_total", "counter",

@@ -115,34 +115,28 @@ static void start(struct request *req, struct order *order)
     order_some(req);
 }
 
-static void compact(struct request *req, bool is_one_slot)
+void compact_log_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     struct order *order = arena_zero(&req->arena, sizeof(*order));
     order->kind = NODE_CALL_COMPACT;
     order->write = write_compacted;
-    order->is_one_slot = is_one_slot;
-    order->at = is_one_slot ? req->slot : 0;
+    uint64_t slot = 0, slots = node_slot_count(http_node(req->http));
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_number(body, "through_index", 1, HTTP_MAX_INTEGER, &order->through_index, NULL, &why);
     if (err == OK)
         err = json_fields_number(body, "keep", 0, HTTP_MAX_INTEGER, &order->keep, NULL, &why);
+    if (err == OK)
+        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &order->is_one_slot, &why);
+    if (err == OK && order->through_index != 0 && !order->is_one_slot)
+        err = why_set(&why, ERR_BAD_PARAMETER, "'through_index' needs 'slot': each slot has its own log");
+    order->at = (uint32_t)slot;
     if (err != OK)
         reply_problem(req, err, &why);
     else
         start(req, order);
-}
-
-void compact_log_run(struct request *req)
-{
-    compact(req, true);
-}
-
-void compact_all_logs_run(struct request *req)
-{
-    compact(req, false);
 }
 
 void collect_delete_log_run(struct request *req)

@@ -1,29 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends many messages in one request. Messages are grouped by slot, with one command and one call
  * per slot. A command has one part per channel, in the order of the request. A message with
- * expected_last_seq starts a new part, because the condition applies to a whole part. Streams
- * (message_stream.c) use the same functions.
+ * expected_last_seq starts a new part, because the condition applies to a whole part.
  *
  * A message with invalid contents fails alone, unless the batch is atomic. If the JSON itself is
  * invalid, the whole request is refused and nothing is sent. Everything is therefore parsed before
  * the first command is sent. */
-#include "http/messages/batch.h"
-
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/alloc.h"
 #include "base/hash.h"
 #include "http/messages/handlers.h"
+#include "http/messages/message_input.h"
 #include "text/jwrite.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
-enum {
-    PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES,
-    NO_PART = UINT16_MAX,
-    SHARED_BYTES = 1024 * 1024 /* no further group joins a command of several streams after this */
-};
+enum { PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES, NO_PART = UINT16_MAX, BATCH_FIRST_ROOM = 32 };
 
 struct part {
     struct channel channel;
@@ -39,19 +31,7 @@ struct part {
 struct slot_group {
     uint32_t slot, parts_count, messages_count;
     uint64_t bytes;
-    const struct node_call *call; /* borrowed; with the results of these messages from first_result on */
-    uint32_t first_result;
-    struct shared_call *shared; /* the owner of call; NULL: the request */
-    struct slot_group *next;    /* of another batch, for the same slot */
-    struct request *req;
-};
-
-/* A call for messages of several streams. All of them belong to one event loop, which frees it. */
-struct shared_call {
-    struct node_call call;
-    uint32_t groups_left; /* groups whose results are not written yet */
-    uint32_t requests_count;
-    struct request *requests[]; /* that wait for the call */
+    const struct node_call *call; /* borrowed */
 };
 
 struct batch {
@@ -80,7 +60,7 @@ static void reserve(struct request *req, struct batch *batch, uint32_t room)
     batch->items_room = room;
 }
 
-struct batch *batch_new(struct request *req, bool with_channel, uint32_t room)
+static struct batch *batch_new(struct request *req, bool with_channel, uint32_t room)
 {
     struct batch *batch = arena_alloc(&req->arena, sizeof(*batch));
     memset(batch, 0, offsetof(struct batch, part_table));
@@ -89,16 +69,11 @@ struct batch *batch_new(struct request *req, bool with_channel, uint32_t room)
     return batch;
 }
 
-struct message_input *batch_add(struct request *req, struct batch *batch)
+static struct message_input *batch_add(struct request *req, struct batch *batch)
 {
     if (batch->items_count == batch->items_room)
         reserve(req, batch, 2 * batch->items_room);
     return &batch->items[batch->items_count++];
-}
-
-uint32_t batch_count(const struct batch *batch)
-{
-    return batch->items_count;
 }
 
 static enum err read_json(struct request *req, bool with_channel, struct batch **ret_batch, struct why *why)
@@ -126,7 +101,8 @@ static bool is_blank(struct bytes line)
     return true;
 }
 
-bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_t *number)
+/* Takes the next line that is not blank, and increases *number for every line. Returns false if there is none. */
+static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_t *number)
 {
     while (lines->len > 0) {
         const uint8_t *end = memchr(lines->data, '\n', lines->len);
@@ -276,14 +252,15 @@ static enum err outcome_of(const struct batch *batch, const struct message_input
         *ret_why = &call->why;
         return call->err;
     }
-    uint32_t at = group->first_result + item->position;
+    uint32_t at = item->position;
     assert(at < call->result->appends_count);
     *ret_result = &call->result->appends[at];
     *ret_why = NULL;
     return (*ret_result)->err;
 }
 
-bool batch_write_result(struct request *req, const struct batch *batch, uint32_t at)
+/* Returns whether the message is stored. */
+static bool batch_write_result(struct request *req, const struct batch *batch, uint32_t at)
 {
     const struct message_input *item = &batch->items[at];
     const struct msg_append_result *result = NULL;
@@ -385,23 +362,6 @@ static bool refuse_all(struct request *req)
     return true;
 }
 
-static void release(struct shared_call *shared)
-{
-    if (--shared->groups_left > 0)
-        return;
-    msg_result_free(shared->call.result);
-    free(shared);
-}
-
-void batch_done(struct batch *batch)
-{
-    for (uint32_t i = 0; i < batch->groups_count; i++)
-        if (batch->groups[i].shared != NULL)
-            release(batch->groups[i].shared);
-        else
-            msg_result_free(batch->groups[i].call->result);
-}
-
 static void reply(struct request *req)
 {
     struct batch *batch = req->state;
@@ -409,7 +369,8 @@ static void reply(struct request *req)
         reply_set_applied(req, req->calls[0].applied_index);
     if (!refuse_all(req) && !(batch->is_atomic && refuse_atomic(req, batch)))
         write_results(req, batch);
-    batch_done(batch);
+    for (uint32_t i = 0; i < req->calls_count; i++)
+        msg_result_free(req->calls[i].result);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -492,89 +453,4 @@ void batch_channel_run(struct request *req)
 void batch_run(struct request *req)
 {
     start(req, true);
-}
-
-/* ---- streams --------------------------------------------------------------------------------- */
-bool batch_send(struct request *req, struct batch *batch, request_handler *next)
-{
-    sort_items(req, batch);
-    if (batch->groups_count > 0)
-        request_wait_together(req, next);
-    return batch->groups_count > 0;
-}
-
-/* After its last iteration, the loop of the requests may free shared. */
-static void on_shared_done(struct node_call *call, void *arg)
-{
-    struct shared_call *shared = arg;
-    (void)call;
-    for (uint32_t i = 0, count = shared->requests_count; i < count; i++)
-        request_end_call(shared->requests[i]);
-}
-
-/* Sends the groups from first to the one before end with one command. */
-static void start_shared(struct slot_group *first, const struct slot_group *end, uint32_t count, uint32_t parts_count)
-{
-    struct request *req = first->req;
-    struct shared_call *shared = alloc_zero(sizeof(*shared) + count * sizeof(shared->requests[0]));
-    struct command_part *parts = arena_alloc(&req->arena, parts_count * sizeof(*parts));
-    uint32_t parts_at = 0, results = 0;
-    shared->groups_left = count;
-    for (struct slot_group *group = first; group != end; group = group->next) {
-        list_parts(*(struct batch **)group->req->state, group, parts + parts_at);
-        parts_at += group->parts_count;
-        group->first_result = results;
-        results += group->messages_count;
-        group->shared = shared;
-        group->call = &shared->call;
-        shared->requests[shared->requests_count++] = group->req;
-    }
-    struct command command = {.kind = COMMAND_APPEND, .append = {.parts = parts, .parts_count = parts_count}};
-    request_prepare_command(req, &shared->call, first->slot, command_encode(&command));
-    shared->call.on_done = on_shared_done;
-    shared->call.arg = shared;
-    enum err err = node_call_start(http_node(req->http), &shared->call, &shared->call.why);
-    if (err != OK) {
-        shared->call.err = err;
-        on_shared_done(&shared->call, shared);
-    }
-}
-
-/* Sends all groups of a slot, with as few commands as possible. */
-static void start_slot(struct slot_group *first)
-{
-    while (first != NULL) {
-        struct slot_group *end = first;
-        uint32_t count = 0, parts_count = 0, messages_count = 0;
-        uint64_t bytes = 0;
-        do {
-            count++;
-            parts_count += end->parts_count;
-            messages_count += end->messages_count;
-            bytes += end->bytes;
-            end = end->next;
-        } while (end != NULL && messages_count + end->messages_count <= ENTRY_MESSAGES_MAX &&
-                 bytes + end->bytes <= SHARED_BYTES);
-        start_shared(first, end, count, parts_count);
-        first = end;
-    }
-}
-
-void batch_start_together(struct request *first)
-{
-    uint32_t slots = node_slot_count(http_node(first->http));
-    struct slot_group **by_slot = alloc_zero(slots * sizeof(struct slot_group *));
-    for (struct request *req = first; req != NULL; req = req->together) {
-        struct batch *batch = *(struct batch **)req->state;
-        request_begin_calls(req, batch->groups_count);
-        for (uint32_t i = 0; i < batch->groups_count; i++) {
-            struct slot_group *group = &batch->groups[i];
-            group->req = req;
-            group->next = by_slot[group->slot];
-            by_slot[group->slot] = group;
-        }
-    }
-    for (uint32_t slot = 0; slot < slots; slot++)
-        start_slot(by_slot[slot]);
-    free(by_slot);
 }

@@ -329,11 +329,8 @@ static void write_item(struct request *req, const struct msg_delete_record *reco
     if (req->accepts == MEDIA_CSV) {
         write_csv_record(&req->out, record);
     } else {
-        if (req->accepts == MEDIA_JSON)
-            jwrite_comma(&req->out);
+        jwrite_comma(&req->out);
         write_record(&req->out, record);
-        if (req->accepts == MEDIA_NDJSON)
-            buf_put_u8(&req->out, '\n');
     }
 }
 

@@ -180,12 +180,11 @@ static bool has(const struct jvalue *body, const char *name)
 static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
     bool range = has(body, "start_seq") || has(body, "end_seq");
-    int forms = range + has(body, "ranges") + has(body, "seqs") + has(body, "through_seq") + has(body, "keep") +
-                has(body, "before");
+    int forms = range + has(body, "ranges") + has(body, "seqs") + has(body, "keep") + has(body, "before");
     if (forms != 1)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
-                       "'seqs', 'through_seq', 'keep' and 'before', but has %d",
+                       "'seqs', 'keep' and 'before', but has %d",
                        forms);
     if (range)
         return read_body_range(req, body, state, why);
@@ -193,10 +192,6 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
         return read_list(req, jvalue_find(body, "ranges"), true, state, why);
     if (has(body, "seqs"))
         return read_list(req, jvalue_find(body, "seqs"), false, state, why);
-    if (has(body, "through_seq")) {
-        state->request.form = MSG_DELETE_THROUGH;
-        return read_seq(jvalue_find(body, "through_seq"), "through_seq", 1, &state->request.through_seq, why);
-    }
     if (has(body, "keep")) {
         state->request.form = MSG_DELETE_KEEP;
         return read_seq(jvalue_find(body, "keep"), "keep", 0, &state->request.keep, why);

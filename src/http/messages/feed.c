@@ -164,7 +164,6 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
                                          .may_scan = may_scan}};
     set_place(feed, &query->feed);
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
-    call->no_forward = false;
     call->read.queries = query;
     call->read.queries_count = 1;
     if (max_items > 0 || !feed->is_patient)

@@ -7,8 +7,6 @@
 
 /* send.c, batch.c */
 request_handler send_run, batch_channel_run, batch_run;
-/* message_stream.c */
-request_handler stream_run;
 /* message_page.c */
 request_handler messages_run, message_run;
 /* sync.c, tail.c, feed.c, export.c */
@@ -16,7 +14,7 @@ request_handler sync_run, tail_run, feed_run, export_run;
 /* retention.c */
 request_handler retention_get_run, retention_put_run, retention_delete_run;
 /* rules.c */
-request_handler rules_run, rule_get_run, rule_put_run, rule_delete_run;
+request_handler rules_run, rule_put_run, rule_delete_run;
 /* deletes.c */
 request_handler delete_range_run, delete_one_run, delete_run, delete_channel_run;
 /* edit.c */

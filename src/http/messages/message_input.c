@@ -300,16 +300,6 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     return err == OK ? read_original(req, item, value) : err;
 }
 
-enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel, struct message_input *item)
-{
-    const struct jvalue *value;
-    struct why why;
-    if (jvalue_parse(line, 1, &req->arena, &value, &why) == OK)
-        return message_input_read_json(req, value, with_channel, item);
-    begin(req, item);
-    return keep_why(req, item, &why);
-}
-
 enum err message_input_read_raw(struct request *req, struct message_input *item)
 {
     begin(req, item);

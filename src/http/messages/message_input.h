@@ -27,8 +27,6 @@ static inline bool message_input_has_original(const struct message_input *item)
  * also stored in item. Strings are borrowed from the body or are in the request's arena. */
 enum err message_input_read_json(struct request *req, const struct jvalue *value, bool with_channel,
                                  struct message_input *item);
-/* The same for a line of JSON, which may be invalid. */
-enum err message_input_read_line(struct request *req, struct bytes line, bool with_channel, struct message_input *item);
 /* Parses a message from a raw body and the query. */
 enum err message_input_read_raw(struct request *req, struct message_input *item);
 

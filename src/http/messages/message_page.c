@@ -15,8 +15,6 @@
 #include "http/request/position.h"
 #include "http/request/read_options.h"
 #include "http/request/reply.h"
-#include "text/times.h"
-#include "sys/clock.h"
 #include "text/number.h"
 
 struct page_state {
@@ -27,18 +25,10 @@ struct page_state {
     uint32_t seqs_count;
     bool has_client_msg_no;
     struct bytes client_msg_no, from_uid;
-    uint64_t next_seq; /* where a request with seqs or client_msg_no continues; 0: at the beginning */
-    uint32_t searched; /* pieces of the search by client_msg_no */
-    uint64_t wait_ms;  /* long poll; 0: none */
-    uint64_t wait_end_ms;
-    bool must_answer; /* reply now, even if the page is empty */
-    /* With the parameter `position`, the page has the changes since then. Otherwise this has the position of the page
-     * before; history 0: none */
-    bool has_position;
-    struct msg_reader reader;
-    struct msg_position position;     /* of this page */
-    const struct msg_message *edited; /* with has_position */
-    uint32_t edited_count;
+    uint64_t next_seq;            /* where a request with seqs or client_msg_no continues; 0: at the beginning */
+    uint32_t searched;            /* pieces of the search by client_msg_no */
+    struct msg_position earlier;  /* of the page before; history 0: none */
+    struct msg_position position; /* of this page */
 };
 
 enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_FLAGS };
@@ -182,7 +172,7 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     enum err err = cursor_parse(text, scope_of(req, state), &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (position_parse(cursor.name, req->channel, &state->reader.position, NULL) != OK)
+    if (position_parse(cursor.name, req->channel, &state->earlier, NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     state->next_seq = cursor.numbers[CURSOR_NEXT];
     struct msg_page_query *query = &state->query;
@@ -196,58 +186,12 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     return OK;
 }
 
-/* A position replaces all other ways to select messages. NDJSON has no place for all the deleted ranges. */
-static enum err read_position(struct request *req, struct page_state *state, struct why *why)
-{
-    static const char *const others[] = {"from_seq", "to_seq", "after_seq", "before_seq",    "since",
-                                         "until",    "order",  "seqs",      "client_msg_no", "cursor"};
-    struct bytes text;
-    state->has_position = query_find(&req->query, "position", &text);
-    if (!state->has_position)
-        return OK;
-    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
-        enum err err = refuse_both(&req->query, others[i], "position", why);
-        if (err != OK)
-            return err;
-    }
-    if (req->accepts == MEDIA_NDJSON)
-        return why_set(why, ERR_NOT_ACCEPTABLE, "a page after a 'position' is only available as application/json");
-    state->reader.channel = req->channel;
-    return position_parse(text, req->channel, &state->reader.position, why);
-}
-
-/* A long poll waits for messages after a seq. It makes no sense for a range with an upper bound. */
-static enum err read_wait(struct request *req, struct page_state *state, struct why *why)
-{
-    static const char *const others[] = {"from_seq", "to_seq", "before_seq",    "since", "until",
-                                         "order",    "seqs",   "client_msg_no", "cursor"};
-    struct bytes text;
-    if (!query_find(&req->query, "wait", &text))
-        return OK;
-    if (!times_parse_duration(text, HTTP_MAX_WAIT_MS, &state->wait_ms))
-        return why_set(why, ERR_BAD_PARAMETER, "'wait' must be a duration like 25s, at most %ds",
-                       HTTP_MAX_WAIT_MS / 1000);
-    if (!query_has(&req->query, "after_seq") && !state->has_position)
-        return why_set(why, ERR_BAD_PARAMETER, "'wait' is only allowed with 'after_seq' or 'position'");
-    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
-        enum err err = refuse_both(&req->query, others[i], "wait", why);
-        if (err != OK)
-            return err;
-    }
-    state->wait_end_ms = req->started_us / 1000 + state->wait_ms;
-    return OK;
-}
-
 static enum err read_page_query(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
     uint64_t limit = HTTP_PAGE_DEFAULT_MESSAGES;
     query->channel = req->channel;
     enum err err = check_forms(&req->query, why);
-    if (err == OK)
-        err = read_position(req, state, why);
-    if (err == OK)
-        err = read_wait(req, state, why);
     if (err == OK)
         err = query_number(&req->query, "limit", 1, MSG_PAGE_MAX_MESSAGES, &limit, why);
     if (err == OK)
@@ -297,20 +241,19 @@ static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uin
 
 /* The ETag of a page is made of the first seq, the last seq and the number of its messages, and of their edits. Nothing
  * else changes a message. */
-static void set_tag(struct request *req, const struct page_state *state, const struct msg_page *page)
+static void set_tag(struct request *req, const struct msg_page *page)
 {
-    uint64_t parts[8] = {page->first_seq, page->last_seq, page->messages_count,
-                         page->more,      page->next_seq, (uint64_t)req->accepts};
+    uint64_t parts[7] = {page->first_seq, page->last_seq, page->messages_count, page->more, page->next_seq};
     if (page->messages_count > 0) {
-        parts[6] = page->messages[0].seq;
-        parts[7] = page->messages[page->messages_count - 1].seq;
+        parts[5] = page->messages[0].seq;
+        parts[6] = page->messages[page->messages_count - 1].seq;
     }
     uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), TAG_KEY);
     if (page->deleted_count > 0)
         hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
     for (uint32_t i = 0; i < page->messages_count && page->deleted_count > 0; i++)
         hash = hash * 31 + page->messages[i].seq;
-    hash = add_edits(add_edits(hash, page->messages, page->messages_count), state->edited, state->edited_count);
+    hash = add_edits(hash, page->messages, page->messages_count);
     snprintf(req->etag, sizeof(req->etag), "W/\"%016llx\"", (unsigned long long)hash);
 }
 
@@ -349,8 +292,6 @@ static void write_json(struct request *req, const struct page_state *state, cons
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
     payload_write_messages(out, "messages", page->messages, page->messages_count);
-    if (state->has_position)
-        payload_write_messages(out, "edited", state->edited, state->edited_count);
     write_ranges(out, "deleted", page->deleted, page->deleted_count);
     if (page->damaged_count > 0)
         write_ranges(out, "damaged", page->damaged, page->damaged_count);
@@ -371,52 +312,8 @@ static void write_json(struct request *req, const struct page_state *state, cons
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* NDJSON has no place for other members. The cursor and the deleted ranges are sent in headers, the
- * latter as "42-57,90-90" and as many as fit. */
-static void write_lines(struct request *req, const struct page_state *state, const struct msg_page *page)
-{
-    enum { HOLES_BYTES = 1024 };
-    for (uint32_t i = 0; i < page->messages_count; i++) {
-        payload_write_message(&req->out, &page->messages[i]);
-        buf_put_u8(&req->out, '\n');
-    }
-    if (page->deleted_count > 0) {
-        char *text = arena_alloc(&req->arena, HOLES_BYTES);
-        size_t len = 0;
-        for (uint32_t i = 0; i < page->deleted_count && len < HOLES_BYTES - 64; i++)
-            len +=
-                (size_t)snprintf(text + len, HOLES_BYTES - len, "%s%llu-%llu", i == 0 ? "" : ",",
-                                 (unsigned long long)page->deleted[i].start, (unsigned long long)page->deleted[i].end);
-        if (len >= HOLES_BYTES - 64)
-            snprintf(text + len, HOLES_BYTES - len, ",...");
-        reply_header(req, "Lethe-Deleted", text);
-    }
-    char *last = arena_alloc(&req->arena, 24);
-    snprintf(last, 24, "%llu", (unsigned long long)page->last_seq);
-    reply_header(req, "Lethe-Last-Seq", last);
-    reply_header(req, "Lethe-Position", position_text(req, state));
-    if (has_next(page)) {
-        struct buf cursor = BUF_INIT;
-        write_cursor(req, state, page, &cursor);
-        reply_header(req, "Lethe-Next-Cursor", arena_string(&req->arena, buf_bytes(&cursor)));
-        buf_done(&cursor);
-    }
-    reply_send(req, 200, MEDIA_NDJSON);
-}
-
-static struct msg_changes_query changes_query(const struct request *req, const struct page_state *state)
-{
-    return (struct msg_changes_query){
-        .slot = req->slot, .readers = &state->reader, .readers_count = 1, .limit = state->query.limit};
-}
-
 static void ask_page(struct request *req, const struct page_state *state)
 {
-    if (state->has_position) {
-        request_ask(req, MSG_QUERY_CHANNEL); /* for first_seq and last_seq, if nothing has changed */
-        request_ask(req, MSG_QUERY_CHANGES)->changes = changes_query(req, state);
-        return;
-    }
     struct msg_query *query = request_ask(req, state->seqs != NULL        ? MSG_QUERY_SEQS
                                                : state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO
                                                                           : MSG_QUERY_PAGE);
@@ -429,7 +326,7 @@ static void ask_page(struct request *req, const struct page_state *state)
     if (query->kind != MSG_QUERY_PAGE)
         return;
     query->page = state->query;
-    query->page.lists_damaged = req->accepts != MEDIA_NDJSON; /* which has no place for them */
+    query->page.lists_damaged = true;
     /* first_seq and last_seq of the channel are still needed, so read a range that is always empty. */
     if (state->is_empty_window)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
@@ -450,37 +347,9 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
     return ret;
 }
 
-static enum err get_changes(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
-{
-    struct msg_answer bounds, answer;
-    enum err err = request_answer(req, &req->call, 0, &bounds, why);
-    if (err == OK)
-        err = request_answer(req, &req->call, 1, &answer, why);
-    if (err == OK)
-        err = position_check(answer.changes.items, why);
-    if (err != OK)
-        return err;
-    const struct msg_change *change = answer.changes.items;
-    *page = (struct msg_page){.messages = change->messages,
-                              .messages_count = change->messages_count,
-                              .deleted = change->deleted,
-                              .deleted_count = change->deleted_count,
-                              .first_seq = change->is_changed ? change->first_seq : bounds.channel.first_seq,
-                              .last_seq = change->is_changed ? change->last_seq : bounds.channel.last_seq,
-                              .more = change->more,
-                              .applied_index = answer.applied_index};
-    state->position = change->next;
-    state->edited = change->edited;
-    state->edited_count = change->edited_count;
-    state->must_answer |= change->is_changed;
-    return OK;
-}
-
 static enum err get_page(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
 {
     struct msg_answer answer;
-    if (state->has_position)
-        return get_changes(req, state, page, why);
     enum err err = request_answer(req, &req->call, 0, &answer, why);
     if (err != OK)
         return err;
@@ -490,7 +359,7 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
         page->more = false;
         page->next_seq = 0;
     }
-    state->position = state->reader.position;
+    state->position = state->earlier;
     if (state->position.history == 0)
         state->position = (struct msg_position){node_history(http_node(req->http)), .index = page->applied_index};
     else if (state->position.history == node_history(http_node(req->http)))
@@ -499,79 +368,10 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     for (uint32_t i = 0; i < page->messages_count; i++)
         if (page->messages[i].body.edits != 0 && state->position.history == node_history(http_node(req->http)))
             state->position.scan_index = MAX(state->position.scan_index, page->applied_index);
-    if (state->wait_ms != 0 && page->last_seq >= state->query.from_seq) {
-        if (page->messages_count + page->deleted_count + page->damaged_count > 0)
-            state->must_answer = true;
-        else /* these seqs are skipped: wait for a later one */
-            state->query.from_seq = page->last_seq + 1;
-    }
     return OK;
 }
 
-/* Whether this node's own state shows that a long poll has nothing to return. */
-static bool is_quiet(struct request *req, const struct page_state *state, uint64_t *ret_applied_index)
-{
-    struct msg_query query = {.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
-    struct why why = {.err = OK};
-    struct msg_answer answer;
-    struct arena arena;
-    if (state->has_position) {
-        query = (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = changes_query(req, state)};
-        query.changes.limit = 1;
-    }
-    arena_init(&arena);
-    bool ret =
-        node_try_ask(http_node(req->http), &query, &arena, &answer, &why) == OK &&
-        (state->has_position ? !answer.changes.items->is_changed : answer.channel.last_seq < state->query.from_seq);
-    arena_done(&arena);
-    *ret_applied_index = answer.applied_index;
-    return ret;
-}
-
 static void messages_read(struct request *req);
-
-/* Called when an entry was applied in the slot, or at the end of the wait. First looks at this
- * node's own state, which is cheap, and only starts a read with the requested consistency if there
- * is something new. */
-static void messages_look(struct request *req)
-{
-    struct page_state *state = req->state;
-    struct why why = {.err = OK};
-    if (http_is_stopping(req->http)) {
-        why_set(&why, ERR_DRAINING, "the server is stopping");
-        reply_problem(req, ERR_DRAINING, &why);
-        return;
-    }
-    uint64_t now_ms = clock_mono_ms(), applied_index;
-    if (now_ms < state->wait_end_ms && is_quiet(req, state, &applied_index)) {
-        request_wait_applied(req, applied_index, state->wait_end_ms, messages_look);
-        return;
-    }
-    state->must_answer = now_ms >= state->wait_end_ms;
-    req->timed_from_ms = now_ms;
-    read_options_start(req, &state->options, messages_read);
-}
-
-/* Returns true if the request now waits for new messages, or if waiting was refused. */
-static bool long_poll(struct request *req, struct page_state *state, const struct msg_page *page)
-{
-    struct why why = {.err = OK};
-    if (state->wait_ms == 0 || state->must_answer)
-        return false;
-    if (!req->is_reader) {
-        enum err err = request_become_reader(req, &why);
-        if (err != OK) {
-            reply_problem(req, err, &why);
-            return true;
-        }
-    }
-    /* Another node ran the read, so this node's applied index cannot show when to look again. */
-    uint64_t wake_ms = clock_mono_ms() + HTTP_FORWARDED_POLL_MS;
-    if (req->call.answer == NULL || wake_ms > state->wait_end_ms)
-        wake_ms = state->wait_end_ms;
-    request_wait_applied(req, page->applied_index, wake_ms, messages_look);
-    return true;
-}
 
 /* Searches further if nothing was found yet. */
 static bool search_on(struct request *req, struct page_state *state, const struct msg_page *page)
@@ -595,20 +395,17 @@ static void messages_read(struct request *req)
     if (reply_calls_error(req))
         return;
     enum err err = get_page(req, state, &page, &why);
-    if (err == OK && (long_poll(req, state, &page) || search_on(req, state, &page)))
+    if (err == OK && search_on(req, state, &page))
         return;
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
     reply_set_applied(req, page.applied_index);
-    set_tag(req, state, &page);
+    set_tag(req, &page);
     if (reply_is_unchanged(req))
         return;
-    if (req->accepts == MEDIA_NDJSON)
-        write_lines(req, state, &page);
-    else
-        write_json(req, state, &page);
+    write_json(req, state, &page);
 }
 
 void messages_run(struct request *req)
@@ -622,11 +419,6 @@ void messages_run(struct request *req)
         reply_problem(req, err, &why);
         return;
     }
-    /* A replica that is behind the position could return a message that the client has dropped. */
-    const struct msg_position *position = &state->reader.position;
-    if (state->has_position && state->options.consistency != NODE_LINEARIZABLE &&
-        position->history == node_history(http_node(req->http)))
-        state->options.min_index = MAX(state->options.min_index, MAX(position->index, position->scan_index));
     req->is_long =
         state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
     ask_page(req, state);

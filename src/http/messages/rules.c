@@ -123,22 +123,6 @@ void rules_run(struct request *req)
     begin(req, OK, NULL, show_list);
 }
 
-static void show(struct request *req)
-{
-    struct retention_rules all;
-    bool exists;
-    if (!take_rules(req, &all))
-        return;
-    uint32_t at = find(&all, req->name, &exists);
-    reply_rule(req, exists && check_access(req, &all.items[at], NULL) == OK ? &all.items[at] : NULL);
-}
-
-void rule_get_run(struct request *req)
-{
-    struct why why = {.err = OK};
-    begin(req, retention_check_name(req->name, &why), &why, show);
-}
-
 /* ---- the dry run ------------------------------------------------------------------------------ */
 static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {

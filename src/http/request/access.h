@@ -60,7 +60,7 @@ void access_set_operator(const struct request *req, struct delete_origin *origin
 bool access_has_role_everywhere(const struct request *req, unsigned role);
 /* The same for any role of the route. */
 bool access_is_unlimited(const struct request *req);
-/* Checks a long poll or stream again if the tokens were replaced since. Errors: as access_check */
+/* Checks a waiting sync or stream again if the tokens were replaced since. Errors: as access_check */
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */
 bool access_is_outdated(const struct request *req);

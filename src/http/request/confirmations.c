@@ -14,7 +14,6 @@ void confirmations_ask(struct request *req, request_handler *next)
 {
     static const struct msg_query query = {.kind = MSG_QUERY_CONSUMERS};
     request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    req->call.no_forward = false; /* a redirect is for the slot of the request */
     req->call.read.queries = &query;
     req->call.read.queries_count = 1;
     /* A request can wait longer than its timeout, so each call gets its own deadline. */

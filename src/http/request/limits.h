@@ -34,7 +34,7 @@ enum {
     HTTP_MESSAGE_MAX_BYTES = 4 * 1024 * 1024,
     HTTP_MESSAGE_OVERHEAD_BYTES = 64, /* added to a command per message, besides its strings */
 
-    /* Long polls and streams leave this many connections for other requests, or half of them if that is less. */
+    /* Waiting syncs and streams leave this many connections for other requests, or half of them if that is less. */
     HTTP_OTHER_CONNECTIONS = 2000,
     /* How long a client can ask to wait. With `http.request_timeout`, the reply still starts before proxies
      * give up, usually after 60 s. */
@@ -75,9 +75,6 @@ enum {
     HTTP_MIN_BYTES_PER_S_FULL = 16 * 1024, /* the same while all connections are in use */
     HTTP_MEMORY_PAUSE_MS = 20,             /* how long a stream waits for memory before it looks again */
 };
-
-/* The name of the protocol after an upgrade: lines of JSON in both directions. IANA has none for this. */
-#define HTTP_LINES_PROTOCOL "ndjson"
 
 /* Largest sequence number, and largest integer in requests and replies. */
 #define HTTP_MAX_INTEGER ((uint64_t)INT64_MAX)

@@ -6,9 +6,6 @@
 #include "text/times.h"
 #include "sys/clock.h"
 
-static const char *const names[] = {
-    [NODE_LINEARIZABLE] = "linearizable", [NODE_LEADER] = "leader", [NODE_LOCAL] = "local"};
-
 enum { DAY_MS = 24 * 3600 * 1000, SLICE_MS = 250 };
 
 enum err read_options_parse(struct request *req, struct read_options *ret, struct why *why)
@@ -16,12 +13,10 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
     struct bytes text;
     *ret = (struct read_options){.consistency = NODE_LINEARIZABLE};
     if (query_find(&req->query, "consistency", &text)) {
-        size_t i = 0;
-        while (i < ARRAY_LEN(names) && !bytes_is_equal(text, bytes_of_string(names[i])))
-            i++;
-        if (i == ARRAY_LEN(names))
-            return why_set(why, ERR_BAD_PARAMETER, "'consistency' must be 'linearizable', 'leader' or 'local'");
-        ret->consistency = (enum node_consistency)i;
+        if (bytes_is_equal(text, bytes_of_string("local")))
+            ret->consistency = NODE_LOCAL;
+        else if (!bytes_is_equal(text, bytes_of_string("linearizable")))
+            return why_set(why, ERR_BAD_PARAMETER, "'consistency' must be 'linearizable' or 'local'");
     }
     if (query_find(&req->query, "max_staleness", &text)) {
         if (ret->consistency != NODE_LOCAL)
@@ -85,7 +80,7 @@ void read_options_write(struct request *req, const struct read_options *options,
     struct buf *out = &req->out;
     jwrite_key(out, "read");
     buf_put_u8(out, '{');
-    jwrite_member_text(out, "consistency", names[options->consistency]);
+    jwrite_member_text(out, "consistency", options->consistency == NODE_LOCAL ? "local" : "linearizable");
     jwrite_member_u64(out, "slot", req->slot);
     jwrite_member_u64(out, "applied_index", applied_index);
     jwrite_member_u64(out, "leader", req->call.leader);

@@ -59,8 +59,6 @@ int reply_status_of(enum err err)
     case ERR_TIMESTAMP_IN_FUTURE:
     case ERR_BATCH_FAILED:
         return 422;
-    case ERR_UPGRADE_REQUIRED:
-        return 426;
     case ERR_HEADERS_TOO_LARGE:
         return 431;
     case ERR_INTERNAL:
@@ -245,32 +243,9 @@ void reply_instead(struct request *req, enum err err, const struct why *why)
     reply_problem(req, err, why);
 }
 
-/* Redirects to the leader with 307. Returns false if the leader's address is unknown. */
-static bool redirect(struct request *req, node_id leader)
-{
-    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
-    node_get_cluster(http_node(req->http), cluster);
-    for (uint32_t i = 0; i < cluster->peers_count; i++) {
-        const struct node_peer *peer = &cluster->peers[i];
-        if (peer->id != leader || peer->http_address[0] == '\0')
-            continue;
-        size_t size = strlen(peer->http_address) + req->target.len + 9;
-        char *location = arena_alloc(&req->arena, size);
-        snprintf(location, size, "%s://%s%.*s", req->http->has_tls ? "https" : "http", peer->http_address,
-                 (int)req->target.len, (const char *)req->target.data);
-        req->location = location;
-        buf_clear(&req->out);
-        reply_send(req, 307, MEDIA_NONE);
-        return true;
-    }
-    return false;
-}
-
 void reply_call_error(struct request *req, const struct node_call *call)
 {
     assert(call->err != OK);
-    if (req->wants_redirect && call->err == ERR_NOT_LEADER && call->leader != 0 && redirect(req, call->leader))
-        return;
     if (call->retry_after_ms > 0) {
         char *text = arena_alloc(&req->arena, 16);
         snprintf(text, 16, "%u", (call->retry_after_ms + 999) / 1000);

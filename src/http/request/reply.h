@@ -32,8 +32,7 @@ void reply_problem_end(struct request *req);
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why);
 /* Adds the same members to a tree, and returns it. */
 struct json_t *reply_add_problem(struct json_t *object, enum err err, const struct why *why);
-/* Finishes a handler whose call failed: with a redirect if the client asked for one and the leader
- * is known, otherwise with a problem. */
+/* Finishes a handler whose call failed with a problem. */
 void reply_call_error(struct request *req, const struct node_call *call);
 /* Finishes the handler with the first error among its calls. Returns false if all succeeded. */
 bool reply_calls_error(struct request *req);

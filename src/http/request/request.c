@@ -13,7 +13,6 @@ void request_prepare_call(struct request *req, struct node_call *call, enum node
     memset(call, 0, sizeof(*call));
     call->kind = kind;
     call->slot = slot;
-    call->no_forward = req->wants_redirect;
     call->request_id = req->id;
     call->trace_id = req->trace;
     call->deadline_ms = req->timed_from_ms + HTTP_TUNED(req->http, request_timeout_ms);
@@ -128,7 +127,7 @@ void request_free_body(struct request *req)
 enum err request_become_reader(struct request *req, struct why *why)
 {
     if (!exchange_count_reader(exchange_of(req)))
-        return why_set(why, ERR_BUSY, "too many long polls and streams: %u are open, retry later",
+        return why_set(why, ERR_BUSY, "too many waiting syncs and streams: %u are open, retry later",
                        atomic_load(&req->http->readers_count));
     req->is_reader = true;
     return OK;
@@ -144,45 +143,6 @@ void request_stream(struct request *req, enum media media, request_stream_more *
     req->is_long = true;
     exchange_of(req)->stream_more = more;
     req->stream_state = state;
-}
-
-enum err request_upgrade(struct request *req, request_handler *on_lines, request_starter *start_together,
-                         struct why *why)
-{
-    reply_header(req, "Upgrade", HTTP_LINES_PROTOCOL);
-    if (!req->headers.asks_upgrade || !req->headers.takes_lines) {
-        reply_header(req, "Connection", "Upgrade");
-        return why_set(why, ERR_UPGRADE_REQUIRED,
-                       "send the headers 'Connection: Upgrade' and 'Upgrade: " HTTP_LINES_PROTOCOL
-                       "', and the messages after the reply 101");
-    }
-    enum err err = request_become_reader(req, why);
-    if (err != OK)
-        return err;
-    reply_send(req, 101, MEDIA_NDJSON);
-    exchange_of(req)->on_lines = on_lines;
-    exchange_of(req)->start_together = start_together;
-    return OK;
-}
-
-void request_wait_together(struct request *req, request_handler *next)
-{
-    struct exchange *ex = exchange_of(req);
-    assert(ex->on_lines != NULL && !ex->waits);
-    ex->waits = true;
-    ex->next = next;
-}
-
-void request_begin_calls(struct request *req, uint32_t count)
-{
-    atomic_store(&exchange_of(req)->open_calls, count);
-    atomic_fetch_add(&exchange_of(req)->mailbox->waiting, 1);
-}
-
-void request_end_call(struct request *req)
-{
-    if (atomic_fetch_sub(&exchange_of(req)->open_calls, 1) == 1)
-        exchange_give_back(exchange_of(req), MAIL_ANSWERED);
 }
 
 bool request_is_late(const struct request *req)

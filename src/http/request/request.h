@@ -20,8 +20,6 @@ struct request;
 struct route;
 
 typedef void request_handler(struct request *req);
-/* Starts the calls of several streams, linked by `together`. */
-typedef void request_starter(struct request *first);
 
 /* Result of a stream's `more` function. */
 enum stream_next {
@@ -65,9 +63,7 @@ struct request_headers {
     bool has_other_coding; /* Transfer-Encoding is not only `chunked` */
     bool has_two_types;    /* Content-Type was repeated */
     bool has_two_authorizations, has_two_traceparents, has_two_origins;
-    bool asks_upgrade; /* `Connection` has `upgrade` */
-    bool takes_lines;  /* `Upgrade` has HTTP_LINES_PROTOCOL */
-    bool asks_method;  /* has Access-Control-Request-Method, as browsers' preflight requests do */
+    bool asks_method; /* has Access-Control-Request-Method, as browsers' preflight requests do */
 };
 
 struct request {
@@ -80,8 +76,7 @@ struct request {
     struct request_headers headers; /* its strings are valid until the reply is complete */
     char id[ORIGIN_ID_MAX_BYTES + 1];
     char trace[ORIGIN_TRACE_BYTES + 1]; /* the valid traceparent of the request, or "" */
-    bool wants_redirect;
-    enum media accepts; /* chosen from the route's offers */
+    enum media accepts;                 /* chosen from the route's offers */
     enum body_form body_form;
     bool body_is_text; /* RAW: the Content-Type is a text type */
     struct bytes body; /* complete body; borrowed */
@@ -110,13 +105,12 @@ struct request {
     struct node_call *calls; /* borrowed: &call, or an array in arena */
     uint32_t calls_count;
     bool is_long;   /* set by a handler: the next ones may work for long, and leave the event loop */
-    bool is_reader; /* counted as a long poll or a stream */
+    bool is_reader; /* counted as a waiting sync or a stream */
     /* `http.request_timeout` counts from here: the end of the body or of a wait */
     uint64_t timed_from_ms;
     void *state, *stream_state;        /* defined by the handler, in arena; see request_stream */
     request_handler *on_end;           /* frees what `state` owns, however the request ends; NULL: nothing */
     struct delete_parts *delete_parts; /* borrowed; see delete_parts.h */
-    struct request *together;          /* the next stream of this turn; see request_wait_together */
     char job[NODE_JOB_ID_BYTES];       /* the job that the request began, for the audit log; or "" */
     uint64_t certificate_until_ms;     /* monotonic time until which it waits for a certificate; 0: not known yet */
     const char *salt;                  /* of the job that deletes a selection; in the arena */
@@ -142,7 +136,7 @@ struct request {
 };
 
 /* ---- waiting: call one of these, then return from the handler -------------------------------- */
-/* Initialises call with the request's deadline. A request that wants a redirect is never forwarded. */
+/* Initialises call with the request's deadline. */
 void request_prepare_call(struct request *req, struct node_call *call, enum node_call_kind kind, uint32_t slot);
 /* The same for a READ, with the queries of the request. */
 void request_prepare_read(struct request *req, struct node_call *call, uint32_t slot,
@@ -186,29 +180,13 @@ void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
 struct arena *request_scratch(struct request *req);
 /* Frees the body, for a request that waits for long. */
 void request_free_body(struct request *req);
-/* Counts the request as a long poll or stream until it ends. Errors: ERR_BUSY  there are too many
+/* Counts the request as a waiting sync or stream until it ends. Errors: ERR_BUSY  there are too many
  */
 MUST_USE enum err request_become_reader(struct request *req, struct why *why);
 /* Finishes a handler with a reply of unknown length. `more` is called whenever the client can take
  * more data; it writes into req->out, which is then empty. state is in the request's arena. */
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state);
 
-/* Finishes a handler with 101. The connection then carries lines in both directions (server/upgraded.c).
- * on_lines runs with complete lines in req->body, and may call request_wait_together. It or `next` writes the
- * answers into req->out. Memory from req->arena is then released; req->state stays. At the end, on_lines
- * runs once without lines, and writes the last one. req->early is the reason if the server ends the stream.
- * Errors: ERR_UPGRADE_REQUIRED  the client has not asked for it
- *         ERR_BUSY              there are too many streams */
-MUST_USE enum err request_upgrade(struct request *req, request_handler *on_lines, request_starter *start_together,
-                                  struct why *why);
-/* Runs next when the calls of this stream have ended. start_together runs at the end of the turn, for all streams that
- * wait. It calls request_begin_calls for each of them, and request_end_call whenever a call has ended. */
-void request_wait_together(struct request *req, request_handler *next);
-/* count calls begin, which can end at any time from now on. count > 0 */
-void request_begin_calls(struct request *req, uint32_t count);
-/* After the last one, the request can continue and end at any time.
- * Thread: the request's loop, or the node's in on_done. Another thread would not wake the loop. */
-void request_end_call(struct request *req);
 /* Whether the event loop has worked for HTTP_TURN_MS in this turn, or a worker for HTTP_AWAY_MS on this handler. */
 bool request_is_late(const struct request *req);
 

@@ -21,7 +21,7 @@ struct http_shared {
     struct http_stats *stats;                  /* one for each of options.threads */
     const char *route_names[STATS_ROUTES_MAX]; /* of the counters in stats; NULL: not in use */
     atomic_uint places;                        /* `http.max_connections`, or fewer if the process lacks descriptors */
-    atomic_uint readers_count;                 /* long polls and streams */
+    atomic_uint readers_count;                 /* waiting syncs and streams */
     atomic_uint connections_count[LISTENERS];
     atomic_uint_fast64_t inflight_bytes, refused_connections;
 };

@@ -9,7 +9,6 @@ static void ask(struct request *req, struct stream_query *reader)
     struct node_call *call = &req->call;
     /* A stream may only send what the leader has applied. Confirming the leadership is not needed after the first time. */
     request_prepare_read(req, call, req->slot, reader->confirms ? NODE_LINEARIZABLE : NODE_LEADER);
-    call->no_forward = false;
     call->read.queries = reader->queries;
     call->read.queries_count = reader->queries_count;
     call->deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);

@@ -101,10 +101,6 @@ void connection_close_late(struct loop *loop)
     close_abandoned(loop);
     for (struct list *item = loop->connections.next; item != &loop->connections; item = item->next) {
         struct connection *connection = CONTAINER_OF(item, struct connection, link);
-        if (connection->upgraded.stage != UPGRADED_NONE) {
-            upgraded_check(connection);
-            continue;
-        }
         if (connection->deadline_ms == 0 || loop->now_ms < connection->deadline_ms)
             continue;
         stats_add(&loop->stats->timeouts, 1);

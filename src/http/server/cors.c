@@ -9,8 +9,8 @@
 
 /* Reply headers that scripts may read, in addition to those that are always allowed. */
 static const char exposed[] =
-    "Allow, ETag, Lethe-Applied-Index, Lethe-Deleted, Lethe-Last-Seq, Lethe-Message-Id, "
-    "Lethe-Next-Cursor, Lethe-Position, Lethe-Node, "
+    "Allow, ETag, Lethe-Applied-Index, Lethe-Message-Id, "
+    "Lethe-Next-Cursor, Lethe-Node, "
     "Lethe-Message-Version, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
 /* Request headers that the server uses (on_header in head.c). */
 static const char taken[] = "Accept, Authorization, Content-Type, If-Match, If-None-Match, Last-Event-ID, Traceparent, "

@@ -29,7 +29,7 @@ static struct MHD_Daemon *new_daemon(struct loop *loop)
 {
     bool has_tls = loop->http->tls != NULL;
     return MHD_start_daemon(
-        MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE | MHD_USE_ERROR_LOG |
+        MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG |
             (has_tls ? MHD_USE_TLS : 0),
         0, NULL, NULL, exchange_on_request, loop, MHD_OPTION_EXTERNAL_LOGGER, on_library_log, NULL,
         MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in acceptor.c */

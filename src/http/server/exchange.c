@@ -79,7 +79,6 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
         return;
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
-    upgraded_done(connection_with(ex));
     if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL) /* the client has disconnected */
         for (uint32_t i = 0; i < ex->req.calls_count; i++)
             node_call_free_result(&ex->req.calls[i]);
@@ -287,8 +286,6 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
     case REQUEST_AWAY:
         return response_queue(ex);
     case REQUEST_REPLIED:
-        if (ex->on_lines != NULL)
-            return MHD_NO; /* the stream has ended */
         break;
     }
     /* The client sends a body although the request was already refused. */

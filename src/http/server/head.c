@@ -49,18 +49,6 @@ static void read_authorization(struct request_headers *headers, const char *valu
     headers->authorization = value;
 }
 
-/* Returns whether a comma-separated list has this word, in any case. (strchr also finds the NUL.) */
-static bool has_word(const char *list, const char *word)
-{
-    size_t len = strlen(word);
-    for (const char *at = list; *at != '\0'; at += strcspn(at, ",")) {
-        at += strspn(at, " \t,");
-        if (strncasecmp(at, word, len) == 0 && strchr(",", at[len + strspn(at + len, " \t")]))
-            return true;
-    }
-    return false;
-}
-
 static void keep_content_header(struct request_headers *headers, const char *name, const char *value)
 {
     if (strcasecmp(name, "Content-Type") == 0)
@@ -84,8 +72,6 @@ static void keep_header(struct request_headers *headers, const char *name, const
         break;
     case 'c':
         keep_content_header(headers, name, value);
-        if (strcasecmp(name, "Connection") == 0)
-            headers->asks_upgrade |= has_word(value, "upgrade");
         break;
     case 'e':
         if (strcasecmp(name, "Expect") == 0)
@@ -125,10 +111,6 @@ static void keep_header(struct request_headers *headers, const char *name, const
             headers->has_two_traceparents = headers->traceparent != NULL;
             headers->traceparent = value;
         }
-        break;
-    case 'u':
-        if (strcasecmp(name, "Upgrade") == 0)
-            headers->takes_lines |= has_word(value, HTTP_LINES_PROTOCOL);
         break;
     case 'x':
         if (strcasecmp(name, "X-Request-Id") == 0)
@@ -245,7 +227,6 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
                        "the headers must be lines 'Name: value' that end with CR LF, without "
                        "folded lines, control characters, or a blank before the colon");
     bool is_old = strcmp(version, "HTTP/1.0") == 0;
-    ex->req.headers.asks_upgrade &= !is_old; /* RFC 9110, 7.8 */
     /* Only the library sees the lines between chunks, and every version accepts some invalid ones. */
     ex->must_close |= ex->req.headers.is_chunked;
     enum err err = check_framing(&ex->req.headers, is_old, why);

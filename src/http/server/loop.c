@@ -71,9 +71,7 @@ static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
     mailbox_wake_up(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
     for (int i = 0; i < count; i++)
-        if (events[i].data.u64 >= SOURCES)
-            upgraded_on_ready(events[i].data.ptr);
-        else if (events[i].data.u64 >= SOURCE_LISTENER)
+        if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
         else if (events[i].data.u64 == SOURCE_DAEMONS)
             daemons_mark_ready(loop);
@@ -118,8 +116,8 @@ static bool is_in_use(const struct loop *loop)
 static bool is_over(struct loop *loop)
 {
     return atomic_load(&loop->http->must_end) && atomic_load(&loop->mailbox.waiting) == 0 &&
-           mailbox_is_empty(&loop->mailbox) && loop->sleepers.next == &loop->sleepers && loop->upgraded_count == 0 &&
-           watch_is_empty(&loop->watch) && !is_in_use(loop);
+           mailbox_is_empty(&loop->mailbox) && loop->sleepers.next == &loop->sleepers && watch_is_empty(&loop->watch) &&
+           !is_in_use(loop);
 }
 
 void loop_run(void *arg)
@@ -143,7 +141,6 @@ void loop_run(void *arg)
         }
         daemons_run(loop);
         suspend_start_calls(loop);
-        suspend_start_streams(loop);
         if (is_over(loop))
             return;
         wait_for_work(loop);

@@ -60,7 +60,7 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     uint32_t cors_count = cors_headers(&loop_of(ex)->http->cors, &ex->req, cors);
     for (uint32_t i = 0; i < cors_count; i++)
         ok &= add_header(response, cors[i].name, cors[i].value);
-    if (ex->on_lines == NULL && (ex->must_close || http_is_stopping(ex->req.http)))
+    if (ex->must_close || http_is_stopping(ex->req.http))
         ok &= add_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
     return ok;
 }
@@ -76,7 +76,7 @@ void response_indent(struct exchange *ex)
     ex->is_pretty = false;
 }
 
-void response_count_sent(struct exchange *ex, size_t len)
+static void count_sent(struct exchange *ex, size_t len)
 {
     ex->streamed += len;
     connection_extend_deadline(ex, len, ex->req.http->options.reply_timeout_ms);
@@ -90,7 +90,7 @@ static ssize_t pass_on(struct exchange *ex, char *to, size_t max)
 {
     size_t len = ex->req.out.len - ex->streamed < max ? ex->req.out.len - ex->streamed : max;
     memcpy(to, ex->req.out.data + ex->streamed, len);
-    response_count_sent(ex, len);
+    count_sent(ex, len);
     return (ssize_t)len;
 }
 
@@ -175,40 +175,8 @@ static ssize_t read_stream(void *cls, uint64_t position, char *to, size_t max)
     return pass_on(ex, to, max);
 }
 
-static void on_upgrade(void *cls, struct MHD_Connection *handle, void *request_context, const char *extra,
-                       size_t extra_len, MHD_socket fd, struct MHD_UpgradeResponseHandle *upgraded)
-{
-    struct exchange *ex;
-    (void)handle;
-    (void)request_context;
-    CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
-    connection_with(ex)->fd = fd;
-    upgraded_start(connection_with(ex), upgraded, NULL, bytes_of(extra, extra_len));
-}
-
-/* See upgraded.c. */
-static enum MHD_Result upgrade_tls(struct exchange *ex)
-{
-    buf_printf(&ex->req.out,
-               "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nContent-Type: %s\r\n"
-               "X-Request-Id: %s\r\nLethe-Node: %u\r\n",
-               reply_media_type(ex->req.media), ex->req.id, (unsigned)node_self(http_node(ex->req.http)));
-    for (uint32_t i = 0; i < ex->req.extra_count; i++)
-        buf_printf(&ex->req.out, "%s: %s\r\n", ex->req.extra[i].name, ex->req.extra[i].value);
-    buf_append_string(&ex->req.out, "\r\n");
-    ex->stage = REQUEST_REPLIED;
-    MHD_suspend_connection(connection_with(ex)->handle);
-    upgraded_start(
-        connection_with(ex), NULL,
-        MHD_get_connection_info(connection_with(ex)->handle, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session,
-        BYTES_NONE);
-    return MHD_YES;
-}
-
 static struct MHD_Response *new_response(struct exchange *ex)
 {
-    if (ex->on_lines != NULL)
-        return MHD_create_response_for_upgrade(on_upgrade, ex);
     if (ex->stream_more != NULL)
         return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK_BYTES, read_stream, ex, NULL);
     if (ex->req.out.len > REPLY_AT_ONCE_BYTES)
@@ -246,8 +214,6 @@ static void keep_event_source(struct exchange *ex)
 enum MHD_Result response_queue(struct exchange *ex)
 {
     assert(ex->req.status != 0);
-    if (ex->on_lines != NULL && loop_of(ex)->http->tls != NULL)
-        return upgrade_tls(ex);
     if (ex->stream_more == NULL) {
         response_indent(ex);
         limit_reply(ex);
@@ -256,12 +222,12 @@ enum MHD_Result response_queue(struct exchange *ex)
     struct MHD_Response *response = new_response(ex);
     assert(response != NULL && "out of memory");
     bool is_complete = add_headers(ex, response);
-    if (ex->stream_more == NULL && ex->on_lines == NULL)
+    if (ex->stream_more == NULL)
         exchange_forget(ex);
     inflight_set(ex, exchange_memory(ex));
     ex->stage = REQUEST_REPLIED;
     connection_set_deadline(ex, ex->req.http->options.reply_timeout_ms);
-    /* No reply is better than one without a header: Lethe-Deleted, for one, tells a reader what to drop. */
+    /* No reply is better than one without a header: without Lethe-Next-Cursor, a list would seem complete. */
     enum MHD_Result ret =
         is_complete ? MHD_queue_response(connection_with(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
     MHD_destroy_response(response);

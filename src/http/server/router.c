@@ -229,8 +229,6 @@ static enum err read_query(struct request *req, struct why *why)
     enum err err = query_parse(req->path.query, allowed, &req->arena, &req->query, why);
     if (err == OK)
         err = query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
-    if (err == OK)
-        err = query_bool(&req->query, "redirect", &req->wants_redirect, why);
     return err;
 }
 

@@ -10,7 +10,6 @@
 #include "http/server/listen.h"
 #include "http/server/router.h"
 #include "http/server/tls.h"
-#include "http/server/upgraded.h"
 #include "http/server/watch.h"
 #include "http/server/worker.h"
 #include "sys/thread.h"
@@ -20,8 +19,8 @@ struct MHD_Daemon;
 
 enum { HTTP_MAGIC = 0x48545450, CONNECTION_MAGIC = 0x434f4e4e };
 
-/* Event sources of a loop's epoll descriptor. Others are pointers to upgraded connections. */
-enum source { SOURCE_DAEMON, SOURCE_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SOURCE_ADMIN_LISTENER, SOURCES };
+/* Event sources of a loop's epoll descriptor. */
+enum source { SOURCE_DAEMON, SOURCE_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SOURCE_ADMIN_LISTENER };
 
 /* A new connection on its way from the accepting loop to the loop that will serve it. */
 struct accepted {
@@ -67,7 +66,6 @@ struct connection {
     bool is_closing; /* no longer counted; the library is about to close it */
     bool is_watched; /* by loop->hangups_fd */
     bool has_hung_up;
-    struct upgraded upgraded;
     struct exchange exchange;
 };
 
@@ -88,12 +86,10 @@ struct loop {
     /* Connections whose requests have calls to start, oldest first, linked through `done`. */
     struct mailbox_item *to_start, **to_start_end;
     uint32_t to_start_count;
-    struct request *streams;       /* streams that have calls to start, linked by `together` */
     struct list opening;           /* given to the library, which has not started them yet */
     atomic_uint connections_count; /* assigned to this loop; read by the accepting loop */
-    uint32_t upgraded_count;
-    atomic_uint requests;     /* requests that have begun and not ended */
-    struct http_stats *stats; /* in http->shared */
+    atomic_uint requests;          /* requests that have begun and not ended */
+    struct http_stats *stats;      /* in http->shared */
 };
 
 struct http {
@@ -176,7 +172,6 @@ void suspend_for_changes(struct exchange *ex);
 void suspend_for_worker(struct exchange *ex);
 /* Starts all planned calls together, so that the node wakes up only once for them. */
 void suspend_start_calls(struct loop *loop);
-void suspend_start_streams(struct loop *loop);
 void suspend_end(struct exchange *ex); /* continues a request whose wait is over */
 void suspend_wake(struct loop *loop);  /* ends the waits whose time has come */
 /* Returns when the loop must run again: for the next sleeping request or the next sweep. 0: never */
@@ -192,7 +187,6 @@ void suspend_refuse_late(struct loop *loop);
 enum stream_next response_write_part(struct exchange *ex);
 void response_indent(struct exchange *ex); /* if the client wants it. Thread: as above */
 /* Counts bytes of ex->req.out that were passed on, and moves the deadline. */
-void response_count_sent(struct exchange *ex, size_t len);
 bool request_is_always_served(const struct request *req);
 /* Whether the request can get 503 now. One that changed something cannot; its reply is small. */
 bool request_can_be_refused(const struct request *req);

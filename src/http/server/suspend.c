@@ -9,12 +9,19 @@
 #include "http/server/server.h"
 #include "sys/clock.h"
 
+/* After the last call, the request can continue and end at any time. */
+static void end_call(struct exchange *ex)
+{
+    if (atomic_fetch_sub(&ex->open_calls, 1) == 1)
+        exchange_give_back(ex, MAIL_ANSWERED);
+}
+
 static void on_call_done(struct node_call *call, void *arg)
 {
     struct exchange *ex;
     (void)call;
     CAST_OBJ(ex, arg, EXCHANGE_MAGIC);
-    request_end_call(&ex->req);
+    end_call(ex);
 }
 
 /* Calls for operators, such as those about a job, only ask if the method is GET. */
@@ -25,7 +32,8 @@ static bool may_write(const struct request *req, const struct node_call *call)
 
 static void start_calls(struct exchange *ex)
 {
-    request_begin_calls(&ex->req, ex->req.calls_count + 1);
+    atomic_store(&ex->open_calls, ex->req.calls_count + 1);
+    atomic_fetch_add(&ex->mailbox->waiting, 1);
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
         struct node_call *call = &ex->req.calls[i];
         call->on_done = on_call_done;
@@ -37,7 +45,7 @@ static void start_calls(struct exchange *ex)
             atomic_fetch_sub(&ex->open_calls, 1);
         }
     }
-    request_end_call(&ex->req);
+    end_call(ex);
 }
 
 void suspend_start_calls(struct loop *loop)
@@ -51,14 +59,6 @@ void suspend_start_calls(struct loop *loop)
         next = next->next;
         start_calls(ex);
     }
-}
-
-void suspend_start_streams(struct loop *loop)
-{
-    struct request *first = loop->streams;
-    loop->streams = NULL;
-    if (first != NULL)
-        exchange_of(first)->start_together(first);
 }
 
 void suspend_for_calls(struct exchange *ex)
@@ -162,10 +162,7 @@ void suspend_end(struct exchange *ex)
 {
     if (list_is_empty(&connection_with(ex)->link))
         list_append(&loop_of(ex)->connections, &connection_with(ex)->link);
-    if (connection_with(ex)->upgraded.stage != UPGRADED_NONE)
-        upgraded_resume(connection_with(ex));
-    else
-        MHD_resume_connection(connection_with(ex)->handle);
+    MHD_resume_connection(connection_with(ex)->handle);
     daemon_mark(connection_with(ex)->daemon);
 }
 

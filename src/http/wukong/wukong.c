@@ -10,6 +10,7 @@
 #include "http/request/reply.h"
 #include "http/request/route.h"
 #include "http/wukong/handlers.h"
+#include "text/jtree.h"
 #include "text/jwrite.h"
 
 int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
@@ -148,4 +149,18 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     buf_put_u8(out, '"');
     base64_append(out, message->body.payload);
     buf_append_string(out, "\"}");
+}
+
+void wukong_health_run(struct request *req)
+{
+    struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
+    struct why why = {.err = OK};
+    node_get_cluster(http_node(req->http), cluster);
+    if (!cluster->serving || cluster->draining) {
+        enum err err = cluster->draining ? ERR_DRAINING : ERR_STARTING;
+        why_set(&why, err, "this node is not ready; see GET /readyz?verbose");
+        reply_problem(req, err, &why);
+        return;
+    }
+    reply_json_take(req, 200, JTREE_OBJECT({"status", jtree_text("ok")}));
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* WuKongIM's routes about messages. Intended differences from WuKongIM: a send is answered after
  * its commit, `more` is exact, and every read is linearizable. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "http/request/access.h"
@@ -13,10 +12,7 @@
 #include "http/request/reply.h"
 #include "http/wukong/wukong.h"
 #include "sys/random.h"
-#include "text/number.h"
 #include "wire/command.h"
-
-enum { FOUND_MAX = 1000 };
 
 static void ask_read(struct request *req, request_handler *next)
 {
@@ -238,185 +234,6 @@ void wukong_sync_run(struct request *req)
     ask_read(req, sync_read);
 }
 
-/* ---- POST /messages ------------------------------------------------------------------------------------- */
-struct find_state {
-    uint64_t *seqs, *ids;
-    struct bytes *names; /* client_msg_nos to find */
-    uint32_t seqs_count, ids_count, names_count;
-    struct msg_query *queries;
-    uint32_t at;       /* the query that is answered next */
-    uint32_t searched; /* pieces of the search by client_msg_no */
-    struct msg_message *found;
-    uint32_t found_count, found_capacity;
-    uint64_t bytes; /* payloads found */
-};
-
-static void add_found(struct request *req, const struct msg_message *messages, uint32_t count)
-{
-    struct find_state *state = req->state;
-    if (state->found_count + count > state->found_capacity) {
-        struct msg_message *old = state->found;
-        state->found_capacity = 2 * state->found_capacity + count;
-        state->found = arena_alloc(&req->arena, state->found_capacity * sizeof(*old));
-        if (state->found_count > 0)
-            memcpy(state->found, old, state->found_count * sizeof(*old));
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        state->bytes += messages[i].body.payload.len;
-        state->found[state->found_count++] = messages[i];
-    }
-}
-
-static int compare_seqs(const void *a, const void *b)
-{
-    const struct msg_message *left = a, *right = b;
-    return left->seq < right->seq ? -1 : left->seq > right->seq;
-}
-
-/* Answers the next query, or a part of it. Sets *ret_cut if the reply cannot have all of its messages. */
-static enum err find_next(struct request *req, bool *ret_cut, struct why *why)
-{
-    struct find_state *state = req->state;
-    struct msg_query *query = &state->queries[state->at];
-    struct msg_answer answer;
-    enum err err = request_answer(req, &req->call, state->at, &answer, why);
-    state->at++;
-    if (query->kind == MSG_QUERY_MESSAGE_ID) {
-        if (err == OK)
-            add_found(req, &answer.message, 1);
-        return err == ERR_NOT_FOUND ? OK : err;
-    }
-    if (err != OK)
-        return err;
-    add_found(req, answer.page.messages, answer.page.messages_count);
-    if (query->kind == MSG_QUERY_SEQS) {
-        *ret_cut = answer.page.more;
-    } else if (answer.page.more && req->call.answer == NULL && ++state->searched < HTTP_SEARCH_PIECES) {
-        query->number = answer.page.next_seq;
-        state->at--;
-    }
-    return OK;
-}
-
-static void ask_all(struct request *req, struct find_state *state)
-{
-    uint32_t count = 0;
-    struct msg_query *queries = state->queries = arena_zero(&req->arena, (2 + state->ids_count) * sizeof(*queries));
-    if (state->seqs_count > 0)
-        queries[count++] = (struct msg_query){
-            .kind = MSG_QUERY_SEQS, .channel = req->channel, .seqs = state->seqs, .seqs_count = state->seqs_count};
-    if (state->names_count > 0)
-        queries[count++] = (struct msg_query){.kind = MSG_QUERY_CLIENT_MSG_NO,
-                                              .channel = req->channel,
-                                              .names = state->names,
-                                              .names_count = state->names_count};
-    if (state->ids_count > 0)
-        qsort(state->ids, state->ids_count, sizeof(*state->ids), compare_u64s);
-    for (uint32_t i = 0; i < state->ids_count; i++)
-        if (i == 0 || state->ids[i] != state->ids[i - 1])
-            queries[count++] =
-                (struct msg_query){.kind = MSG_QUERY_MESSAGE_ID, .channel = req->channel, .number = state->ids[i]};
-    req->queries = queries;
-    req->queries_count = count;
-}
-
-static void find_end(struct request *req, bool is_cut)
-{
-    struct find_state *state = req->state;
-    uint32_t count = 0;
-    if (state->found_count > 0)
-        qsort(state->found, state->found_count, sizeof(*state->found), compare_seqs);
-    for (uint32_t i = 0; i < state->found_count; i++)
-        if (count == 0 || state->found[count - 1].seq != state->found[i].seq)
-            state->found[count++] = state->found[i];
-    write_sync(req, 0, 0, is_cut, state->found, count, false);
-}
-
-static void continue_find(struct request *req)
-{
-    struct find_state *state = req->state;
-    struct why why = {.err = OK};
-    bool is_cut = false;
-    while (state->at < req->queries_count && !is_cut) {
-        if (request_is_late(req)) {
-            request_yield(req, continue_find);
-            return;
-        }
-        enum err err = find_next(req, &is_cut, &why);
-        if (err != OK) {
-            reply_problem(req, err, &why);
-            return;
-        }
-        is_cut = is_cut || (state->bytes >= HTTP_REPLY_MAX_BYTES && state->at < req->queries_count);
-    }
-    find_end(req, is_cut);
-}
-
-static void find_read(struct request *req)
-{
-    if (!reply_calls_error(req))
-        continue_find(req);
-}
-
-static enum err read_list(struct request *req, const struct jvalue *object, const char *name, struct find_state *state,
-                          uint64_t **ret_numbers, uint32_t *ret_count, struct why *why)
-{
-    const struct jvalue *list = jvalue_find(object, name);
-    if (list == NULL || list->kind == JVALUE_NULL)
-        return OK;
-    if (list->kind != JVALUE_ARRAY)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a list", name);
-    if (list->count > FOUND_MAX)
-        return why_set(why, ERR_TOO_LARGE, "'%s' has %u items, but at most %d are allowed", name, list->count,
-                       FOUND_MAX);
-    bool are_texts = ret_numbers == NULL;
-    if (are_texts)
-        state->names = arena_alloc(&req->arena, (list->count + 1) * sizeof(*state->names));
-    else
-        *ret_numbers = arena_alloc(&req->arena, (list->count + 1) * sizeof(**ret_numbers));
-    for (const struct jvalue *item = list->first; item != NULL; item = item->next) {
-        uint64_t number =
-            item->kind == JVALUE_NUMBER && item->is_integer && item->integer > 0 ? (uint64_t)item->integer : 0;
-        /* JavaScript rounds an id that is a number. */
-        if (ret_numbers == &state->ids && item->kind == JVALUE_STRING &&
-            !number_parse(item->string, INT64_MAX, &number))
-            number = 0;
-        bool fits = are_texts ? item->kind == JVALUE_STRING && item->string.len > 0 &&
-                                    item->string.len <= MESSAGE_CLIENT_MSG_NO_MAX_BYTES
-                              : number > 0;
-        if (!fits)
-            return why_set(why, ERR_BAD_PARAMETER, "'%s' has an invalid item: each one must be %s", name,
-                           are_texts ? "a string of 1 to 128 bytes" : "a whole number above 0");
-        if (are_texts)
-            state->names[(*ret_count)++] = item->string;
-        else
-            (*ret_numbers)[(*ret_count)++] = number;
-    }
-    return OK;
-}
-
-void wukong_find_run(struct request *req)
-{
-    const struct jvalue *object = NULL;
-    struct why why = {.err = OK};
-    struct find_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    enum err err = wukong_parse(req, &object, &why);
-    if (err == OK)
-        err = wukong_channel(req, object, "login_uid", &why);
-    if (err == OK)
-        err = read_list(req, object, "message_seqs", state, &state->seqs, &state->seqs_count, &why);
-    if (err == OK)
-        err = read_list(req, object, "message_ids", state, &state->ids, &state->ids_count, &why);
-    if (err == OK)
-        err = read_list(req, object, "client_msg_nos", state, NULL, &state->names_count, &why);
-    if (err != OK) {
-        reply_problem(req, err, &why);
-        return;
-    }
-    ask_all(req, state);
-    ask_read(req, find_read);
-}
-
 /* ---- the end of a channel ---------------------------------------------------------------------------------- */
 static void max_seq_read(struct request *req)
 {
@@ -435,24 +252,7 @@ static void max_seq_read(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void last_read(struct request *req)
-{
-    struct msg_answer answer;
-    struct why why = {.err = OK};
-    if (reply_calls_error(req))
-        return;
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
-    if (err == OK && answer.page.messages_count == 0)
-        err = why_set(&why, ERR_NOT_FOUND, "the channel has no messages");
-    if (err != OK) {
-        reply_problem(req, err, &why);
-        return;
-    }
-    wukong_write_message(req, &answer.page.messages[0]);
-    reply_send(req, 200, MEDIA_JSON);
-}
-
-static void run_of_query(struct request *req, enum msg_query_kind kind, request_handler *next)
+void wukong_max_seq_run(struct request *req)
 {
     struct why why = {.err = OK};
     enum err err = wukong_channel_of_query(req, &why);
@@ -460,20 +260,8 @@ static void run_of_query(struct request *req, enum msg_query_kind kind, request_
         reply_problem(req, err, &why);
         return;
     }
-    struct msg_query *query = request_ask(req, kind);
-    if (kind == MSG_QUERY_PAGE)
-        query->page = (struct msg_page_query){.channel = req->channel, .newest = true, .limit = 1};
-    ask_read(req, next);
-}
-
-void wukong_max_seq_run(struct request *req)
-{
-    run_of_query(req, MSG_QUERY_CHANNEL, max_seq_read);
-}
-
-void wukong_last_run(struct request *req)
-{
-    run_of_query(req, MSG_QUERY_PAGE, last_read);
+    request_ask(req, MSG_QUERY_CHANNEL);
+    ask_read(req, max_seq_read);
 }
 
 /* ---- POST /messages/deleteRange ----------------------------------------------------------------------------- */

@@ -280,38 +280,3 @@ enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, 
     view_close(&view);
     return err;
 }
-
-/* ---- by message_id ----------------------------------------------------------------------------- */
-enum err msg_find_message_id(struct msg *msg, struct channel channel, uint64_t message_id, struct arena *arena,
-                             struct msg_message *ret, struct why *why)
-{
-    struct view view;
-    enum err err = view_open(msg, channel, &view, why);
-    if (err != OK)
-        return err;
-    uint64_t low = 1, high = message_id_slot(message_id) == view.slot ? view.last_seq : 0;
-    bool found = false;
-    while (err == OK && !found && low <= high) {
-        uint64_t middle = low + (high - low) / 2, seq;
-        struct row_message row;
-        err = store_find_message_before(view.store, view.snapshot, view.slot, view.channel, middle, &view.scrap, &seq,
-                                        &row);
-        if (err == ERR_NOT_FOUND || (err == OK && seq < low)) {
-            err = OK;
-            low = middle + 1;
-        } else if (err != OK) {
-            view_fault(&view, err, "a message", middle, why);
-        } else if (row.message_id == message_id) {
-            message_copy(arena, seq, &row, ret);
-            found = true;
-        } else if (row.message_id < message_id) {
-            low = middle + 1;
-        } else {
-            high = seq - 1;
-        }
-    }
-    view_close(&view);
-    if (err == OK && !found)
-        err = why_set(why, ERR_NOT_FOUND, "there is no message with id %" PRIu64, message_id);
-    return err;
-}

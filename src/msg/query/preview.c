@@ -68,8 +68,6 @@ static enum err resolve(struct preview *preview, const struct msg_delete_request
                 return err;
         }
         return OK;
-    case MSG_DELETE_THROUGH:
-        return add_range(preview, 1, request->through_seq, request->clamp, why);
     case MSG_DELETE_KEEP:
         return resolve_keep(preview, request->keep, why);
     case MSG_DELETE_BEFORE:

@@ -42,8 +42,6 @@ static enum err ask(struct msg *msg, const struct msg_query *query, struct arena
     case MSG_QUERY_MESSAGE:
         return msg_get_message(msg, query->channel, query->number, arena, &ret->message, &ret->delete_index,
                                &ret->applied_index, why);
-    case MSG_QUERY_MESSAGE_ID:
-        return msg_find_message_id(msg, query->channel, query->number, arena, &ret->message, why);
     case MSG_QUERY_CHANNEL:
         err = msg_get_channel(msg, query->channel, arena, &ret->channel, why);
         if (err == ERR_CORRUPT && query->channels.takes_damaged)

@@ -29,7 +29,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
 {
     assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED); /* it would be applied twice */
     struct node *node = group->node;
-    if (call->no_forward || call->priv.hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms)
+    if (call->priv.hops >= FORWARD_HOPS_MAX || call->deadline_ms <= node->now_ms)
         return false;
     struct buf body = BUF_INIT;
     uint64_t left_ms = call->deadline_ms - node->now_ms;

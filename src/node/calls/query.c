@@ -96,8 +96,6 @@ void query_elsewhere(struct group *group, struct node_call *call)
     /* Positions and cursors have the history, which a new node learns later than the leaders. */
     if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0)
         refuse_unready(group, call, ERR_UNREADY, "");
-    else if (call->no_forward)
-        refuse_unready(group, call, to != 0 ? ERR_NOT_LEADER : ERR_UNREADY, "");
     else if (call->read.queries_count == 0)
         refuse_unready(group, call, ERR_UNREADY, "");
     else if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))

@@ -78,8 +78,6 @@ void read_start(struct group *group, struct node_call *call)
         query_elsewhere(group, call);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
-    } else if (!is_leader && call->no_forward) {
-        waiter_finish(node, call, ERR_NOT_LEADER, NULL);
     } else if (!replica_may(group, REPLICA_READ)) {
         query_elsewhere(group, call);
     } else if (replica_is_halted(group) && group_is_only_voter(group)) { /* committed entries will never be applied */

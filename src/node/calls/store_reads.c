@@ -69,7 +69,6 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_MESSAGE:
     case MSG_QUERY_SEQS:
     case MSG_QUERY_CLIENT_MSG_NO:
-    case MSG_QUERY_MESSAGE_ID:
     case MSG_QUERY_CHANNEL:
     case MSG_QUERY_KINDS:
         break;

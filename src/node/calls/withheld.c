@@ -191,10 +191,10 @@ void withheld_filter(struct node *node, const struct msg_query *query, struct ar
         filter_changes(calls, &query->changes, &answer->changes, &removed, arena);
     } else if (query->kind == MSG_QUERY_USER) {
         filter_user(calls, &answer->user, &removed, arena);
-    } else if (query->kind == MSG_QUERY_MESSAGE || query->kind == MSG_QUERY_MESSAGE_ID) {
+    } else if (query->kind == MSG_QUERY_MESSAGE) {
         const struct ranges *ranges = ranges_of(calls, query->channel, false);
         if (ranges != NULL && ranges_has(ranges, answer->message.seq)) {
-            *answer = (struct msg_answer){.err = query->kind == MSG_QUERY_MESSAGE ? ERR_SEQ_DELETED : ERR_NOT_FOUND,
+            *answer = (struct msg_answer){.err = ERR_SEQ_DELETED,
                                           .text = bytes_of_string("the message was deleted"),
                                           .applied_index = answer->applied_index};
         }

@@ -120,7 +120,7 @@ static enum err set_leaving(struct members *table, node_id id, struct why *why)
 {
     struct members_row *row = members_find(table, id);
     if (row == NULL || row->state == MEMBERS_REMOVED)
-        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/nodes lists the nodes", (unsigned)id);
+        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/cluster lists the nodes", (unsigned)id);
     if (row->state == MEMBERS_LEAVING)
         return why_set(why, ERR_CONFLICT, "node %u is leaving already: GET /v1/jobs shows the progress", (unsigned)id);
     row->state = MEMBERS_LEAVING;
@@ -132,7 +132,7 @@ static enum err set_state(struct members *table, const struct node_member_change
     struct members_row *row = members_find(table, change->id);
     unsigned id = (unsigned)change->id;
     if (row == NULL || row->state == MEMBERS_REMOVED)
-        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/nodes lists the nodes", id);
+        return why_set(why, ERR_NOT_FOUND, "there is no node %u: GET /v1/cluster lists the nodes", id);
     if (row->state == MEMBERS_LEAVING) {
         return why_set(why, ERR_CONFLICT, "node %u is leaving the cluster: to keep it, cancel that job (GET /v1/jobs)",
                        id);

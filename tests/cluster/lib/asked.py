@@ -21,7 +21,7 @@ def named_by(form, last):
     elif "ranges" in form:
         pairs = form["ranges"]
     else:
-        pairs = [[form.get("start_seq", 1), form.get("end_seq", form.get("through_seq"))]]
+        pairs = [[form["start_seq"], form["end_seq"]]]
     return model.Ranges([start, min(end, last)] for start, end in pairs if start <= last)
 
 
@@ -109,8 +109,7 @@ def resolved(form, state):
 def ends_beyond(form, last):
     if is_open(form):
         return False
-    ends = form.get("seqs") or [end for _, end in form.get("ranges", [])] or \
-        [form.get("end_seq", form.get("through_seq"))]
+    ends = form.get("seqs") or [end for _, end in form.get("ranges", [])] or [form["end_seq"]]
     return max(ends) > last
 
 

@@ -15,11 +15,11 @@ from .ledger import Entry, Ledger, apply_changes, text_of
 from .mixed import Caller, Follower
 
 # Steps and their weights. Those of a clerk wait for jobs and rules, so other drivers keep the load up meanwhile.
-CHAT = {"send": 60, "batch": 12, "stream": 4, "retry": 4, "conditional": 6, "edit": 14, "delete": 14, "trim": 3,
+CHAT = {"send": 60, "batch": 16, "retry": 4, "conditional": 6, "edit": 14, "delete": 14, "trim": 3,
         "read": 40, "read_one": 10, "count": 5, "sync": 12, "export": 1, "compare": 2}
 CLERK = {"user_job": 1, "channel_job": 1, "limit": 2, "import": 1}
 DELETES = ("one", "query", "range", "ranges", "seqs", "dry_run")
-TRIMS = ("through_seq", "before", "keep", "clamp", "channel")
+TRIMS = ("beginning", "before", "keep", "clamp", "channel")
 LIMITS = ("max_age", "max_messages", "max_idle", "own limit")
 KINDS = (*CHAT, *CLERK, *LIMITS, *("delete " + form for form in DELETES + TRIMS), "ttl", "erase", "block", "local read",
          "atomic batch", "batch to channels", "refused edit", "retry of a deleted message", "late sync")
@@ -133,23 +133,6 @@ class Author(Caller):
         reply = self.attempt("POST", "/v1/messages:batch", {"messages": self.addressed(pairs)})
         return reply.expect(200).json["results"] if reply else []
 
-    def by_stream(self, pairs):
-        node, results = self.random.choice(list(self.world.cluster.nodes)), []
-        with contextlib.suppress(*NO_REPLY), node.connect(8) as connection:
-            connection.http.request("POST", "/v1/messages:stream", headers={"Connection": "Upgrade", "Upgrade": "ndjson"})
-            status = connection.http.getresponse().status
-            check(status in (101, *self.world.refusals()), f"a stream at node {node.id}: {status}")
-            if status == 101:
-                connection.http.sock.sendall("".join(json.dumps(one) + "\n" for one in self.addressed(pairs)).encode())
-                with connection.http.sock.makefile("rb") as answers:
-                    while len(results) < len(pairs) and (line := answers.readline()).endswith(b"\n") and \
-                            "done" not in (result := json.loads(line)):
-                        results.append(result)
-        self.doubts += len(results) < len(pairs)
-        self.world.record(client=self.name, node=node.id, request=f"stream {str(pairs[0][1])[:200]}",
-                          reply=[(one["status"], one.get("message_seq")) for one in results])
-        return results
-
     def fill(self, ledger, count, sender=None):
         self.deliver([(ledger, self.item(ledger, sender)) for _ in range(count)], self.by_batch)
 
@@ -158,9 +141,6 @@ class Author(Caller):
 
     def do_send(self):
         self.deliver(self.some_messages()[:1], self.by_send)
-
-    def do_stream(self):
-        self.deliver(self.some_messages(), self.by_stream)
 
     def do_batch(self):
         kind, ledger = self.draw(("batch", "atomic batch", "batch to channels")), self.any_room()
@@ -267,7 +247,7 @@ class Author(Caller):
         half, time_of = len(seqs) // 2, lambda seq: ledger.entries[seq].known["timestamp"]
         guard = None if form in TRIMS[:2] else {"If-Match": self.do_count(ledger).headers["ETag"]}
         self.delete(ledger, form, *{
-            "through_seq": (seqs[:half], "POST", "/deletes", {"through_seq": seqs[half - 1]}),
+            "beginning": (seqs[:half], "POST", "/deletes", {"start_seq": 1, "end_seq": seqs[half - 1]}),
             "before": ([seq for seq in seqs if time_of(seq) < time_of(seqs[half])], "POST", "/deletes",
                        {"before": time_of(seqs[half])}),
             "keep": (seqs[:half], "POST", "/deletes", {"keep": len(seqs) - half}),

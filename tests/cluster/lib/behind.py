@@ -62,7 +62,7 @@ class Behind:
             form = [{"start_seq": max(1, last - 60), "end_seq": last - 10},
                     {"seqs": [last - 7, last - 5, last - 3]},
                     {"ranges": [[last - 20, last - 15], [last - 12, last - 11]]},
-                    {"start_seq": last, "end_seq": last}, {"through_seq": last - before},
+                    {"start_seq": last, "end_seq": last}, {"start_seq": 1, "end_seq": last - before},
                     {}][number % 6]
             record = self.delete(channel, form)
             if record["delete_id"] is None:

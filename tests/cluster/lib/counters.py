@@ -88,7 +88,7 @@ def mismatches_of_answers(figures, records):
     answers = {}
     for record in records:
         if (record["node"], record["boot"]) == (figures.node, figures.boot) and record["status"] and \
-                record["end"] < figures.moment - ANSWERED_S and not record["args"].get("stream"):
+                record["end"] < figures.moment - ANSWERED_S:
             name = f'http_requests_total{{route="{route_of(record)}",code="{record["status"] // 100}xx"}}'
             answers[name] = answers.get(name, 0) + 1
     return [f"node {figures.node} has {name} {figures.values[name]:.0f}, but clients received {count} replies"

@@ -139,7 +139,7 @@ class Driver(threading.Thread):
         elif shape == 1:
             form = {"ranges": [list(self.some_range(last)) for _ in range(3)]}
         elif shape == 2:
-            form = {"through_seq": max(1, last // 8)}
+            form = {"start_seq": 1, "end_seq": max(1, last // 8)}
         elif shape == 3:
             form = {"keep": max(20, last * 3 // 4)}
         elif shape == 4:

@@ -184,7 +184,7 @@ class Faults:
     def wait_members(self, new=None):
         """Waits until the members are the nodes of the test, and saves their keys. new: a node with a new data directory."""
         def are_members():
-            listed = self.steady.ask("GET", "/v1/nodes", expect=200).json["nodes"]
+            listed = self.steady.ask("GET", "/v1/cluster", expect=200).json["nodes"]
             ids = {int(one["name"]): one["id"] for one in listed}
             expect(len(listed) == len(ids) and set(ids) == {node.id for node in self.cluster.nodes} and
                    (new is None or ids[new.id] != new.member) and members.is_done(self.steady), f"the members: {listed}")
@@ -218,7 +218,7 @@ class Faults:
         members.insist(self.world.context, self.cluster, "DELETE", f"/v1/admin/nodes/{node.member}", timeout=LIMIT_S)
         if not is_early:
             self.do_kill(self.random.choice((joiner, node)))
-        self.until(lambda: node.member not in [one["id"] for one in self.steady.ask("GET", "/v1/nodes").json["nodes"]],
+        self.until(lambda: node.member not in [one["id"] for one in self.steady.ask("GET", "/v1/cluster").json["nodes"]],
                    f"node {node.id} has left")
         self.cluster.nodes.remove(node)
         self.spare = node

@@ -24,7 +24,7 @@ FORMS = [("DELETE", f"/messages?start_seq=1&end_seq={LAST}", None), ("DELETE", "
          ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}),
          ("POST", "/deletes", {"ranges": [[1, 9], [10, LAST]]}),
          ("POST", "/deletes", {"seqs": list(range(1, LAST + 1))}),
-         ("POST", "/deletes", {"through_seq": LAST}), ("POST", "/deletes", {"keep": 0}),
+         ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}), ("POST", "/deletes", {"keep": 0}),
          ("POST", "/deletes", {"before": int(time.time() + 12 * 3600) * 1000})]
 
 

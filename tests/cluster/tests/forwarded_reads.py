@@ -7,7 +7,7 @@ import json
 import threading
 import time
 
-from lib import PATIENCE, Failure, happens
+from lib import PATIENCE, happens
 from lib.client import answered, channel_path
 from lib.cluster import ABSENT
 from lib.context import expect, wait_until
@@ -108,18 +108,16 @@ def holders(cluster, slot):
 def every_read(slot, last, delete_id):
     """(path, headers) of each route that reads, in all its forms."""
     kinds = [PATH + "/messages", PATH + "/messages?from_seq=1&limit=5", PATH + "/messages?order=desc&limit=7",
-             PATH + f"/messages?before_seq={last}&limit=3", PATH + "/messages?consistency=leader",
+             PATH + f"/messages?before_seq={last}&limit=3",
              PATH + "/messages?seqs=1,2,5,9", PATH + f"/messages/{last}", PATH + "/messages/2",
              PATH + "/messages/99999", PATH + "/messages?client_msg_no=m7",
              PATH + "/messages?client_msg_no=m7&from_uid=u1", PATH + "/messages?client_msg_no=none", PATH,
              channel_path((2, "nobody")), PATH + "/deletes", PATH + "/deletes?limit=1", PATH + "/retention",
              "/v1/channels", f"/v1/channels?slot={slot}", "/v1/channels?prefix=else", "/v1/channels?limit=2",
              "/v1/deletes", f"/v1/deletes?slot={slot}", "/v1/deletes?limit=1", f"/v1/deletes/{delete_id}",
-             f"/channel/max_message_seq?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1",
-             f"/channel/last_message?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1"]
+             f"/channel/max_message_seq?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1"]
     return [(path, {}) for path in kinds] + [
-        (PATH + "/messages:export", NDJSON), (PATH + "/messages:export?from_seq=3&to_seq=9", NDJSON),
-        ("/v1/channels", NDJSON), ("/v1/deletes", NDJSON)]
+        (PATH + "/messages:export", NDJSON), (PATH + "/messages:export?from_seq=3&to_seq=9", NDJSON)]
 
 
 def every_question(last):
@@ -130,7 +128,7 @@ def every_question(last):
             ("/channel/messagesync", sync),
             (PATH + "/deletes", {"keep": 4, "dry_run": True}),
             (PATH + "/deletes", {"before": SOON_MS, "dry_run": True}),
-            (PATH + "/deletes", {"through_seq": 6, "dry_run": True}),
+            (PATH + "/deletes", {"start_seq": 1, "end_seq": 6, "dry_run": True}),
             (PATH + "/deletes", {"start_seq": 3, "end_seq": 8, "dry_run": True, "reason": "why"})]
 
 
@@ -163,8 +161,8 @@ def expect_same(leader, stranger, last, slot, delete_id):
     return asked + 1
 
 
-def expect_refusals(cluster, stranger, slot, delete_id):
-    """With consistency=local the reply explains the refusal. With redirect=1 it names another node."""
+def expect_refusals(stranger, slot):
+    """With consistency=local the reply explains the refusal."""
     status, _, reply = ask(stranger, PATH + "/messages:tail?after_seq=1&consistency=local", once=True)
     expect(status == 503 and reply["code"] == "unready", f"a local tail returned {status} {reply}")
     for path in (PATH + "/messages?", PATH + "/messages/3?", PATH + "/messages?seqs=1&", PATH + "?",
@@ -176,22 +174,19 @@ def expect_refusals(cluster, stranger, slot, delete_id):
                f"a local read {path} returned {status} {reply}")
         status, _, reply = ask(stranger, path)
         expect(status == 200, f"{path} returned {status} {reply}")
-    for path in (PATH + "/messages?", PATH + "/messages/3?", PATH + "?", PATH + "/deletes?",
-                 PATH + "/messages:export?", PATH + "/messages:tail?after_seq=1&", PATH + "/retention?",
-                 PATH + "/messages?after_seq=99&wait=9s&", f"/v1/deletes/{delete_id}?"):
-        def names_leader(path=path + "redirect=1"):
-            status, headers, reply = ask(stranger, path)
-            wanted = f"http://127.0.0.1:{cluster.leader(slot).port}{path}"
-            expect(status == 307 and headers["Location"] == wanted,
-                   f"{path} returned {status} {headers['Location']} {reply}, not {wanted}")
-            return True
-        wait_until(names_leader, PATIENCE, "a redirect to the leader", ignore=Failure)
 
 
 def expect_waiting(leader, stranger, last):
-    """A long poll and a tail at the node without a replica return what is sent and deleted after they
+    """A sync and a tail at the node without a replica return what is sent and deleted after they
     started."""
-    poll = in_background(lambda: ask(stranger, f"{PATH}/messages?after_seq={last}&wait=30s"))
+    known = {"channel_type": CHANNEL[0], "channel_id": CHANNEL[1], "position": ask(leader, PATH + "/messages")[2]["position"]}
+
+    def first_change():
+        while True:  # a reply without channels can come early
+            for change in ask(stranger, "/v1/channels:sync?wait=30s", "POST", {"channels": [known]})[2]["channels"]:
+                if change["status"] != 503:
+                    return change
+    poll = in_background(first_change)
     sent = {}
 
     def change():
@@ -200,10 +195,9 @@ def expect_waiting(leader, stranger, last):
         status, _, reply = ask(leader, PATH + "/deletes", "POST", {"seqs": [last], "reason": "live"})
         expect(status == 200 and reply["deleted_count"] == 1, f"a delete returned {status} {reply}")
     told = events(stranger, last, 2, change)
-    status, _, reply = poll()
-    expect(status == 200 and [m["message_seq"] for m in reply["messages"]] == [sent["message_seq"]]
-           and reply["messages"][0]["payload"] == "live" and reply["read"]["served_by"] != stranger.id,
-           f"a long poll after {last} returned {status} {reply}")
+    synced = poll()
+    expect([(m["message_seq"], m["payload"]) for m in synced.get("messages", [])] == [(sent["message_seq"], "live")],
+           f"a sync after {last} returned {synced}")
     expect(sorted(name for name, _ in told) == ["delete", "message"], f"a tail after {last}: {told}")
     return sent["message_seq"]
 
@@ -227,11 +221,9 @@ def expect_after_kill(cluster, leader, stranger, slot):
     """Kills the serving member. Another one gives the same reply, or the read gets 503. Returns (refused,
     all reads)."""
     wanted = bare(ask(leader, PATH + "/messages?from_seq=1&limit=100")[2])
-    for consistency in ("linearizable", "leader"):
-        waiting = [in_background(lambda c=consistency: ask(
-            stranger, f"{PATH}/messages?from_seq=1&limit=100&consistency={c}")) for _ in range(8)]
-        answers = [wait() for wait in waiting]
-        expect(all(status == 200 for status, _, _ in answers), f"with all up a read returned {answers}")
+    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?from_seq=1&limit=100")) for _ in range(8)]
+    answers = [wait() for wait in waiting]
+    expect(all(status == 200 for status, _, _ in answers), f"with all up a read returned {answers}")
     waiting = [in_background(lambda: ask(stranger, PATH + "/messages?from_seq=1&limit=100", once=True))
                for _ in range(12)]
     leader.kill()
@@ -263,7 +255,7 @@ def without_replica(context, cluster):
     expect(status == 200 and gone["deleted_count"] == 3, f"a delete returned {status} {gone}")
     cluster.settle()
     asked = expect_same(leader, stranger, last, slot, gone["delete_id"])
-    expect_refusals(cluster, stranger, slot, gone["delete_id"])
+    expect_refusals(stranger, slot)
     expect_waiting(leader, stranger, last)
     refused, reads = expect_after_kill(cluster, cluster.leader(slot), stranger, slot)
     expect_deletes(cluster.leader(slot), stranger)

@@ -94,7 +94,7 @@ def check_new_leader(cluster, gone, down):
 
 
 def compact_log(node, slot):
-    items = ask(node, f"/v1/admin/slots/{slot}/compact-log", {})["items"]
+    items = ask(node, "/v1/admin/compact-log", {"slot": slot})["items"]
     expect(all(item["first_index_after"] for item in items), f"a replica has not answered: {items}")
     return items
 
@@ -118,7 +118,7 @@ def check_effects(cluster, client):
     holders = cluster.holders(0)
     node = next(n for n in cluster.nodes if n not in holders)  # it hears of changes last
     ask(node, f"/v1/admin/nodes/{holders[0].id}:drain", {})
-    state = {n["id"]: n["state"] for n in ask(node, "/v1/nodes")["nodes"]}[holders[0].id]
+    state = {n["id"]: n["state"] for n in ask(node, "/v1/cluster")["nodes"]}[holders[0].id]
     expect(state == "draining", f"node {node.id} has drained a node, and then says it is {state}")
     wait_until(lambda: ask(node, "/v1/admin/placement")["done"], PATIENCE, "the drained node is empty")
 
@@ -132,7 +132,7 @@ def check_restart(cluster):
         node.settings["http"]["listen"] = f"127.0.0.1:{node.port}"
         node.write_config()
     first.start().wait_ready(path="/livez")
-    contacts = {n["id"]: n["last_contact_ms"] for n in ask(first, "/v1/nodes")["nodes"]}
+    contacts = {n["id"]: n["last_contact_ms"] for n in ask(first, "/v1/cluster")["nodes"]}
     others = cluster.others(first)
     expect(contacts == {first.id: 0, **{node.id: None for node in others}},
            f"contacts of a node that is alone: {contacts}")
@@ -151,7 +151,7 @@ def check_restart(cluster):
     expect(told == 1, f"the outage is logged {told} times")
     right = {node.id: f"127.0.0.1:{node.port}" for node in cluster.nodes}
     for node in cluster.nodes:  # a node is ready before it has met all others
-        wait_until(lambda at=node: {n["id"]: n["http_address"] for n in ask(at, "/v1/nodes")["nodes"]} == right,
+        wait_until(lambda at=node: {n["id"]: n["http_address"] for n in ask(at, "/v1/cluster")["nodes"]} == right,
                    PATIENCE, f"node {node.id} shows the addresses {right}")
 
 

@@ -31,9 +31,9 @@ def run(context):
     time.sleep(context.seconds / 3)
     expect(not third.is_ready(), "the empty node is ready")
     expect("replace" in third.log_text(1), "its log does not say how to replace it")
-    refused = wait_until(lambda: ask(cluster.node(1), "GET", "/v1/nodes/3")[1].get("refused"), PATIENCE,
+    refused = wait_until(lambda: ask(cluster.node(1), "GET", "/v1/cluster")[1]["nodes"][2].get("refused"), PATIENCE,
                          "node 1 has refused it, too")
-    expect("replace" in refused, f"/v1/nodes/3 does not say why: '{refused}'")
+    expect("replace" in refused, f"/v1/cluster does not say why: '{refused}'")
     joiner = make_joiner(context, cluster, 4)
     cluster.nodes.remove(third)
     add(context, cluster, joiner, replaces=3)

@@ -4,8 +4,8 @@ are equal."""
 import json
 import time
 
-from lib.checks import Failure, retry
-from lib.context import PATIENCE, expect, wait_until
+from lib.checks import retry
+from lib.context import PATIENCE, expect
 from .one_node import check_answers, check_metrics
 
 TITLE = "three nodes start in any order, with all kinds of load, without faults"
@@ -28,20 +28,6 @@ def check_views(cluster):
     return True
 
 
-def check_redirect(cluster):
-    """?redirect=1 redirects to the leader if another node leads the slot. Returns False if none leads it."""
-    for node in cluster.nodes:
-        status, headers, _ = node.get("/v1/channels/2/redirect/messages?redirect=1")
-        if status == 307:
-            port = int(headers["Location"].split("/")[2].split(":")[1])
-            expect(port in {n.port for n in cluster.others(node)}, f"redirects to {port}")
-            return True
-        if status == 503:
-            return False
-        expect(status == 200, f"redirect=1 returned {status}")
-    raise Failure("no node redirects, although only one can lead the slot")
-
-
 def run(context):
     cluster = context.cluster(3)
     order = list(cluster.nodes)
@@ -53,7 +39,6 @@ def run(context):
         node.wait_ready()
     cluster.settle()
     retry(lambda: check_views(cluster), PATIENCE, "every node sees all others up")
-    wait_until(lambda: check_redirect(cluster), PATIENCE, "a node redirects")
     loads = [context.load(cluster, {"W1": 2, "W2": 4}, rate=300),
              context.load(cluster, {"W6": 2, "W7": 1}, rate=80, channels=4)]
     time.sleep(context.seconds)

@@ -10,7 +10,7 @@
 
 /* The first row whose `request` is a prefix of the request gives the reply. */
 struct probe_row {
-    const char *request; /* "GET /v1/nodes" */
+    const char *request; /* "GET /v1/cluster" */
     const char *body;    /* NULL: close the connection */
     int status;          /* 0: 200 */
     int times;           /* use it only this often; 0: unlimited */

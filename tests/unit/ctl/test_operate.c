@@ -64,7 +64,7 @@ START_TEST(test_deletes_of_several_pages)
 }
 END_TEST
 
-/* Lines are written as the server sends them, with one heading. --limit counts records. */
+/* CSV has one heading. --limit counts records. */
 START_TEST(test_lines_of_several_pages)
 {
 #define HEADING "delete_id,reason\r\n"
@@ -77,8 +77,9 @@ START_TEST(test_lines_of_several_pages)
     ck_assert_str_eq(csv.out, HEADING "3-7,\"a\nb\"\r\n3-8,\"\"\r\n3-9,\"\"\r\n");
 #undef HEADING
     struct probe lines = {
-        .rows = {{"GET /v1/channels?limit=1000 ", "{\"channel_id\":\"a\"}\n", 200, 0, "Lethe-Next-Cursor: N\r\n"},
-                 {"GET /v1/channels?limit=1000&cursor=N ", "{\"channel_id\":\"b\"}\n"}}};
+        .rows = {{"GET /v1/channels?limit=1000 ",
+                  "{\"channels\":[{\"channel_id\":\"a\"}],\"more\":true,\"next_cursor\":\"N\"}"},
+                 {"GET /v1/channels?limit=1000&cursor=N ", "{\"channels\":[{\"channel_id\":\"b\"}]}"}}};
     ck_assert_int_eq(PROBE(&lines, "channels", "-o", "ndjson"), CTL_OK);
     ck_assert_str_eq(lines.out, "{\"channel_id\":\"a\"}\n{\"channel_id\":\"b\"}\n");
 }
@@ -190,18 +191,15 @@ END_TEST
 
 START_TEST(test_log)
 {
-    struct probe probe = {.rows = {{"POST /v1/admin/slots/3/compact-log",
-                                    "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
-                                    "\"first_index_after\":9,\"applied_index\":8,\"skipped_reason\":null}],"
-                                    "\"failed\":[]}"},
-                                   {"POST /v1/admin/compact-log",
-                                    "{\"items\":[{\"slot\":0,\"node\":1,\"skipped_reason\":\"nothing_to_do\"}],"
-                                    "\"failed\":[{\"slot\":1,\"code\":\"no_leader\"}]}"},
-                                   {"POST /v1/admin/delete-log/collect",
-                                    "{\"items\":[{\"slot\":0,\"floor_before\":1,\"floor_after\":1,\"removed\":0,"
-                                    "\"held_by\":[2,3]},{\"slot\":1,\"floor_before\":4,\"floor_after\":4,"
-                                    "\"held_by\":[]}]}"},
-                                   {"POST /v1/admin/slots/3/full-sync", "{\"slot\":3,\"node\":2,\"accepted\":true}"}}};
+    struct probe probe = {
+        .rows = {{"POST /v1/admin/compact-log", "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
+                                                "\"first_index_after\":9,\"applied_index\":8,\"skipped_reason\":null}],"
+                                                "\"failed\":[]}"},
+                 {"POST /v1/admin/delete-log/collect",
+                  "{\"items\":[{\"slot\":0,\"floor_before\":1,\"floor_after\":1,\"removed\":0,"
+                  "\"held_by\":[2,3]},{\"slot\":1,\"floor_before\":4,\"floor_after\":4,"
+                  "\"held_by\":[]}]}"},
+                 {"POST /v1/admin/slots/3/full-sync", "{\"slot\":3,\"node\":2,\"accepted\":true}"}}};
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3"), CTL_NOT_CONFIRMED);
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--through-index", "4", "--yes"), CTL_USAGE);
@@ -211,8 +209,10 @@ START_TEST(test_log)
     ck_assert_str_eq(probe.requests, "");
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3", "--keep", "7", "--through-index", "8", "--yes"),
                      CTL_OK);
-    ck_assert(probe_sent(&probe, "{\"keep\":7,\"through_index\":8}"));
+    ck_assert(probe_sent(&probe, "{\"slot\":3,\"keep\":7,\"through_index\":8}"));
     ck_assert(probe_said(&probe, "   3     1             1      9        8  -"));
+    probe.rows[0].body = "{\"items\":[{\"slot\":0,\"node\":1,\"skipped_reason\":\"nothing_to_do\"}],"
+                         "\"failed\":[{\"slot\":1,\"code\":\"no_leader\"}]}";
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--yes"), CTL_REFUSED);
     ck_assert(probe_said(&probe, "1 of 1 replicas had nothing"));
     ck_assert(probe_told(&probe, "no_leader"));

@@ -189,3 +189,23 @@ bool client_has(const struct client *client, const char *text)
 {
     return strstr(client->reply, text) != NULL;
 }
+
+void client_sync_body(struct client *client, const char *headers, char *ret, size_t size)
+{
+    ck_assert_int_eq(client_ask(client, "GET", "/v1/channels/2/room/messages", headers, NULL), 200);
+    const char *member = strstr(client->body, "\"position\":");
+    ck_assert_ptr_nonnull(member);
+    snprintf(ret, size, "{\"channels\":[{\"channel_type\":2,\"channel_id\":\"room\",%.*s}]}", (int)strcspn(member, ","),
+             member);
+}
+
+void client_begin_sync(struct client *client, const char *headers)
+{
+    char body[256], text[1024];
+    client_sync_body(client, headers, body, sizeof(body));
+    snprintf(text, sizeof(text),
+             "POST /v1/channels:sync?wait=30s HTTP/1.1\r\nHost: x\r\nContent-Type: "
+             "application/json\r\n%sContent-Length: %zu\r\n\r\n%s",
+             headers == NULL ? "" : headers, strlen(body), body);
+    client_send(client, text, strlen(text));
+}

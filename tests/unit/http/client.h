@@ -38,5 +38,9 @@ bool client_read(struct client *client, int timeout_ms);
 int client_ask(struct client *client, const char *method, const char *target, const char *headers, const char *body);
 bool client_has(const struct client *client,
                 const char *text); /* Returns whether text is in the reply, head or body. */
+/* Writes the body of a sync that knows all of the channel 2/room. headers: for the read of its page, or NULL. */
+void client_sync_body(struct client *client, const char *headers, char *ret, size_t size);
+/* Sends such a sync, which waits for 30 seconds. Does not read the reply. */
+void client_begin_sync(struct client *client, const char *headers);
 
 #endif

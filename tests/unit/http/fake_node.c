@@ -746,18 +746,13 @@ static enum err resolve(struct fake_channel *channel, const struct msg_delete_re
         }
         return OK;
     }
-    if (request->form == MSG_DELETE_THROUGH) {
-        if (request->through_seq > last && !request->clamp)
-            return why_set(why, ERR_END_BEYOND_LAST, "the last message is %llu", (unsigned long long)last);
-        end = request->through_seq > last ? last : request->through_seq;
-    } else if (request->form == MSG_DELETE_ALL) {
+    if (request->form == MSG_DELETE_ALL)
         end = last;
-    } else if (request->form == MSG_DELETE_KEEP) {
+    else if (request->form == MSG_DELETE_KEEP)
         end = last > request->keep ? last - request->keep : 0;
-    } else {
+    else
         while (end < last && channel->messages[end].message.timestamp_ms < request->before_ms)
             end++;
-    }
     if (end > 0)
         ranges_add(ranges, 1, end);
     return OK;
@@ -1176,22 +1171,6 @@ enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
     return jobs_cancel(node->jobs, id, 2000, why);
 }
 
-static enum err find_message_id(struct node *node, struct channel name, uint64_t message_id, struct arena *arena,
-                                struct msg_message *ret, struct why *why)
-{
-    enum err err = ERR_NOT_FOUND;
-    mutex_lock(&node->lock);
-    struct fake_channel *channel = find(node, name);
-    for (uint64_t i = 0; channel != NULL && i < channel->count; i++) {
-        if (channel->messages[i].message.message_id != message_id || ranges_has(&channel->deleted, i + 1))
-            continue;
-        *ret = copy_message(&channel->messages[i].message, arena);
-        err = OK;
-    }
-    mutex_unlock(&node->lock);
-    return err == OK ? OK : why_set(why, err, "no such message");
-}
-
 /* ---- users ----------------------------------------------------------------------------------- */
 static int compare_names(struct channel a, struct channel b)
 {
@@ -1285,8 +1264,6 @@ static enum err ask(struct node *node, const struct msg_query *query, struct are
     case MSG_QUERY_MESSAGE:
         return get_message(node, query->channel, query->number, arena, &ret->message, &ret->delete_index,
                            &ret->applied_index, why);
-    case MSG_QUERY_MESSAGE_ID:
-        return find_message_id(node, query->channel, query->number, arena, &ret->message, why);
     case MSG_QUERY_CHANNEL:
         return get_channel(node, query->channel, arena, &ret->channel, why);
     case MSG_QUERY_CHANNELS:

@@ -241,11 +241,12 @@ static int ask_from(const char *source, const char *method, const char *target, 
     return status;
 }
 
-/* One client address cannot take all connections and long polls, however busy they are. */
+/* One client address cannot take all connections and places of readers, however busy they are. */
 START_TEST(one_address_leaves_connections)
 {
     enum { LIMIT = 16 };
-    static const char poll[] = "GET " MESSAGES "?after_seq=0&wait=30s HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char poll[] =
+        "POST /v1/channels:sync?wait=30s HTTP/1.1\r\nHost: x\r\n" JSON "Content-Length: 15\r\n\r\n{\"channels\":[]}";
     struct client busy[LIMIT];
     set_options();
     options.max_connections = LIMIT;
@@ -260,7 +261,7 @@ START_TEST(one_address_leaves_connections)
     ck_assert_int_eq(ask_from("127.0.0.1", "GET", MESSAGES, NULL), 503);
     ck_assert_int_eq(ask_from("127.0.0.1", "GET", "/readyz", NULL), 200);
     ck_assert_int_eq(ask_from("127.0.0.2", "GET", MESSAGES, NULL), 200);
-    ck_assert_int_eq(ask_from("127.0.0.2", "GET", MESSAGES "?after_seq=0&wait=10ms", NULL), 200);
+    ck_assert_int_eq(ask_from("127.0.0.2", "POST", "/v1/channels:sync?wait=10ms", "{\"channels\":[]}"), 200);
     for (int i = 0; i < LIMIT; i++)
         client_close(&busy[i]);
     stop();

@@ -328,13 +328,13 @@ START_TEST(denied_requests_are_logged)
 }
 END_TEST
 
-/* An open tail or long poll ends when its token is revoked, or no longer allows the channel. */
+/* A tail or a waiting sync ends when its token is revoked, or no longer allows the channel. */
 START_TEST(revoked_tokens_end_streams)
 {
     static const char *const before[][2] = {
         {"gone", "read"}, {"less", "read"}, {"stays", "read@2/r"}, {"admin", "admin"}};
     static const char *const after[][2] = {{"less", "read@2/other,write"}, {"stays", "read"}, {"admin", "admin"}};
-    static const char request[] = "GET /v1/channels/2/room/messages%s HTTP/1.1\r\nHost: x\r\n"
+    static const char request[] = "GET /v1/channels/2/room/messages:tail HTTP/1.1\r\nHost: x\r\n"
                                   "Authorization: Bearer token-of-%s-------\r\n\r\n";
     struct client tails[3], poll;
     struct why why;
@@ -342,12 +342,11 @@ START_TEST(revoked_tokens_end_streams)
     start(before, ARRAY_LEN(before));
     for (size_t i = 0; i < ARRAY_LEN(tails); i++) {
         client_open(&tails[i], http_address(http));
-        snprintf(text, sizeof(text), request, ":tail", before[i][0]);
+        snprintf(text, sizeof(text), request, before[i][0]);
         client_send(&tails[i], text, strlen(text));
     }
     client_open(&poll, http_address(http));
-    snprintf(text, sizeof(text), request, "?after_seq=0&wait=20s", "gone");
-    client_send(&poll, text, strlen(text));
+    client_begin_sync(&poll, "Authorization: Bearer token-of-gone-------\r\n");
     unit_wait_for(http->shared.readers_count == ARRAY_LEN(tails) + 1);
     write_tokens(after, ARRAY_LEN(after));
     ck_assert_int_eq(http_reload_tokens(http, &why), OK);

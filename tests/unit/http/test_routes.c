@@ -211,8 +211,6 @@ static void check_offers(const struct route *route, json_t *operation)
     json_t *done = json_object_get(responses, "200");
     if (done == NULL) /* for routes that start a job */
         done = json_object_get(responses, "202");
-    if (done == NULL) /* for streams */
-        done = json_object_get(responses, "101");
     json_t *content = json_object_get(done, "content");
     size_t offers = 0;
     for (; offers < ROUTE_OFFERS_MAX && route->offers[offers] != MEDIA_NONE; offers++) {
@@ -235,11 +233,19 @@ static void check_access(const struct route *route, json_t *operation)
                   route->path);
 }
 
+/* The files of the status page are no operations of the API. */
+static bool is_status_page(const struct route *route)
+{
+    return strcmp(route->name, "ui") == 0;
+}
+
 START_TEST(all_routes_are_described)
 {
     json_t *doc = load(), *paths = get(doc, "paths");
     char method[16];
     for (uint32_t i = 0; i < routes_count; i++) {
+        if (is_status_page(&routes[i]))
+            continue;
         json_t *path = json_object_get(paths, routes[i].path);
         json_t *operation = json_object_get(path, lower(routes[i].method, method));
         ck_assert_msg(operation != NULL, "%s %s is not described", routes[i].method, routes[i].path);
@@ -269,6 +275,8 @@ START_TEST(all_descriptions_have_routes)
             count++;
         }
     }
+    for (uint32_t i = 0; i < routes_count; i++)
+        count += is_status_page(&routes[i]);
     ck_assert_uint_eq(count, routes_count);
     json_decref(doc);
 }

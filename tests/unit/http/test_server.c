@@ -90,16 +90,13 @@ enum MHD_Result __wrap_MHD_add_response_header(struct MHD_Response *response, co
 
 START_TEST(a_reply_that_lacks_a_header_is_not_sent)
 {
-    static const char *const names[] = {"Content-Type", "Lethe-Applied-Index", "Lethe-Deleted"};
+    static const char *const names[] = {"Content-Type", "Lethe-Applied-Index", "ETag"};
     start();
-    for (int i = 0; i < 3; i++)
-        ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(ask("DELETE", MESSAGES "?start_seq=2&end_seq=2", NULL, NULL), 200);
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        ck_assert_int_eq(ask("GET", MESSAGES, "Accept: application/x-ndjson\r\n", NULL), 200);
+        ck_assert_int_eq(ask("GET", MESSAGES, NULL, NULL), 200);
         ck_assert_msg(client_has(&client, names[i]), "no %s", names[i]);
         refused_header = names[i];
-        ck_assert_int_eq(ask("GET", MESSAGES, "Accept: application/x-ndjson\r\n", NULL), 0);
+        ck_assert_int_eq(ask("GET", MESSAGES, NULL, NULL), 0);
         refused_header = NULL;
         client_close(&client);
         client_open(&client, http_address(http));
@@ -212,32 +209,6 @@ START_TEST(errors_have_their_status)
     ck_assert_uint_eq(fake_node_refused_early(node), 2);
     ck_assert_int_eq(ask("GET", MESSAGES, NULL, NULL), 503);
     ck_assert_uint_eq(fake_node_commands(node), 0);
-    stop();
-}
-END_TEST
-
-/* Expects a single Location header: the server's own scheme, the address of the other node, and the
- * target as it was sent. */
-static void expect_redirect(const char *rest)
-{
-    char wanted[256];
-    snprintf(wanted, sizeof(wanted), "\r\nLocation: %s://%s\r\n", client_certificates() == NULL ? "http" : "https",
-             rest);
-    const char *found = strstr(client.reply, wanted);
-    ck_assert_msg(found != NULL, "no%sin%s", wanted, client.reply);
-    ck_assert_ptr_null(strstr(found + 2, "\r\nLocation:"));
-}
-
-START_TEST(redirects_on_request)
-{
-    start();
-    fake_node_set_follower(node, 1);
-    fake_node_fail(node, NODE_CALL_COMMAND, ERR_NOT_LEADER, 2);
-    ck_assert_int_eq(post(MESSAGES "?redirect=1", "{\"payload\":\"\"}"), 307);
-    expect_redirect("127.0.0.1:7002" MESSAGES "?redirect=1");
-    ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 503);
-    fake_node_fail(node, NODE_CALL_COMMAND, ERR_NOT_LEADER, 9);
-    ck_assert_int_eq(post(MESSAGES "?redirect=1", "{\"payload\":\"\"}"), 503);
     stop();
 }
 END_TEST
@@ -369,7 +340,7 @@ START_TEST(admin_requests)
     start();
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{\"through_index\":7,\"keep\":1}"), 200);
+    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"slot\":3,\"through_index\":7,\"keep\":1}"), 200);
     ck_assert(client_has(&client, "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
                                   "\"first_index_after\":7,\"applied_index\":1,"
                                   "\"skipped_reason\":null},"));
@@ -377,7 +348,7 @@ START_TEST(admin_requests)
     ck_assert_int_eq(ask("POST", "/v1/admin/compact-log", NULL, NULL), 200);
     ck_assert(client_has(&client, "{\"slot\":15,\"node\":2,"));
     ck_assert_int_eq(post("/v1/admin/compact-log", "{\"through_index\":7}"), 400);
-    ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{\"through_index\":0}"), 400);
+    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"slot\":3,\"through_index\":0}"), 400);
     ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":2,\"force_floor\":true}"), 200);
     ck_assert_str_eq(client.body, "{\"items\":[{\"slot\":2,\"floor_before\":1,\"floor_after\":1,"
                                   "\"removed\":1,\"held_by\":[]}],\"failed\":[]}");
@@ -513,7 +484,7 @@ START_TEST(failed_admin_requests)
 {
     start();
     fake_node_fail(node, NODE_CALL_COMPACT, ERR_NO_LEADER, 0);
-    ck_assert_int_eq(post("/v1/admin/slots/3/compact-log", "{}"), 503);
+    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"slot\":3,}"), 503);
     ck_assert_int_eq(post("/v1/admin/compact-log", "{}"), 200);
     ck_assert(client_has(&client, "{\"items\":[],\"failed\":[{\"slot\":0,"));
     ck_assert(client_has(&client, "\"code\":\"no_leader\"},{\"slot\":1,"));
@@ -547,7 +518,7 @@ START_TEST(returns_the_configuration)
 }
 END_TEST
 
-/* ---- long polls ------------------------------------------------------------------------------------ */
+/* ---- syncs that wait ------------------------------------------------------------------------------- */
 static void send_later(void *arg)
 {
     struct client other;
@@ -558,38 +529,24 @@ static void send_later(void *arg)
     client_close(&other);
 }
 
-START_TEST(long_poll_returns_a_message)
+START_TEST(waiting_sync_returns_a_message)
 {
     struct thread sender = {.is_started = false};
     start();
+    char body[256];
+    client_sync_body(&client, NULL, body, sizeof(body));
     uint64_t before_ms = clock_mono_ms();
     ck_assert_int_eq(thread_start(&sender, "sender", send_later, NULL), OK);
-    ck_assert_int_eq(ask("GET", MESSAGES "?after_seq=0&wait=20s", NULL, NULL), 200);
+    ck_assert_int_eq(post("/v1/channels:sync?wait=20s", body), 200);
     ck_assert_uint_ge(clock_mono_ms() - before_ms, 140);
     ck_assert_uint_le(clock_mono_ms() - before_ms, 15000);
     ck_assert(client_has(&client, "\"messages\":[{\"message_seq\":1,"));
     thread_join(&sender);
+    client_sync_body(&client, NULL, body, sizeof(body));
     before_ms = clock_mono_ms();
-    ck_assert_int_eq(ask("GET", MESSAGES "?after_seq=1&wait=200ms", NULL, NULL), 200);
+    ck_assert_int_eq(post("/v1/channels:sync?wait=200ms", body), 200);
     ck_assert_uint_ge(clock_mono_ms() - before_ms, 190);
-    ck_assert(client_has(&client, "\"messages\":[],"));
-    stop();
-}
-END_TEST
-
-/* The requested consistency also applies at the end of the wait, and its errors are reported. */
-START_TEST(long_poll_without_leader)
-{
-    unit_clock_stop();
-    start();
-    client_send(&client, "GET " MESSAGES "?after_seq=0&wait=300ms HTTP/1.1\r\nHost: x\r\n\r\n",
-                strlen("GET " MESSAGES "?after_seq=0&wait=300ms HTTP/1.1\r\nHost: x\r\n\r\n"));
-    usleep(100000);
-    fake_node_fail(node, NODE_CALL_READ, ERR_NO_LEADER, 0);
-    unit_clock_run();
-    ck_assert(client_read(&client, UNIT_WAIT_MS));
-    ck_assert_int_eq(client.status, 503);
-    ck_assert(client_has(&client, "\"code\":\"no_leader\""));
+    ck_assert(client_has(&client, "\"channels\":[]"));
     stop();
 }
 END_TEST
@@ -810,10 +767,6 @@ START_TEST(contradictory_headers)
     ck_assert_int_eq(ask("GET", MESSAGES, "Content-Encoding: gzip\r\n", NULL), 200);
     ck_assert_int_eq(ask("POST", "http://proxied:80" MESSAGES, JSON, body), 201);
     ck_assert(client_has(&client, "Location: " MESSAGES "/2\r\n"));
-    fake_node_set_follower(node, 1);
-    fake_node_fail(node, NODE_CALL_COMMAND, ERR_NOT_LEADER, 2);
-    ck_assert_int_eq(ask("POST", "http://proxied" MESSAGES "?redirect=1", JSON, body), 307);
-    expect_redirect("127.0.0.1:7002" MESSAGES "?redirect=1");
     stop();
 }
 END_TEST
@@ -884,7 +837,6 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  most_deletes_are_short,
                                  errors_have_their_status,
                                  delete_of_unknown_outcome_names_its_ranges,
-                                 redirects_on_request,
                                  slots_show_the_leaders_view,
                                  checks_conditions,
                                  delete_status_waits_for_replicas,
@@ -895,8 +847,7 @@ static const TTest *const *all_tests(size_t *ret_count)
                                  jobs_of_other_nodes,
                                  failed_admin_requests,
                                  returns_the_configuration,
-                                 long_poll_returns_a_message,
-                                 long_poll_without_leader,
+                                 waiting_sync_returns_a_message,
                                  raw_nul_in_the_target,
                                  two_lengths,
                                  body_in_chunks,

@@ -257,7 +257,9 @@ START_TEST(unread_tail)
         got += (size_t)len;
     ck_assert_uint_lt(got, (uint64_t)PAYLOAD * COUNT); /* disconnected; this is what the kernel had buffered */
     client_open(&sender, http_address(http));          /* the place is free again */
-    ck_assert_int_eq(client_ask(&sender, "GET", "/v1/channels/1/a/messages?after_seq=99&wait=10ms", NULL, NULL), 200);
+    ck_assert_int_eq(client_ask(&sender, "POST", "/v1/channels:sync?wait=10ms", "Content-Type: application/json\r\n",
+                                "{\"channels\":[]}"),
+                     200);
     client_close(&sender);
     client_close(&client);
     client_close(&lazy);

@@ -178,15 +178,11 @@ static void compare_singles(const struct model *model, const struct model_channe
         if (!want->deleted) {
             ck_assert_int_eq(err, OK);
             compare_message(channel, &got);
-            ck_assert_ok(msg_find_message_id(rig->msg, channel_of(channel->name), want->id, &rig->arena, &got, why));
-            ck_assert_uint_eq(got.seq, seq);
             continue;
         }
         ck_assert_int_eq(err, ERR_SEQ_DELETED);
         if (want->delete_index > slot->floor)
             ck_assert_uint_eq(delete_index, want->delete_index);
-        ck_assert_int_eq(msg_find_message_id(rig->msg, channel_of(channel->name), want->id, &rig->arena, &got, NULL),
-                         ERR_NOT_FOUND);
     }
     struct msg_page page;
     struct msg_query query = {.channel = channel_of(channel->name), .seqs = seqs, .seqs_count = 8};

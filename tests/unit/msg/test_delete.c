@@ -321,9 +321,6 @@ START_TEST(previews_resolve_every_form)
     result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 5000});
     assert_ranges(result.ranges, result.ranges_count, "3-4");
     ck_assert(!preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_BEFORE, .before_ms = 3000}).logged);
-    result = preview(&rig, (struct msg_delete_request){.form = MSG_DELETE_THROUGH, .through_seq = 4});
-    assert_ranges(result.ranges, result.ranges_count, "1-4");
-    ck_assert_uint_eq(result.deleted_count, 2);
     struct range ranges[] = {{1, 3}, {4, 6}, {9, 12}};
     request =
         (struct msg_delete_request){.form = MSG_DELETE_RANGES, .ranges = ranges, .ranges_count = 3, .clamp = true};

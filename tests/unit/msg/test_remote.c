@@ -47,7 +47,6 @@ static const struct msg_query queries[] = {
      .names = names,
      .names_count = 2,
      .from_uid = {(const uint8_t *)"who", 3}},
-    {.kind = MSG_QUERY_MESSAGE_ID, .channel = named, .number = 12},
     {.kind = MSG_QUERY_CHANNEL, .channel = named},
     {.kind = MSG_QUERY_CHANNELS,
      .channels = {.slot = 4095,
@@ -72,7 +71,6 @@ static const struct msg_query queries[] = {
                  .form = MSG_DELETE_BEFORE,
                  .ranges = ranges,
                  .ranges_count = 3,
-                 .through_seq = 11,
                  .keep = 12,
                  .before_ms = 13,
                  .clamp = true}},
@@ -155,7 +153,6 @@ static void same_lists(const struct msg_query *got, const struct msg_query *want
         SAME_CHANNEL(preview.channel);
         SAME(preview.form);
         same_ranges(got->preview.ranges, got->preview.ranges_count, want->preview.ranges, want->preview.ranges_count);
-        SAME(preview.through_seq);
         SAME(preview.keep);
         SAME(preview.before_ms);
         SAME(preview.clamp);
@@ -472,7 +469,7 @@ static void same_of_kind(uint8_t kind, const struct msg_answer *got, const struc
 {
     if (kind == MSG_QUERY_PAGE || kind == MSG_QUERY_SEQS || kind == MSG_QUERY_CLIENT_MSG_NO) {
         same_page(&got->page, &want->page);
-    } else if (kind == MSG_QUERY_MESSAGE || kind == MSG_QUERY_MESSAGE_ID) {
+    } else if (kind == MSG_QUERY_MESSAGE) {
         same_message(&got->message, &want->message);
     } else if (kind == MSG_QUERY_CHANNEL) {
         same_channel(&got->channel, &want->channel);

@@ -126,7 +126,6 @@ START_TEST(every_kind_of_query_is_answered_by_the_leader)
         {.kind = MSG_QUERY_MESSAGE, .channel = c, .number = 900}, /* does not exist */
         {.kind = MSG_QUERY_SEQS, .channel = c, .seqs = seqs, .seqs_count = 4},
         {.kind = MSG_QUERY_CLIENT_MSG_NO, .channel = c, .names = &name, .names_count = 1},
-        {.kind = MSG_QUERY_MESSAGE_ID, .channel = c, .number = 12345},
         {.kind = MSG_QUERY_CHANNEL, .channel = c},
         {.kind = MSG_QUERY_CHANNEL, .channel = test_channel("nothing")},
         {.kind = MSG_QUERY_CHANNELS, .channels = {.type = -1, .limit = 10}},
@@ -136,7 +135,7 @@ START_TEST(every_kind_of_query_is_answered_by_the_leader)
         {.kind = MSG_QUERY_PREVIEW, .preview = {.channel = c, .ranges = ranges, .ranges_count = 2, .clamp = true}},
         {.kind = MSG_QUERY_PREVIEW, .preview = {.channel = c, .form = MSG_DELETE_KEEP, .keep = 3}},
         {.kind = MSG_QUERY_PREVIEW, /* beyond the end */
-         .preview = {.channel = c, .form = MSG_DELETE_THROUGH, .through_seq = 900}},
+         .preview = {.channel = c, .form = MSG_DELETE_RANGES, .ranges = &(struct range){1, 900}, .ranges_count = 1}},
     };
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         expect_same(world, leader, away, &queries[i], NODE_LINEARIZABLE);
@@ -173,7 +172,6 @@ START_TEST(a_forwarded_read_shows_the_newest_state)
 }
 END_TEST
 
-/* Local reads, and reads of clients that want a redirect, are refused. */
 START_TEST(local_reads_are_refused_during_an_install)
 {
     node_id leader, away;
@@ -185,12 +183,6 @@ START_TEST(local_reads_are_refused_during_an_install)
     ck_assert_int_eq(call.call.err, ERR_UNREADY);
     ck_assert_ptr_nonnull(strstr(call.call.why.text, "being brought up to date"));
     ck_assert_uint_gt(call.call.retry_after_ms, 0);
-    test_call_done(&call);
-    ck_assert_int_eq(test_call_query(world, away, &call, 0, NODE_LINEARIZABLE, &query, 1000), OK);
-    call.call.no_forward = true;
-    test_wait(world, &call, 1100);
-    ck_assert_int_eq(call.call.err, ERR_NOT_LEADER);
-    ck_assert_uint_eq(call.call.leader, leader);
     test_call_done(&call);
     world_free(world);
 }

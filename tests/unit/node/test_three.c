@@ -171,12 +171,6 @@ START_TEST(a_follower_reads_and_forwards_commands)
     ck_assert_uint_eq(call.call.result->deleted.ranges_count, 1);
     ck_assert_uint_eq(call.call.result->deleted.ranges[0].end, 1);
     test_call_done(&call);
-    ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_append("c", "z", NULL), 1000), OK);
-    call.call.no_forward = true;
-    world_settle(world, NULL);
-    ck_assert_int_eq(call.call.err, ERR_NOT_LEADER);
-    ck_assert_uint_eq(call.call.leader, leader);
-    test_call_done(&call);
     /* The request is delivered, but the answer is lost, so the outcome is unknown. */
     world_cut(world, leader, follower, true);
     ck_assert_int_eq(test_call_command(world, follower, &call, 0, test_append("c", "z", NULL), 500), OK);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What each client address uses: connections, long polls and memory. One address gets at most three quarters of
+/* What each client address uses: connections, waiting readers and memory. One address gets at most three quarters of
  * each, so that one greedy client does not keep others out. IPv6 addresses are counted by their first 64 bits,
  * because one host can use all addresses below them. Thread: any. */
 #ifndef HTTP_ADDRESS_LIMITS_H

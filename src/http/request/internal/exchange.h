@@ -67,10 +67,8 @@ struct exchange {
     request_stream_more *stream_more; /* NULL: the reply is req.out */
     bool has_part;                    /* a worker has called stream_more, which returned: */
     enum stream_next part_next;
-    struct blob *part_answer;  /* owned; memory of the current part, like `part` */
-    size_t streamed;           /* bytes of req.out that were passed to the library */
-    request_handler *on_lines; /* not NULL: see request_upgrade */
-    request_starter *start_together;
+    struct blob *part_answer; /* owned; memory of the current part, like `part` */
+    size_t streamed;          /* bytes of req.out that were passed to the library */
 
     struct request req; /* everything from req.arena on stays for the next request */
     struct arena part;  /* what `more` of a stream read; released when it returns. Or request_scratch */
@@ -106,7 +104,7 @@ uint64_t exchange_memory(const struct exchange *ex);
 void exchange_forget(struct exchange *ex);
 /* Frees what a stream needed to write its current part. */
 void exchange_end_part(struct exchange *ex);
-/* Counts a long poll or stream. Returns false if there are too many, in all or from this address. */
+/* Counts a waiting sync or stream. Returns false if there are too many, in all or from this address. */
 bool exchange_count_reader(struct exchange *ex);
 /* Returns a request to its loop. After that, it may end at any time. Thread: a worker's, or as request_end_call */
 void exchange_give_back(struct exchange *ex, uint32_t kind);
