@@ -227,8 +227,8 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/from_seq'
-      - $ref: '#/components/parameters/to_seq'
+      - $ref: '#/components/parameters/start_seq'
+      - $ref: '#/components/parameters/end_seq'
       - $ref: '#/components/parameters/after_seq'
       - $ref: '#/components/parameters/before_seq'
       - $ref: '#/components/parameters/limit'
@@ -272,8 +272,8 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/start_seq'
-      - $ref: '#/components/parameters/end_seq'
+      - $ref: '#/components/parameters/delete_start_seq'
+      - $ref: '#/components/parameters/delete_end_seq'
       - $ref: '#/components/parameters/reason'
       - $ref: '#/components/parameters/operator'
       - $ref: '#/components/parameters/dry_run'
@@ -391,6 +391,7 @@ paths:
       - messages
       summary: Replaces the payload of a message, and deletes the old one.
       description: >-
+        `erase`, `reason` and `operator` are members of a JSON body, and parameters only with a raw one.
         Seq, id, sender and timestamp stay. The old payload is purged like a deleted message, and `delete_id` gives its
         state and its certificate. The token needs the roles `write` and `delete` for the channel. After a 504, repeat
         the request. Errors: 404 `seq_not_found`; 410 `seq_deleted`; 412 `version_mismatch`, with the present `version`;
@@ -480,8 +481,6 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/clamp'
-      - $ref: '#/components/parameters/dry_run'
       - $ref: '#/components/parameters/if_match'
       - $ref: '#/components/parameters/pretty'
       requestBody:
@@ -713,8 +712,8 @@ paths:
                     payload: hello
                     payload_encoding: utf8
                   gap:
-                  - 1
-                  - 94
+                    start_seq: 1
+                    end_seq: 94
         default:
           $ref: '#/components/responses/Error'
   /v1/messages:batch:
@@ -770,7 +769,6 @@ paths:
       parameters:
       - $ref: '#/components/parameters/delete_id'
       - $ref: '#/components/parameters/certificate_wait'
-      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -796,8 +794,8 @@ paths:
       summary: Returns the state of a delete on each node.
       parameters:
       - $ref: '#/components/parameters/delete_id'
+      - $ref: '#/components/parameters/wait_for'
       - $ref: '#/components/parameters/wait'
-      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -1083,6 +1081,11 @@ paths:
         schema:
           type: string
           example: 00112233445566778899aabbccddeeff
+      - name: forget_channels
+        in: query
+        description: Also remove the user's channels that have no messages afterwards, with their names and their retention.
+        schema:
+          type: boolean
       - name: block
         in: query
         description: >-
@@ -1497,7 +1500,7 @@ paths:
                 $ref: '#/components/schemas/Slot'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/slots/{slot}/transfer-leader:
+  /v1/admin/slots/{slot}:transfer-leader:
     post:
       operationId: transferLeader
       tags:
@@ -1665,7 +1668,7 @@ paths:
       tags:
       - messages
       summary: >-
-        Exports the messages from `from_seq` (default 1) to `to_seq` (default the current last one), one per
+        Exports the messages from `start_seq` (default 1) to `end_seq` (default the current last one), one per
         line. Deleted ranges have their own lines, and so have ranges of messages whose stored data is damaged. The last
         line has the totals.
       description: >-
@@ -1674,8 +1677,8 @@ paths:
       parameters:
       - $ref: '#/components/parameters/channel_type'
       - $ref: '#/components/parameters/channel_id'
-      - $ref: '#/components/parameters/from_seq'
-      - $ref: '#/components/parameters/to_seq'
+      - $ref: '#/components/parameters/start_seq'
+      - $ref: '#/components/parameters/end_seq'
       - $ref: '#/components/parameters/consistency'
       - $ref: '#/components/parameters/max_staleness'
       - $ref: '#/components/parameters/min_index'
@@ -1789,7 +1792,7 @@ paths:
                 $ref: '#/components/schemas/Retention'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/leaders/balance:
+  /v1/admin/leaders:balance:
     post:
       operationId: balanceLeaders
       tags:
@@ -1819,7 +1822,7 @@ paths:
                 $ref: '#/components/schemas/BalanceResult'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/compact-log:
+  /v1/admin/log:compact:
     post:
       operationId: compactAllLogs
       tags:
@@ -1849,7 +1852,7 @@ paths:
                 $ref: '#/components/schemas/CompactResult'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/slots/{slot}/full-sync:
+  /v1/admin/slots/{slot}:full-sync:
     post:
       operationId: startFullSync
       tags:
@@ -1880,7 +1883,7 @@ paths:
                 $ref: '#/components/schemas/FullSyncResult'
         default:
           $ref: '#/components/responses/Error'
-  /v1/admin/delete-log/collect:
+  /v1/admin/delete-log:collect:
     post:
       operationId: collectDeleteLog
       tags:
@@ -2097,7 +2100,6 @@ paths:
       parameters:
       - $ref: '#/components/parameters/job_id'
       - $ref: '#/components/parameters/certificate_wait'
-      - $ref: '#/components/parameters/timeout'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2123,7 +2125,7 @@ paths:
         and 404 if the node no longer has the job.
       parameters:
       - $ref: '#/components/parameters/job_id'
-      - name: wait
+      - name: wait_for
         in: query
         description: >-
           Waits until a job that deletes messages has ended, and all nodes have purged its messages, or all consumers concerned
@@ -2133,7 +2135,7 @@ paths:
           enum:
           - purged
           - confirmed
-      - $ref: '#/components/parameters/timeout'
+      - $ref: '#/components/parameters/wait'
       - $ref: '#/components/parameters/pretty'
       responses:
         '200':
@@ -2685,6 +2687,7 @@ paths:
                   format: int64
                 limit:
                   type: integer
+                  format: int64
                   description: number of messages; 0 or absent means 100, and values above 10000 mean 10000
                 pull_mode:
                   type: integer
@@ -2925,6 +2928,7 @@ components:
           format: int64
         version:
           type: integer
+          format: int64
           description: 'with `version_mismatch`: the present version of the message'
         index:
           type: integer
@@ -2933,10 +2937,7 @@ components:
           type: array
           description: the seqs that a delete of unknown outcome selected
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
         checks:
           type: array
           items:
@@ -3097,6 +3098,7 @@ components:
           maxLength: 128
         expected_last_seq:
           type: integer
+          format: int64
           minimum: 0
         timestamp:
           type: integer
@@ -3106,9 +3108,10 @@ components:
             The original time, in milliseconds since 1970. Pages, `before` and limits by age use it. It must not be before
             the channel's last message, also if that is deleted, and not in the future. Default: the time of arrival.
         ttl:
+          type: string
           description: >-
             The message is deleted this long after its `timestamp`, with an ordinary delete (operator `retention`, reason
-            `ttl`). 1 to 4294967295 whole seconds, as a number or as a duration like `"90s"`, `"24h"` or `"7d"`.
+            `ttl`). 1 to 4294967295 whole seconds, as a duration like `"90s"`, `"24h"` or `"7d"`.
       required:
       - payload
     OriginalMembers:
@@ -3148,9 +3151,9 @@ components:
         its last seq.
       properties:
         deleted:
-          $ref: '#/components/schemas/Interval'
+          $ref: '#/components/schemas/SeqRange'
         skipped:
-          $ref: '#/components/schemas/Interval'
+          $ref: '#/components/schemas/SeqRange'
         timestamp:
           type: integer
           format: int64
@@ -3222,6 +3225,15 @@ components:
           description: >-
             The version to replace: 1 if the message was never edited. It is required, so that a late retry cannot
             bring a replaced payload back.
+        erase:
+          type: boolean
+          description: Purges the old payload now, not within `erasure.deadline`.
+        reason:
+          type: string
+          maxLength: 256
+        operator:
+          type: string
+          maxLength: 256
       required:
       - payload
       - expected_version
@@ -3230,6 +3242,7 @@ components:
       properties:
         channel_type:
           type: integer
+          format: int64
         channel_id:
           type: string
         message_seq:
@@ -3237,6 +3250,7 @@ components:
           format: int64
         version:
           type: integer
+          format: int64
         edited_at:
           type: integer
           format: int64
@@ -3248,6 +3262,7 @@ components:
           description: of the old payload, for `GET /v1/deletes/{delete_id}`
         slot:
           type: integer
+          format: int64
         log_index:
           type: integer
           format: int64
@@ -3353,6 +3368,7 @@ components:
           format: int64
         version:
           type: integer
+          format: int64
           description: Only if the message was edited. Otherwise its version is 1.
           example: 2
         edited_at:
@@ -3377,8 +3393,9 @@ components:
       - timestamp
       - payload
       - payload_encoding
-    Interval:
+    SeqRange:
       type: object
+      description: A range of seqs, including both ends.
       properties:
         start_seq:
           type: integer
@@ -3436,7 +3453,7 @@ components:
         deleted:
           type: array
           items:
-            $ref: '#/components/schemas/Interval'
+            $ref: '#/components/schemas/SeqRange'
         damaged:
           type: array
           description: >-
@@ -3444,7 +3461,7 @@ components:
             replica; otherwise another replica has them. If the newest messages are damaged, their number is unknown:
             then only the first of them is listed, and `last_seq` is the one before it.
           items:
-            $ref: '#/components/schemas/Interval'
+            $ref: '#/components/schemas/SeqRange'
         first_seq:
           type: integer
           format: int64
@@ -3460,7 +3477,7 @@ components:
         position:
           type: string
           description: >-
-            An opaque string for the parameter `position`, a tail or a sync. They return the messages after this page,
+            An opaque string for a tail or a sync. They return the messages after this page,
             and every delete since. After `next_cursor`, it covers the earlier pages too. If you add a page to messages
             that you have stored before, keep your position instead.
         read:
@@ -3541,6 +3558,7 @@ components:
           type: string
         status:
           type: integer
+          format: int64
           description: >-
             200, or the status of an error of this channel alone. 400 `bad_position`: the position is damaged or of
             another channel. 410 `unknown_history`: it is from before a restore, or of another cluster.
@@ -3559,7 +3577,7 @@ components:
         deleted:
           type: array
           description: >-
-            Drop the messages in these ranges `[start_seq, end_seq]`.
+            Drop the messages in these ranges.
             Ranges can be long, and can have seqs that you never had.
           items:
             $ref: '#/components/schemas/SeqRange'
@@ -3587,13 +3605,6 @@ components:
           $ref: '#/components/schemas/Code'
         detail:
           type: string
-    SeqRange:
-      type: array
-      minItems: 2
-      maxItems: 2
-      items:
-        type: integer
-        format: int64
     Channel:
       type: object
       properties:
@@ -3653,10 +3664,7 @@ components:
             message_count nor in deleted_count.
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
       required:
       - channel_type
       - channel_id
@@ -3703,14 +3711,7 @@ components:
         ranges:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
-              minimum: 1
-              maximum: 9223372036854775807
-            minItems: 2
-            maxItems: 2
+            $ref: '#/components/schemas/SeqRange'
           minItems: 1
           maxItems: 10000
         seqs:
@@ -3724,12 +3725,11 @@ components:
           maxItems: 10000
         keep:
           type: integer
+          format: int64
           minimum: 0
         before:
-          oneOf:
-          - type: string
-          - type: integer
-            format: int64
+          type: string
+          description: RFC 3339, milliseconds since 1970, or a duration before now like -30d
         reason:
           type: string
           maxLength: 256
@@ -3775,10 +3775,7 @@ components:
         ranges:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
         deleted_count:
           type: integer
           format: int64
@@ -3800,10 +3797,12 @@ components:
           type:
           - integer
           - 'null'
+          format: int64
         deleted_at:
           type:
           - integer
           - 'null'
+          format: int64
         replicas:
           description: >-
             The nodes that are known to have applied the delete, and the others that have a replica. `GET
@@ -3852,12 +3851,10 @@ components:
         ranges:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
         replaced_version:
           type: integer
+          format: int64
           description: >-
             Only if this was an edit. It deleted this version of the message in `ranges`, and no message. All earlier
             versions are purged with it.
@@ -3989,6 +3986,7 @@ components:
           type:
           - integer
           - 'null'
+          format: int64
         channel_prefix:
           type:
           - string
@@ -4064,12 +4062,10 @@ components:
         ranges:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
         replaced_version:
           type: integer
+          format: int64
           description: >-
             Only if this was an edit. It deleted this version of the message in `ranges`, and no message. All earlier
             versions are purged with it.
@@ -4133,6 +4129,7 @@ components:
           type:
           - integer
           - 'null'
+          format: int64
           description: Records up to this log index were removed. null if the list covers several slots
         more:
           type: boolean
@@ -4189,6 +4186,7 @@ components:
           type:
           - integer
           - 'null'
+          format: int64
           description: null if this node has not been connected to the other one since its start
         learner:
           type: boolean
@@ -4248,6 +4246,7 @@ components:
           format: int64
         replica_count:
           type: integer
+          format: int64
         done:
           type: boolean
           description: Every slot is held by exactly the nodes that should hold it.
@@ -4258,14 +4257,17 @@ components:
           description: latest operation on nodes, at /v1/jobs/{id}; null if there was none
         feature_level:
           type: integer
+          format: int64
           description: level in use; no node may run a version with a lower one
         slots:
           type: object
           properties:
             total:
               type: integer
+              format: int64
             settled:
               type: integer
+              format: int64
           required:
           - total
           - settled
@@ -4276,6 +4278,7 @@ components:
             properties:
               id:
                 type: integer
+                format: int64
               name:
                 type: string
               state:
@@ -4291,8 +4294,10 @@ components:
                 type: string
               slots_before:
                 type: integer
+                format: int64
               slots_after:
                 type: integer
+                format: int64
             required:
             - id
             - name
@@ -4308,14 +4313,17 @@ components:
             properties:
               slot:
                 type: integer
+                format: int64
               from:
                 type: array
                 items:
                   type: integer
+                  format: int64
               to:
                 type: array
                 items:
                   type: integer
+                  format: int64
             required:
             - slot
             - from
@@ -4340,6 +4348,7 @@ components:
           example: 0123456789abcdef
         replica_count:
           type: integer
+          format: int64
           description: replicas of each slot, if there are enough nodes
           example: 3
         nodes:
@@ -4365,6 +4374,7 @@ components:
           - degraded
         feature_level:
           type: integer
+          format: int64
           description: level in use; no node may run a version with a lower one. 0 until the cluster has begun.
         served_by:
           type: integer
@@ -4613,11 +4623,13 @@ components:
           description: number of leaderships by node id
           additionalProperties:
             type: integer
+            format: int64
         after:
           type: object
           description: number of leaderships by node id, as planned or as achieved
           additionalProperties:
             type: integer
+            format: int64
       required:
       - dry_run
       - moves
@@ -4628,6 +4640,7 @@ components:
       properties:
         slot:
           type: integer
+          format: int64
           minimum: 0
           description: Only this slot. Required with `through_index`.
         through_index:
@@ -4695,6 +4708,7 @@ components:
       properties:
         slot:
           type: integer
+          format: int64
           minimum: 0
           description: absent means all slots
     CompactionRequest:
@@ -4742,7 +4756,7 @@ components:
           - undrain_node
           - remove_node
           - place_slots
-          - delete_user
+          - delete_messages
         state:
           type: string
           enum:
@@ -4761,21 +4775,24 @@ components:
             report
         member:
           type: integer
+          format: int64
           description: 'for an operation on nodes: the node concerned'
         replaces:
           type: integer
+          format: int64
         cancellable:
           type: boolean
           description: true while the job is queued or running
         from_uid:
           type:
           - string
-          - array
           - 'null'
+          description: for a job that deletes the messages of one user. null when a job for users has ended, unless the user is blocked
+        from_uids:
+          type: array
           items:
             type: string
-          description: >-
-            for the delete of users' messages: the user, or a list of several. null when the job has ended, unless the user is blocked
+          description: for a job that deletes the messages of several users, until it has ended
         messages:
           type: integer
           format: int64
@@ -4795,6 +4812,7 @@ components:
           description: only messages from before this time are deleted, in milliseconds since 1970
         channel_type:
           type: integer
+          format: int64
           description: messages are deleted only in channels of this type
         channel_id:
           type:
@@ -4810,7 +4828,7 @@ components:
           type: boolean
         purged_everywhere:
           type: boolean
-          description: only with `wait=purged`; whether all nodes have purged the messages. `detail` names one that has not
+          description: only with `wait_for=purged`; whether all nodes have purged the messages. `detail` names one that has not
         consumers:
           $ref: '#/components/schemas/Confirmations'
         confirmed_everywhere:
@@ -4822,6 +4840,7 @@ components:
           type:
           - integer
           - 'null'
+          format: int64
           description: the job concerns only this slot; null means all
         progress:
           type: number
@@ -4894,60 +4913,7 @@ components:
             type: integer
             format: int64
           items:
-            type: array
-            items:
-              type: object
-              properties:
-                slot:
-                  type:
-                  - integer
-                  - 'null'
-                  format: int64
-                  description: null for items that do not concern a slot
-                family:
-                  type: string
-                  description: 'for a compaction: the family'
-                bytes_before:
-                  type: integer
-                  format: int64
-                  description: 'for a compaction: estimated size in SST files'
-                bytes_after:
-                  type: integer
-                  format: int64
-                result:
-                  type: string
-                  description: >-
-                    for a check: ok, diverged, or unchecked with the reason;
-                    for the delete of a user's messages: running (the slots that have ended are
-                    not listed)
-                reason:
-                  type:
-                  - string
-                  - 'null'
-                nodes:
-                  type: array
-                  items:
-                    type: object
-                    properties:
-                      node:
-                        type: integer
-                        format: int64
-                      result:
-                        type: string
-                        description: >-
-                          for a check: ok, diverged, or unchecked with the reason; for the delete of a user's
-                          messages: applied, or pending while the slot waits for the node
-                      reason:
-                        type:
-                        - string
-                        - 'null'
-                    required:
-                    - node
-                    - result
-                    - reason
-              required:
-              - slot
-              - nodes
+            $ref: '#/components/schemas/SeqRange'
         required:
         - items_left_out
         - items
@@ -5030,12 +4996,15 @@ components:
           - consumer
         node:
           type: integer
+          format: int64
         slot:
           type:
           - integer
           - 'null'
+          format: int64
         overdue_ms:
           type: integer
+          format: int64
         blocked_by:
           type: string
       required:
@@ -5064,23 +5033,28 @@ components:
           - node_replaced
         node:
           type: integer
+          format: int64
         active:
           type: boolean
           description: The cause still exists.
         since:
           type: integer
+          format: int64
           description: when the cause was first seen since the alarm was last cleared, in milliseconds since 1970
         last:
           type: integer
+          format: int64
           description: when the cause was last seen
         count:
           type: integer
+          format: int64
           description: how often the cause was seen
         slots:
           type: array
           description: '`diverged`: the slots that currently differ, at most 32'
           items:
             type: integer
+            format: int64
         detail:
           type: string
       required:
@@ -5206,6 +5180,7 @@ components:
           type: string
         feature_level:
           type: integer
+          format: int64
           description: highest level that this version supports
         node:
           type: integer
@@ -5276,6 +5251,7 @@ components:
               type: string
             channel_type:
               type: integer
+              format: int64
             channel_id:
               type: string
             seqs:
@@ -5283,6 +5259,7 @@ components:
               description: ranges of message_seq, such as `1-100 205-205`
             replaced_version:
               type: integer
+              format: int64
               description: >-
                 Only if this was an edit. It deleted this version of the message in `seqs`, and no message. All earlier
                 versions are purged with it.
@@ -5412,6 +5389,7 @@ components:
               type:
               - integer
               - 'null'
+              format: int64
               description: only messages in channels of this type were deleted; null means all
             channel_prefix:
               type: string
@@ -5439,6 +5417,7 @@ components:
                 the order of their bytes, and `channel_id=ID` or `channel_prefix=PREFIX` if the selector has one
             slots:
               type: integer
+              format: int64
               description: number of slots of the cluster
           required:
           - cluster
@@ -5597,6 +5576,7 @@ components:
         properties:
           channel_type:
             type: integer
+            format: int64
           channel_id:
             type: string
         required:
@@ -5646,7 +5626,7 @@ components:
           - $ref: '#/components/schemas/FeedCursor'
       example:
         event: delete
-        data: {channel_type: 2, channel_id: room-5, ranges: [[3, 3]], delete_id: 17-4711, deleted_at: 1767225600000, slot: 17}
+        data: {channel_type: 2, channel_id: room-5, ranges: [{start_seq: 3, end_seq: 3}], delete_id: 17-4711, deleted_at: 1767225600000, slot: 17}
     FeedMessage:
       type: object
       required:
@@ -5679,6 +5659,7 @@ components:
           format: int64
         version:
           type: integer
+          format: int64
           description: Only if the message was edited. Otherwise its version is 1.
           example: 2
         edited_at:
@@ -5695,6 +5676,7 @@ components:
           $ref: '#/components/schemas/Encoding'
         channel_type:
           type: integer
+          format: int64
         channel_id:
           type: string
         channel_number:
@@ -5703,6 +5685,7 @@ components:
           description: Stands for the channel in its slot, also after its name was forgotten.
         slot:
           type: integer
+          format: int64
     FeedDelete:
       type: object
       required:
@@ -5717,15 +5700,13 @@ components:
       properties:
         channel_type:
           type: integer
+          format: int64
         channel_id:
           type: string
         ranges:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
         delete_id:
           type:
           - string
@@ -5738,6 +5719,7 @@ components:
           format: int64
         slot:
           type: integer
+          format: int64
     FeedForget:
       type: object
       required:
@@ -5750,12 +5732,20 @@ components:
         channel_numbers:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            type: object
+            required:
+            - start_number
+            - end_number
+            properties:
+              start_number:
+                type: integer
+                format: int64
+              end_number:
+                type: integer
+                format: int64
         slot:
           type: integer
+          format: int64
     FeedCursor:
       type: object
       required:
@@ -5773,6 +5763,7 @@ components:
           type: array
           items:
             type: integer
+            format: int64
           description: Slots that cannot be read now, usually because they have no leader.
         caught_up:
           type: boolean
@@ -5810,8 +5801,6 @@ components:
       type: object
       required:
       - delete_id
-      - start_seq
-      - end_seq
       - ranges
       properties:
         delete_id:
@@ -5819,19 +5808,10 @@ components:
           - string
           - 'null'
           description: 'null: the messages were deleted before the stream started, or the delete log has no record of it'
-        start_seq:
-          type: integer
-          format: int64
-        end_seq:
-          type: integer
-          format: int64
         ranges:
           type: array
           items:
-            type: array
-            items:
-              type: integer
-              format: int64
+            $ref: '#/components/schemas/SeqRange'
         deleted_count:
           type: integer
           format: int64
@@ -5877,7 +5857,7 @@ components:
         - deleted
         properties:
           deleted:
-            $ref: '#/components/schemas/Interval'
+            $ref: '#/components/schemas/SeqRange'
       - type: object
         required:
         - done
@@ -5931,12 +5911,13 @@ components:
         A token for a prefix must give its `channel_type`, and a `channel_prefix` or `channel_id` inside its prefix.
       properties:
         from_uid:
-          type:
-          - string
-          - array
+          type: string
+          description: only messages of this user. Not with `from_uids`
+        from_uids:
+          type: array
           items:
             type: string
-          description: only messages of this user, or of these 1 to 1,000 users, whose names have at most 64 KiB together
+          description: only messages of these 1 to 1,000 users, whose names have at most 64 KiB together
         channel_type:
           type: integer
           minimum: 0
@@ -5951,9 +5932,7 @@ components:
           maxLength: 255
           description: only in channels whose ids begin so
         before:
-          type:
-          - string
-          - integer
+          type: string
           description: >-
             only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d
         all:
@@ -5964,12 +5943,13 @@ components:
       description: The members of a `Selector`, and the options of the job.
       properties:
         from_uid:
-          type:
-          - string
-          - array
+          type: string
+          description: only messages of this user. Not with `from_uids`
+        from_uids:
+          type: array
           items:
             type: string
-          description: only messages of this user, or of these 1 to 1,000 users, whose names have at most 64 KiB together
+          description: only messages of these 1 to 1,000 users, whose names have at most 64 KiB together
         channel_type:
           type: integer
           minimum: 0
@@ -5984,9 +5964,7 @@ components:
           maxLength: 255
           description: only in channels whose ids begin so
         before:
-          type:
-          - string
-          - integer
+          type: string
           description: >-
             only messages from before this time: RFC 3339, milliseconds since 1970, or a duration before now like -30d
         all:
@@ -6044,6 +6022,7 @@ components:
             properties:
               channel_type:
                 type: integer
+                format: int64
               channel_id:
                 type: string
             required:
@@ -6110,6 +6089,7 @@ components:
           properties:
             channel_type:
               type: integer
+              format: int64
             channel_id:
               type: string
             cursor:
@@ -6141,6 +6121,7 @@ components:
           type: string
         status:
           type: integer
+          format: int64
       description: >-
         An error of WuKongIM's routes. Invalid requests and conflicts have status 400, as WuKongIM's clients
         expect. Errors that allow a retry (503) and unknown outcomes (504) keep their status.
@@ -6243,6 +6224,7 @@ components:
       properties:
         channel_type:
           type: integer
+          format: int64
         channel_id:
           type: string
         max_age:
@@ -6272,6 +6254,7 @@ components:
           type:
           - integer
           - 'null'
+          format: int64
         channel_prefix:
           type:
           - string
@@ -6586,8 +6569,8 @@ components:
         type: integer
         format: int64
         minimum: 100000000000
-    from_seq:
-      name: from_seq
+    start_seq:
+      name: start_seq
       in: query
       description: First seq of the range, inclusive.
       schema:
@@ -6595,8 +6578,8 @@ components:
         format: int64
         minimum: 1
         maximum: 9223372036854775807
-    to_seq:
-      name: to_seq
+    end_seq:
+      name: end_seq
       in: query
       description: Last seq of the range, inclusive.
       schema:
@@ -6607,7 +6590,7 @@ components:
     after_seq:
       name: after_seq
       in: query
-      description: Starts the range after this seq. Not with `from_seq`.
+      description: Starts the range after this seq. Not with `start_seq`.
       schema:
         type: integer
         format: int64
@@ -6616,7 +6599,7 @@ components:
     before_seq:
       name: before_seq
       in: query
-      description: Ends the range before this seq. Not with `to_seq`.
+      description: Ends the range before this seq. Not with `end_seq`.
       schema:
         type: integer
         format: int64
@@ -6637,7 +6620,7 @@ components:
       in: query
       description: >-
         Order of the messages, by default ascending. Without a range, the first page has the newest messages
-        and `next_cursor` leads to older ones, but each page is in ascending order. Use `from_seq=1` to start
+        and `next_cursor` leads to older ones, but each page is in ascending order. Use `start_seq=1` to start
         with the oldest messages.
       schema:
         type: string
@@ -6699,7 +6682,7 @@ components:
         format: int64
         minimum: 0
         maximum: 9223372036854775807
-    start_seq:
+    delete_start_seq:
       name: start_seq
       in: query
       description: First seq to delete, inclusive.
@@ -6709,7 +6692,7 @@ components:
         minimum: 1
         maximum: 9223372036854775807
       required: true
-    end_seq:
+    delete_end_seq:
       name: end_seq
       in: query
       description: Last seq to delete, inclusive.
@@ -6750,7 +6733,7 @@ components:
       in: query
       description: >-
         Every node removes the messages from its data files now, and not only within `erasure.deadline`. To wait for it,
-        use `wait=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
+        use `wait_for=purged` of `GET /v1/deletes/{id}`. For everything that a user wrote, request the certificate of the job
         until you get it. It also works for messages that were deleted before: `keep` and `before` then begin at seq 1.
         Backups that began before the delete can have the messages.
       schema:
@@ -6817,13 +6800,12 @@ components:
     certificate_wait:
       name: wait
       in: query
-      description: Waits until all nodes have purged the messages. The reply is 409 if `timeout` ends first.
+      description: How long to wait until all nodes have purged the messages; at most 45s. After that, the reply is 409.
       schema:
         type: string
-        enum:
-        - purged
-    wait:
-      name: wait
+      example: 30s
+    wait_for:
+      name: wait_for
       in: query
       description: >-
         Waits until all replicas have applied the delete, or purged its messages from their files. They purge them
@@ -6835,10 +6817,10 @@ components:
         - applied
         - purged
         - confirmed
-    timeout:
-      name: timeout
+    wait:
+      name: wait
       in: query
-      description: Maximum time to wait. The default is 30s, the maximum 45s.
+      description: How long to wait for the state in `wait_for`. The default is 30s, the maximum 45s.
       schema:
         type: string
       example: 30s
@@ -6872,6 +6854,7 @@ components:
       required: true
       schema:
         type: integer
+        format: int64
     AppliedIndex:
       description: >-
         The log index of the slot that this reply shows, or that contains the write. A read at any node with this
@@ -6900,6 +6883,7 @@ components:
       description: '`version`, if the reply is the payload alone'
       schema:
         type: integer
+        format: int64
     Timestamp:
       description: '`timestamp`, if the reply is the payload alone'
       schema:
@@ -6913,6 +6897,7 @@ components:
       description: 'With status 503: seconds to wait before a retry.'
       schema:
         type: integer
+        format: int64
     Allow:
       description: 'With status 405: the methods that the path supports.'
       schema:

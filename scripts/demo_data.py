@@ -290,7 +290,7 @@ def holes(plan_path, url):
             if status != 410:
                 fail("%s seq %d was deleted, but answers %d" % (channel, seq, status))
             asked += 1
-        path = channel_path(channel) + "/messages?from_seq=%d&to_seq=%d&limit=10000" % (
+        path = channel_path(channel) + "/messages?start_seq=%d&end_seq=%d&limit=10000" % (
             ordered[0], ordered[-1])
         status, page = server.call("GET", path)
         named = {seq for item in page["deleted"]

@@ -48,7 +48,7 @@ def apply(db, change):
     db.executemany("UPDATE messages SET payload = ? WHERE type = ? AND id = ? AND seq = ?",
                    [(json.dumps(one["payload"], ensure_ascii=False), *key, one["message_seq"]) for one in change["edited"]])
     db.executemany("DELETE FROM messages WHERE type = ? AND id = ? AND seq BETWEEN ? AND ?",
-                   [(*key, *seqs) for seqs in change["deleted"]])
+                   [(*key, one["start_seq"], one["end_seq"]) for one in change["deleted"]])
     db.executemany("INSERT OR REPLACE INTO messages VALUES (?, ?, ?, ?, ?, ?)",
                    [(*key, one["message_seq"], one["from_uid"], json.dumps(one["payload"], ensure_ascii=False),
                      one.get("expires_at")) for one in change["messages"]])

@@ -94,10 +94,11 @@ def apply(db, event, data):
                     data["channel_number"], text, data.get("expires_at")))
     elif event == "delete":
         db.executemany("DELETE FROM messages WHERE channel_type = ? AND channel_id = ? AND seq BETWEEN ? AND ?",
-                       [(data["channel_type"], data["channel_id"], *seqs) for seqs in data["ranges"]])
+                       [(data["channel_type"], data["channel_id"], one["start_seq"], one["end_seq"])
+                        for one in data["ranges"]])
     elif event == "forget":  # the names of these channels are gone
         db.executemany("DELETE FROM messages WHERE slot = ? AND channel_number BETWEEN ? AND ?",
-                       [(data["slot"], *numbers) for numbers in data["channel_numbers"]])
+                       [(data["slot"], one["start_number"], one["end_number"]) for one in data["channel_numbers"]])
     else:
         raise ValueError(f"unknown event '{event}': to skip it could keep deleted messages")
 

@@ -190,7 +190,7 @@ def deletes(report, scale):
         began = time.monotonic()
         last = ask(target, "/v1/channels/2/holes-0")["last_seq"]
         for first in range(1, last + 1, 512):
-            ranges = [[seq, seq] for seq in range(first, min(first + 512, last + 1), 2)]
+            ranges = [{"start_seq": seq, "end_seq": seq} for seq in range(first, min(first + 512, last + 1), 2)]
             ask(target, "/v1/channels/2/holes-0/deletes", {"ranges": ranges}, timeout=30)
         show(report, f"deletes: every second of {messages:,}", seconds=time.monotonic() - began)
         for when in ("right after", "a minute later", "after a compaction"):
@@ -263,7 +263,7 @@ def erasure(report, scale):
             ask(target, f"{path}/messages:batch", {"messages": [{"payload": "hi"}] * 1000}, timeout=30)
             began = time.monotonic()
             gone = ask(target, f"{path}/deletes", {"keep": 0, "erase": True}, timeout=30)["delete_id"]
-            path = f"/v1/deletes/{gone}?wait=purged&timeout=40s"
+            path = f"/v1/deletes/{gone}?wait_for=purged&wait=40s"
             lib.wait_until(lambda: ask(target, path, timeout=60)["purged_everywhere"], 600, "the purge", pause=0)
             took.append(time.monotonic() - began)
         show(report, f"erasure: 1,000 messages in {gigabytes:g} GB", p50_s=statistics.median(took), worst_s=max(took))

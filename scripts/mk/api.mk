@@ -4,7 +4,7 @@
 api-check: all ## test the HTTP API of a running lethed against api/openapi.yaml (T=name)
 	$(Q)$(RUN_SUITE).api.run $(T)
 
-client-check: $(BUILD)/bin/lethed ## generate a Go client from api/openapi.yaml, and use it; skipped without Go
+client-check: $(BUILD)/bin/lethed ## generate Go clients from api/openapi.yaml, and use one; skipped without Go
 	$(Q)$(RUN_SUITE).client.run
 
 proxy-check: all ## test the nginx and HAProxy configurations of docs/proxies.md (T=nginx)

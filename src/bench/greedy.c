@@ -137,7 +137,7 @@ static void put_request(const struct load *load, enum greedy_kind kind, const ch
                            : kind == GREEDY_EXPORTS ? "/messages:export"
                                                     : "/messages");
     if (kind == GREEDY_SLOW)
-        buf_append_string(out, "?from_seq=1&limit=10000");
+        buf_append_string(out, "?start_seq=1&limit=10000");
     if (kind == GREEDY_SEQS) {
         buf_append_string(out, "?seqs=");
         put_seqs(out, 1, 1000, 1);

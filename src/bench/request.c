@@ -245,7 +245,7 @@ static void read_page(struct load *load, struct connection *connection)
     uint64_t last = last_seq_of(load, connection->request.channel);
     uint64_t limit = load->options->page_limit;
     uint64_t places = last > limit ? last - limit + 1 : 1;
-    PUT(out, "?from_seq=");
+    PUT(out, "?start_seq=");
     jwrite_u64(out, 1 + rng_below(connection->rng, places));
     PUT(out, "&limit=");
     jwrite_u64(out, limit);

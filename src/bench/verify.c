@@ -220,7 +220,7 @@ static enum err read_page(struct verify *verify, uint32_t channel, uint64_t from
     buf_printf(path, "/v1/channels/%" PRIu64 "/", verify->head.channel_type);
     client_url_append_encoded(path, bytes_of_string(id));
     buf_append_string(path, "/messages");
-    client_url_append_query_u64(path, "from_seq", from_seq);
+    client_url_append_query_u64(path, "start_seq", from_seq);
     client_url_append_query_u64(path, "limit", PAGE_MESSAGES);
     if (verify->consistency != NULL)
         client_url_append_query(path, "consistency", verify->consistency);

@@ -72,7 +72,7 @@ const struct ctl_command ctl_commands[] = {
      ctl_run_erase_drill, false},
     {"import", "[FILE]", 0, 1, " channel append number from-line connections batch yes ",
      "store history from a file or standard input, one JSON object per line, with its seqs and times", ctl_run_import, false},
-    {"export", "[TYPE/ID]", 0, 1, " all file prefix type from-seq to-seq consistency ",
+    {"export", "[TYPE/ID]", 0, 1, " all file prefix type start-seq end-seq consistency ",
      "write messages, deleted seqs and settings as lines of JSON, which import reads", ctl_run_export, false},
     {"health", "", 0, 0, " ready exit-when-healthy ",
      "check that every given server is alive; for container health checks", ctl_run_health, false},

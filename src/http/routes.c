@@ -14,11 +14,11 @@
 #define DELETE_ORIGIN "reason operator" /* delete_origin_given */
 #define DELETE_OPTIONS DELETE_ORIGIN " dry_run clamp erase"
 #define READ_PARAMETERS                                                                            \
-    "from_seq to_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
+    "start_seq end_seq after_seq before_seq limit order cursor seqs client_msg_no from_uid since "   \
     "until consistency max_staleness min_index"
 #define MESSAGE_MEMBERS "payload payload_encoding from_uid client_msg_no expected_last_seq timestamp ttl"
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq version edited_at expires_at deleted skipped"
-#define SELECTOR "from_uid channel_type channel_id channel_prefix before all"
+#define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix before all"
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
@@ -58,16 +58,16 @@ const struct route routes[] = {
     {"GET", "/v1/changes", "changes", feed_run, ROLE_READ | ACCESS_IN_BODY, .offers = {MEDIA_NDJSON, MEDIA_EVENTS},
      .parameters = "channel_type channel_prefix slots from cursor"},
     {"GET", CHANNEL "/messages:export", "export", export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
-     .parameters = "from_seq to_seq consistency max_staleness min_index"},
+     .parameters = "start_seq end_seq consistency max_staleness min_index"},
     {"GET", CHANNEL "/messages/{message_seq}", "read_one", message_run, ROLE_READ,
      .offers = {MEDIA_JSON, MEDIA_RAW}, .parameters = "consistency max_staleness min_index"},
     {"PUT", CHANNEL "/messages/{message_seq}", "edit", edit_run, ROLE_DELETE, .offers = JSON,
      .parameters = "expected_version erase " DELETE_ORIGIN, .takes = TAKES_JSON | TAKES_RAW,
-     .members = "payload payload_encoding expected_version", .needs_queue_space = true},
+     .members = "payload payload_encoding expected_version erase " DELETE_ORIGIN, .needs_queue_space = true},
     {"DELETE", CHANNEL "/messages/{message_seq}", "delete_one", delete_one_run, ROLE_DELETE, .offers = JSON,
      .parameters = DELETE_ORIGIN " dry_run erase"},
     {"POST", CHANNEL "/deletes", "delete", delete_run, ROLE_DELETE, .offers = JSON,
-     .parameters = "clamp dry_run", .takes = TAKES_JSON,
+     .takes = TAKES_JSON,
      .members = "start_seq end_seq ranges seqs keep before " DELETE_OPTIONS, .takes_if_match = true},
     {"GET", CHANNEL "/deletes", "channel_deletes", channel_deletes_run, ROLE_READ | ROLE_DELETE,
      .offers = LISTED, .parameters = "since_index since until operator reason limit cursor consistency"},
@@ -87,9 +87,9 @@ const struct route routes[] = {
      .offers = {MEDIA_JSON, MEDIA_NDJSON}, .takes = TAKES_JSON | TAKES_NDJSON,
      .members = "messages", .message_members = "channel_type channel_id " BATCH_MEMBERS},
     {"GET", "/v1/deletes/{delete_id}/certificate", "delete_certificate", delete_certificate_run,
-     ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait timeout"},
+     ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY, .offers = JSON, .parameters = "wait"},
     {"GET", "/v1/deletes/{delete_id}", "delete_status", delete_status_run, ROLE_READ | ROLE_DELETE | ACCESS_IN_BODY,
-     .offers = JSON, .parameters = "wait timeout"},
+     .offers = JSON, .parameters = "wait_for wait"},
     {"GET", "/v1/deletes", "deletes", deletes_run, ROLE_READ | ACCESS_IN_BODY, .offers = LISTED,
      .parameters = "slot since_index channel_type channel_id channel_prefix operator reason since until limit cursor "
                    "consistency"},
@@ -103,7 +103,7 @@ const struct route routes[] = {
     {"GET", "/v1/users/{from_uid}/messages:export", "export_user", user_export_run, ROLE_READ, .offers = {MEDIA_NDJSON},
      .parameters = "cursor"},
     {"DELETE", "/v1/users/{from_uid}/messages", "delete_user", user_delete_run, ROLE_DELETE | ACCESS_IN_BODY,
-     .offers = JSON, .parameters = DELETE_ORIGIN " dry_run erase before channel_type channel_prefix block salt"},
+     .offers = JSON, .parameters = DELETE_ORIGIN " dry_run erase before channel_type channel_prefix forget_channels block salt"},
     {"DELETE", "/v1/users/{from_uid}/block", "unblock_user", user_unblock_run, ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/users/{from_uid}", "user", user_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
     {"GET", "/v1/blocks", "blocks", blocks_run, ROLE_READ | ROLE_DELETE, .offers = JSON},
@@ -124,16 +124,16 @@ const struct route routes[] = {
     {"GET", "/v1/slots", "slots", slots_run, TELLS_STATE, .offers = JSON},
     {"GET", "/v1/slots/{slot}", "slot", slot_run, TELLS_STATE, .offers = JSON},
     {"GET", "/v1/slots/{slot}/local", "slot_local", slot_local_run, TELLS_STATE, .offers = JSON},
-    {"POST", "/v1/admin/slots/{slot}/transfer-leader", "transfer_leader", transfer_leader_run, ROLE_ADMIN,
+    {"POST", "/v1/admin/slots/{slot}:transfer-leader", "transfer_leader", transfer_leader_run, ROLE_ADMIN,
      .offers = JSON, .takes = MAYBE_JSON, .members = "to"},
 
-    {"POST", "/v1/admin/leaders/balance", "balance_leaders", leaders_balance_run, ROLE_ADMIN, .offers = JSON,
+    {"POST", "/v1/admin/leaders:balance", "balance_leaders", leaders_balance_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "dry_run"},
-    {"POST", "/v1/admin/compact-log", "compact_log", compact_log_run, ROLE_ADMIN, .offers = JSON,
+    {"POST", "/v1/admin/log:compact", "compact_log", compact_log_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "slot through_index keep"},
-    {"POST", "/v1/admin/slots/{slot}/full-sync", "full_sync", full_sync_run, ROLE_ADMIN, .offers = JSON,
+    {"POST", "/v1/admin/slots/{slot}:full-sync", "full_sync", full_sync_run, ROLE_ADMIN, .offers = JSON,
      .takes = TAKES_JSON, .members = "node"},
-    {"POST", "/v1/admin/delete-log/collect", "collect_delete_log", collect_delete_log_run, ROLE_ADMIN, .offers = JSON,
+    {"POST", "/v1/admin/delete-log:collect", "collect_delete_log", collect_delete_log_run, ROLE_ADMIN, .offers = JSON,
      .takes = MAYBE_JSON, .members = "force_floor slot"},
     {"GET", "/v1/alarms", "alarms", alarms_run, ROLE_READ | ROLE_ADMIN, .offers = JSON}, /* can name channels */
     {"POST", "/v1/alarms/{alarm_id}:clear", "clear_alarm", alarm_clear_run, ROLE_ADMIN, .offers = JSON,
@@ -162,8 +162,8 @@ const struct route routes[] = {
      .takes = MAYBE_JSON},
     {"GET", "/v1/jobs", "jobs", jobs_run, ROLE_ADMIN, .offers = JSON},
     {"GET", "/v1/jobs/{job_id}/certificate", "job_certificate", job_certificate_run, SEES_JOB,
-     .offers = JSON, .parameters = "wait timeout"},
-    {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait timeout"},
+     .offers = JSON, .parameters = "wait"},
+    {"GET", "/v1/jobs/{job_id}", "job", job_run, SEES_JOB, .offers = JSON, .parameters = "wait_for wait"},
     {"POST", "/v1/admin/compactions", "compact", compaction_run, ROLE_ADMIN, .offers = JSON, .takes = MAYBE_JSON,
      .members = "family node"},
     {"GET", "/v1/admin/snapshot", "snapshot", snapshot_run, ROLE_ADMIN, .offers = {MEDIA_RAW}, .parameters = "journal slot"},

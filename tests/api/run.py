@@ -10,7 +10,7 @@ MODULES = ["test_health", "test_send", "test_read", "test_batch", "test_deletes"
            "test_selectors", "test_sync", "test_consumers", "test_edits", "test_import",
            "test_lists", "test_reply_sizes", "test_members", "test_history", "test_wukong", "test_retention",
            "test_http", "test_bad_input", "test_connections", "test_access", "test_cors", "test_reload", "test_feed",
-           "test_contract"]
+           "test_conventions", "test_contract"]
 
 
 def test_exit_code_after_sigterm(daemon):

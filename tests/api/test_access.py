@@ -123,7 +123,7 @@ def test_operator_of_deletes(_daemon):
                       {"start_seq": 1, "end_seq": 1, "operator": "somebody", "reason": "because"},
                       expect=200)
         it.ask("app", "DELETE", "/v1/channels/2/room-1", expect=403)
-        it.ask("ops", "POST", "/v1/admin/delete-log/collect", {}, expect=200)
+        it.ask("ops", "POST", "/v1/admin/delete-log:collect", {}, expect=200)
         listed = it.ask("part", "GET", "/v1/channels/2/room-1/deletes", expect=200).json["deletes"]
         equal([row["operator"] for row in listed], ["part"])
         it.ask("part", "GET", f"/v1/deletes/{done.json['delete_id']}", expect=200)
@@ -131,7 +131,7 @@ def test_operator_of_deletes(_daemon):
                "operator=part method=POST path=/v1/channels/2/room-1/deletes status=200 result=ok request_id=" +
                done.headers["x-request-id"],
                "operator=app method=DELETE path=/v1/channels/2/room-1 status=403 result=forbidden request_id=",
-               "operator=ops method=POST path=/v1/admin/delete-log/collect status=200 result=ok request_id=")
+               "operator=ops method=POST path=/v1/admin/delete-log:collect status=200 result=ok request_id=")
         log = it.daemon.log_text()
         for secret in [*it.tokens.values(), "c2VjcmV0LXBheWxvYWQ", "secret-payload"]:
             check(secret not in log, "a secret in the log")
@@ -235,11 +235,11 @@ def test_no_secrets_in_the_log(_daemon):
 def test_audit_is_not_silenced(_daemon):
     """The general log level does not silence the audit log, but its own level does."""
     with Guarded("--log-level", "error") as it:
-        it.ask("ops", "POST", "/v1/admin/delete-log/collect", {}, expect=200)
+        it.ask("ops", "POST", "/v1/admin/delete-log:collect", {}, expect=200)
         logged(it.daemon, "audit", " info audit: ")
         equal(len(it.daemon.log_text().splitlines()), 1, it.daemon.log_text())
     with Guarded("--log-level", "debug", "--log-modules", "audit=error") as it:
-        it.ask("ops", "POST", "/v1/admin/delete-log/collect", {}, expect=200)
+        it.ask("ops", "POST", "/v1/admin/delete-log:collect", {}, expect=200)
         check(" audit: " not in it.daemon.log_text())
 
 
@@ -251,11 +251,11 @@ def test_audit_of_reads(_daemon):
         it.ask("ops", "GET", "/v1/admin/config", expect=200)
         it.ask("app", "GET", "/v1/admin/config", expect=403)
         it.ask(None, "GET", "/v1/jobs", expect=401)
-        it.ask("ops", "POST", "/v1/admin/compact-log", {}, expect=200)
+        it.ask("ops", "POST", "/v1/admin/log:compact", {}, expect=200)
         logged(it.daemon, "audit",
                "operator=app method=GET path=/v1/admin/config status=403 result=forbidden",
                "operator=- method=GET path=/v1/jobs status=401 result=unauthorized",
-               "operator=ops method=POST path=/v1/admin/compact-log status=200 result=ok")
+               "operator=ops method=POST path=/v1/admin/log:compact status=200 result=ok")
     with Guarded("--log-audit-reads=true") as it:
         it.ask("ops", "GET", "/v1/admin/config", expect=200)
         logged(it.daemon, "audit", "operator=ops method=GET path=/v1/admin/config status=200")

@@ -139,16 +139,16 @@ CASES = [
      "'http.max_body_bytes' is 8388608"),
     ("GET", MESSAGES + "?cursor=" + "x" * 20000, None, None, 431, "headers_too_large", "16384"),
     # reads
-    ("GET", MESSAGES + "?from_seq=0", None, None, 400, "bad_parameter", "from_seq"),
-    ("GET", MESSAGES + "?from_seq=-1", None, None, 400, "bad_parameter", "from_seq"),
-    ("GET", MESSAGES + "?from_seq=" + BIG, None, None, 400, "bad_parameter", "from_seq"),
-    ("GET", MESSAGES + "?to_seq=0", None, None, 400, "bad_parameter", "to_seq"),
+    ("GET", MESSAGES + "?start_seq=0", None, None, 400, "bad_parameter", "start_seq"),
+    ("GET", MESSAGES + "?start_seq=-1", None, None, 400, "bad_parameter", "start_seq"),
+    ("GET", MESSAGES + "?start_seq=" + BIG, None, None, 400, "bad_parameter", "start_seq"),
+    ("GET", MESSAGES + "?end_seq=0", None, None, 400, "bad_parameter", "end_seq"),
     ("GET", MESSAGES + "?before_seq=0", None, None, 400, "bad_parameter", "before_seq"),
     ("GET", MESSAGES + "?after_seq=x", None, None, 400, "bad_parameter", "after_seq"),
-    ("GET", MESSAGES + "?from_seq=5&to_seq=4", None, None, 422, "bad_range", "5"),
+    ("GET", MESSAGES + "?start_seq=5&end_seq=4", None, None, 422, "bad_range", "5"),
     ("GET", MESSAGES + "?after_seq=5&before_seq=4", None, None, 422, "bad_range", ""),
-    ("GET", MESSAGES + "?from_seq=1&after_seq=1", None, None, 400, "bad_parameter", "cannot be combined"),
-    ("GET", MESSAGES + "?to_seq=1&before_seq=1", None, None, 400, "bad_parameter", "cannot be combined"),
+    ("GET", MESSAGES + "?start_seq=1&after_seq=1", None, None, 400, "bad_parameter", "cannot be combined"),
+    ("GET", MESSAGES + "?end_seq=1&before_seq=1", None, None, 400, "bad_parameter", "cannot be combined"),
     ("GET", MESSAGES + "?limit=0", None, None, 400, "bad_parameter", "limit"),
     ("GET", MESSAGES + "?limit=10001", None, None, 400, "bad_parameter", "10000"),
     ("GET", MESSAGES + "?limit=5&limit=5", None, None, 400, "bad_parameter", "repeated"),
@@ -159,7 +159,7 @@ CASES = [
     ("GET", MESSAGES + "?seqs=", None, None, 400, "bad_parameter", "seqs"),
     ("GET", MESSAGES + "?seqs=1,,2", None, None, 400, "bad_parameter", "seqs"),
     ("GET", MESSAGES + "?seqs=0", None, None, 400, "bad_parameter", "seqs"),
-    ("GET", MESSAGES + "?seqs=1&from_seq=1", None, None, 400, "bad_parameter", "cannot be combined"),
+    ("GET", MESSAGES + "?seqs=1&start_seq=1", None, None, 400, "bad_parameter", "cannot be combined"),
     ("GET", MESSAGES + "?seqs=" + ",".join(["1"] * 1001), None, None, 413, "too_large", "1000"),
     ("GET", MESSAGES + "?client_msg_no=x&limit=1", None, None, 400, "bad_parameter", "cannot be combined"),
     ("GET", MESSAGES + "?from_uid=x", None, None, 400, "bad_parameter", "client_msg_no"),
@@ -193,10 +193,10 @@ CASES = [
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"keep":1}', None, 400, "bad_parameter", "exactly one of"),
     ("POST", DELETES, '{"ranges":[]}', None, 400, "bad_parameter", "ranges"),
     ("POST", DELETES, '{"ranges":[1,2]}', None, 400, "bad_parameter", "ranges"),
-    ("POST", DELETES, '{"ranges":[[1]]}', None, 400, "bad_parameter", "ranges"),
-    ("POST", DELETES, '{"ranges":[[1,2,3]]}', None, 400, "bad_parameter", "ranges"),
-    ("POST", DELETES, '{"ranges":[[0,1]]}', None, 400, "bad_parameter", "ranges"),
-    ("POST", DELETES, '{"ranges":[[2,1]]}', None, 422, "bad_range", "2"),
+    ("POST", DELETES, '{"ranges":[[1,2]]}', None, 400, "bad_parameter", "ranges"),
+    ("POST", DELETES, '{"ranges":[{"start_seq":1,"end_seq":2,"x":3}]}', None, 400, "bad_parameter", "ranges"),
+    ("POST", DELETES, '{"ranges":[{"start_seq":0,"end_seq":1}]}', None, 400, "bad_parameter", "start_seq"),
+    ("POST", DELETES, '{"ranges":[{"start_seq":2,"end_seq":1}]}', None, 422, "bad_range", "2"),
     ("POST", DELETES, '{"seqs":[]}', None, 400, "bad_parameter", "seqs"),
     ("POST", DELETES, '{"seqs":[0]}', None, 400, "bad_parameter", "seqs"),
     ("POST", DELETES, '{"seqs":["1"]}', None, 400, "bad_parameter", "seqs"),
@@ -211,17 +211,13 @@ CASES = [
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"reason":1}', None, 400, "bad_parameter", "reason"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"operator":"' + "x" * 257 + '"}', None, 400, "bad_parameter",
      "256"),
-    ("POST", DELETES + "?clamp=2", '{"start_seq":1,"end_seq":1}', None, 400, "bad_parameter", "clamp"),
     # Requests that would do more than was asked, if the server ignored what it does not know.
     ("POST", DELETES, '{"before":"-0s","from_uid":"alice"}', None, 400, "bad_parameter", "unknown member 'from_uid'"),
     ("POST", MESSAGES, '{"payload":"","expected_last_seq":null}', None, 400, "bad_parameter", "'expected_last_seq'"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dry_run":null}', None, 400, "bad_parameter", "'dry_run'"),
     ("POST", DELETES, '{"start_seq":1,"end_seq":1,"dryrun":true}', None, 400, "bad_parameter",
      "unknown member 'dryrun'; did you mean 'dry_run'?"),
-    ("POST", DELETES + "?dry_run=1", '{"start_seq":1,"end_seq":1,"dry_run":false}', None, 400, "bad_parameter",
-     "'dry_run' is true in the query, but false in the body"),
-    ("POST", DELETES + "?clamp=0", '{"start_seq":1,"end_seq":99,"clamp":true}', None, 400, "bad_parameter",
-     "'clamp' is false in the query, but true in the body"),
+    ("POST", DELETES + "?dry_run=1", '{"start_seq":1,"end_seq":1}', None, 400, "bad_parameter", "dry_run"),
     ("POST", DELETES, '{"before":1760000000000000}', None, 400, "bad_parameter", "milliseconds"),  # microseconds
     ("POST", DELETES, '{"before":"1760000000000000"}', None, 400, "bad_parameter", "milliseconds"),
     ("POST", DELETES, '{"before":1760000000}', None, 400, "bad_parameter", "milliseconds"),  # seconds
@@ -237,7 +233,7 @@ CASES = [
     ("POST", "/v1/admin/nodes/1:drain", '{"dryRun":true}', None, 400, "bad_parameter", "did you mean 'dry_run'?"),
     ("POST", "/v1/admin/nodes/1:drain?dry_run=1", None, None, 400, "bad_parameter", "'dry_run'"),
     ("DELETE", "/v1/admin/nodes/1?dryrun=1", None, None, 400, "bad_parameter", "did you mean 'dry_run'?"),
-    ("POST", "/v1/admin/delete-log/collect", '{"slots":3}', None, 400, "bad_parameter", "did you mean 'slot'?"),
+    ("POST", "/v1/admin/delete-log:collect", '{"slots":3}', None, 400, "bad_parameter", "did you mean 'slot'?"),
     ("POST", MESSAGES, '{"payload":""}', {"Content-Type": "application/json", "If-None-Match": "*"}, 501,
      "not_supported", "'expected_last_seq'"),
     ("DELETE", CHANNEL, None, {"If-None-Match": '"5-0"'}, 501, "not_supported", "'If-None-Match'"),
@@ -251,8 +247,8 @@ CASES = [
     ("DELETE", "/v1/admin/nodes/x", None, None, 400, "bad_parameter", "'node_id'"),
     ("GET", "/v1/slots/x", None, None, 400, "bad_parameter", "'slot'"),
     ("GET", "/livez?x=1", None, None, 400, "bad_parameter", "'x'"),
-    ("POST", "/v1/admin/slots/1/transfer-leader", '{"to":"2"}', None, 400, "bad_parameter", "'to'"),
-    ("POST", "/v1/admin/slots/1/transfer-leader", "[]", None, 400, "bad_json", "object"),
+    ("POST", "/v1/admin/slots/1:transfer-leader", '{"to":"2"}', None, 400, "bad_parameter", "'to'"),
+    ("POST", "/v1/admin/slots/1:transfer-leader", "[]", None, 400, "bad_json", "object"),
 ]
 
 
@@ -355,9 +351,9 @@ def extreme_requests(document):
             example = body.get("example", {}) if body else None
             for value in (0, largest, "", "x" * 4000, "36500d"):
                 for one in parameters:
-                    if one["in"] == "query" and one["name"] not in ("wait", "timeout", "min_index"):  # these wait
+                    if one["in"] == "query" and one["name"] not in ("wait", "min_index"):  # these wait
                         yield method.upper(), f"{target}?{one['name']}={value}", example
-            for value in (0, largest, "", "x" * 100000, "36500d", True, [largest], [[1, largest]]):
+            for value in (0, largest, "", "x" * 100000, "36500d", True, [largest], [{"start_seq": 1, "end_seq": largest}]):
                 for name in contract.members(body.get("schema", {})) or []:
                     yield method.upper(), target, {name: value}
                     yield method.upper(), target, {**example, name: value}

@@ -12,13 +12,13 @@ def test_certificate(daemon):
     channel = (2, "certificate")
     path = path_of(channel)
     client.fill(channel, 20)
-    client.get("/v1/deletes/0-1/certificate?wait=applied", expect=400)
+    client.get("/v1/deletes/0-1/certificate?wait=purged", expect=400)
     # Without `erase`, the purge has time until erasure.deadline.
     later = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json["delete_id"]
-    refused = client.get(f"/v1/deletes/{later}/certificate?wait=purged&timeout=300ms", expect=409).json
+    refused = client.get(f"/v1/deletes/{later}/certificate?wait=300ms", expect=409).json
     check(refused["code"] == "conflict" and "node 1 (" in refused["detail"], refused)
     now = client.delete(f"{path}/messages?start_seq=3&end_seq=5&erase=1&reason=r&operator=o", expect=200).json
-    client.get(f"/v1/deletes/{now['delete_id']}?wait=purged&timeout=40s", expect=200)
+    client.get(f"/v1/deletes/{now['delete_id']}?wait_for=purged&wait=40s", expect=200)
     found = client.get(f"/v1/deletes/{now['delete_id']}/certificate", expect=200).json
     equal({k: found["delete"][k] for k in ("channel_type", "channel_id", "seqs", "deleted_count", "operator", "reason")},
           {"channel_type": 2, "channel_id": "certificate", "seqs": "3-5", "deleted_count": 3, "operator": "o",
@@ -33,7 +33,7 @@ def test_certificate(daemon):
 
 def certified(client, delete_id):
     """What the certificate says about the delete, when it is purged"""
-    found = client.get(f"/v1/deletes/{delete_id}/certificate?wait=purged&timeout=40s", expect=200).json["delete"]
+    found = client.get(f"/v1/deletes/{delete_id}/certificate?wait=40s", expect=200).json["delete"]
     return found["seqs"], found["deleted_count"], found["already_deleted"]
 
 
@@ -69,7 +69,7 @@ def test_certificate_of_a_job(daemon):
     equal(client.post("/v1/messages:batch", {"messages": items}, expect=200).json["failed"], 0)
     begun = client.delete("/v1/users/certified/messages?erase=1&reason=r&operator=o", expect=202)
     job, salt = begun.headers["location"], begun.json["salt"]
-    reply = client.get(f"{job}/certificate?wait=purged&timeout=45s")
+    reply = client.get(f"{job}/certificate?wait=45s")
     found = reply.json
     equal((reply.status, found["job"]["operator"], found["job"]["reason"], found["total"]["messages"]), (200, "o", "r", 20))
     equal([part["member"]["node"] for part in found["members"]], [1])
@@ -86,12 +86,12 @@ def test_a_request_with_the_same_salt_continues_its_job(daemon):
     body = {"from_uid": "salted", "erase": True, "salt": os.urandom(16).hex()}
     first = client.post("/v1/messages:delete", body, expect=202).json
     equal(first["salt"], body["salt"])
-    job = client.get(f"/v1/jobs/{first['id']}?wait=purged&timeout=45s", expect=200).json
+    job = client.get(f"/v1/jobs/{first['id']}?wait_for=purged&wait=45s", expect=200).json
     equal((job["state"], job["messages"], job["purged_everywhere"]), ("done", 1, True))
     equal(client.post("/v1/messages:delete", body, expect=202).json, first)
     equal(client.delete(f"/v1/users/salted/messages?erase=1&salt={body['salt']}", expect=202).json, first)
     later = client.post("/v1/messages:delete", {**body, "erase": False}, expect=202).json["id"]
     check(later != first["id"], "another request continues the job")
-    equal(client.get(f"/v1/jobs/{later}?wait=purged&timeout=300ms", expect=200).json["purged_everywhere"], False)
+    equal(client.get(f"/v1/jobs/{later}?wait_for=purged&wait=300ms", expect=200).json["purged_everywhere"], False)
     for salt in ("", "ab", "G" * 32, 7):
         client.post("/v1/messages:delete", {**body, "salt": salt}, expect=400)

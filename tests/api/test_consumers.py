@@ -5,7 +5,7 @@ import contextlib
 import http.client
 import json
 
-from ..cluster.lib import Daemon, check, equal, wait_until
+from ..cluster.lib import Daemon, check, equal, spans, wait_until
 from .lib import Client, crc32c, lethectl, path_of, varint
 from .test_access import Guarded
 
@@ -64,9 +64,9 @@ def test_a_consumer_confirms_a_delete(_daemon):
         status = f"/v1/deletes/{gone['delete_id']}"
 
         # No purge waits for them.
-        found = client.get(f"{status}?wait=purged&timeout=40s", expect=200).json
+        found = client.get(f"{status}?wait_for=purged&wait=40s", expect=200).json
         equal((found["purged_everywhere"], states(found)), (True, ({"rooms": "pending", "search": "pending"}, False)))
-        equal(client.get(f"{status}?wait=confirmed&timeout=60ms", expect=200).json["confirmed_everywhere"], False)
+        equal(client.get(f"{status}?wait_for=confirmed&wait=60ms", expect=200).json["confirmed_everywhere"], False)
         equal([(one["name"], one["state"]) for one in client.get("/v1/consumers", expect=200).json["consumers"]],
               [("other", "confirmed"), ("rooms", "pending"), ("search", "pending")])
 
@@ -83,7 +83,7 @@ def test_a_consumer_confirms_a_delete(_daemon):
         put(client, "rooms", 400, cursor=cursor_now(daemon), **rooms)
         put(client, "rooms", 409, cursor=cursor_now(daemon))
         put(client, "rooms", cursor=follow(daemon, "rooms", "channel_type=2&channel_prefix=room-"), **rooms)
-        equal(client.get(f"{status}?wait=confirmed", expect=200).json["confirmed_everywhere"], True)
+        equal(client.get(f"{status}?wait_for=confirmed", expect=200).json["confirmed_everywhere"], True)
 
         equal(client.delete("/v1/consumers/rooms", expect=200).json, {"name": "rooms"})
         client.delete("/v1/consumers/rooms", expect=404)
@@ -146,13 +146,13 @@ def test_a_consumer_confirms_a_job(_daemon):
         put(client, "groups", channel_type=3)
         job = client.delete("/v1/users/ann/messages?channel_type=2&erase=1", expect=202).headers["location"]
         wait_until(lambda: client.get(job, expect=200).json["state"] == "done", 60, "the end of the job")
-        equal(states(client.get(f"{job}?wait=confirmed&timeout=120ms", expect=200).json), ({"search": "pending"}, False))
+        equal(states(client.get(f"{job}?wait_for=confirmed&wait=120ms", expect=200).json), ({"search": "pending"}, False))
         equal(certified(client, job), {"search": "pending"})
         put(client, "search", cursor=follow(daemon, "search"))
-        equal(states(client.get(f"{job}?wait=confirmed", expect=200).json), ({"search": "confirmed"}, True))
+        equal(states(client.get(f"{job}?wait_for=confirmed", expect=200).json), ({"search": "confirmed"}, True))
         equal(certified(client, job), {"search": "confirmed"})
-        client.get(f"{job}?wait=purged", expect=400)
-        client.get("/v1/jobs/1-1-1?wait=confirmed", expect=400)
+        client.get(f"{job}?wait_for=purged", expect=400)
+        client.get("/v1/jobs/1-1-1?wait_for=confirmed", expect=400)
 
 
 def test_a_job_without_names_concerns_all_consumers_of_its_type(_daemon):
@@ -248,7 +248,7 @@ def test_lethectl_consumers(_daemon):
         check("pending" in ctl("consumer list"), "list")
         cursor = json.loads(ctl("consumer show search -o json"))["cursor"]
         events = [json.loads(line) for line in ctl(f"changes --channel-prefix room- --cursor {cursor} -o ndjson").splitlines()]
-        equal([one["data"]["ranges"] for one in events if one["event"] != "cursor"], [[[1, 1]]])
+        equal([one["data"]["ranges"] for one in events if one["event"] != "cursor"], [spans([1, 1])])
         ctl(f"consumer set search --channel-prefix room- --cursor {events[-1]['data']['cursor']}")
         check("consumer search: confirmed" in ctl(f"deletes {gone} --confirmed --wait"), "confirmed")
         check("cursor" in ctl("changes --cursor x", 1), "a bad cursor")

@@ -6,7 +6,7 @@ import re
 import subprocess
 import time
 
-from ..cluster.lib import LETHE_BENCH, Daemon, Failure, check, equal, wait_until
+from ..cluster.lib import LETHE_BENCH, Daemon, Failure, check, equal, spans, wait_until
 from .lib import Client, path_of, seqs
 
 
@@ -24,7 +24,7 @@ def test_range(daemon):
     equal({k: answer[k] for k in ("start_seq", "end_seq", "deleted_count", "already_deleted",
                                   "first_seq", "last_seq", "ranges", "dry_run")},
           {"start_seq": 5, "end_seq": 9, "deleted_count": 5, "already_deleted": 0, "first_seq": 1,
-           "last_seq": 20, "ranges": [[5, 9]], "dry_run": False})
+           "last_seq": 20, "ranges": spans([5, 9]), "dry_run": False})
     equal(answer["delete_id"], f"{answer['slot']}-{answer['log_index']}")
     equal(answer["replicas"], {"applied": [1], "pending": []})
     # Repeated and overlapping deletes are harmless.
@@ -38,8 +38,8 @@ def test_range(daemon):
 def test_forms(daemon):
     client = Client(daemon)
     for form, left in [({"start_seq": 1, "end_seq": 3}, range(4, 21)),
-                       ({"ranges": [[1, 2], [19, 20]]}, range(3, 19)),
-                       ({"ranges": [[5, 6], [1, 2], [2, 5]]}, range(7, 21)),
+                       ({"ranges": spans([1, 2], [19, 20])}, range(3, 19)),
+                       ({"ranges": spans([5, 6], [1, 2], [2, 5])}, range(7, 21)),
                        ({"seqs": [7, 9, 7]}, [n for n in range(1, 21) if n not in (7, 9)]),
                        ({"start_seq": 1, "end_seq": 18}, [19, 20]), ({"keep": 2}, [19, 20]), ({"keep": 0}, []),
                        ({"before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))}, []),
@@ -51,8 +51,8 @@ def test_forms(daemon):
         equal(answer["last_seq"], 20, form)
         equal(client.send(channel)["message_seq"], 21, form)
     channel, path = filled(client, "delete-form-ranges")
-    answer = client.post(f"{path}/deletes", {"ranges": [[9, 9], [3, 4]]}, expect=200).json
-    equal((answer["start_seq"], answer["end_seq"], answer["ranges"]), (3, 9, [[3, 4], [9, 9]]))
+    answer = client.post(f"{path}/deletes", {"ranges": spans([9, 9], [3, 4])}, expect=200).json
+    equal((answer["start_seq"], answer["end_seq"], answer["ranges"]), (3, 9, spans([3, 4], [9, 9])))
 
 
 def test_many_ranges(daemon):
@@ -68,7 +68,7 @@ def test_many_ranges(daemon):
     equal({record["reason"] for record in records}, {"many"})
     all_of_it = client.delete(path, expect=200).json
     equal((all_of_it["deleted_count"], all_of_it["already_deleted"], all_of_it["ranges"]),
-          (2500, 2500, [[1, 5000]]))
+          (2500, 2500, spans([1, 5000])))
     equal(client.page(channel)["messages"], [])
 
 
@@ -95,14 +95,14 @@ def test_nothing_to_delete(daemon):
 def test_clamp(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-clamp", 10)
-    for form in [{"start_seq": 5, "end_seq": 11}, {"start_seq": 1, "end_seq": 11}, {"ranges": [[1, 2], [9, 12]]},
+    for form in [{"start_seq": 5, "end_seq": 11}, {"start_seq": 1, "end_seq": 11}, {"ranges": spans([1, 2], [9, 12])},
                  {"seqs": [3, 11]}]:
         answer = client.post(f"{path}/deletes", form, expect=422).json
         equal((answer["code"]), "end_beyond_last", form)
         check(answer["last_seq"] > 0 and "set 'clamp'" in answer["detail"] and
               f"above the last seq, which is {answer['last_seq']}" in answer["detail"],
               f"{form}: {answer}")
-        client.post(f"{path}/deletes?dry_run=1", {**form, "clamp": True}, expect=200)
+        client.post(f"{path}/deletes", {**form, "clamp": True, "dry_run": True}, expect=200)
     client.delete(f"{path}/messages?start_seq=9&end_seq=11", expect=422)
     client.post("/v1/channels/2/delete-empty/deletes", {"start_seq": 1, "end_seq": 1}, expect=422)
     equal(len(client.page(channel)["messages"]), 10)
@@ -114,7 +114,7 @@ def test_dry_run_returns_the_same(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-dry")
     client.delete(f"{path}/messages?start_seq=3&end_seq=4", expect=200)
-    form = {"ranges": [[1, 5], [8, 9]]}
+    form = {"ranges": spans([1, 5], [8, 9])}
     dry = client.post(f"{path}/deletes", {**form, "dry_run": True}, expect=200).json
     equal(len(client.page(channel)["messages"]), 18)
     wet = client.post(f"{path}/deletes", form, expect=200).json
@@ -136,10 +136,10 @@ def test_whole_channel(daemon):
 def test_limits(daemon):
     client = Client(daemon)
     channel, path = filled(client, "delete-limits", 1000)
-    many = [[n, n] for n in range(1, 515, 2)]
-    client.post(f"{path}/deletes", {"ranges": [[1, 1]] * 10001}, expect=413)
+    many = spans(*([n, n] for n in range(1, 515, 2)))
+    client.post(f"{path}/deletes", {"ranges": spans([1, 1]) * 10001}, expect=413)
     client.post(f"{path}/deletes", {"seqs": [1] * 10001}, expect=413)
-    equal(len(client.page(channel, "limit=1000&from_seq=1")["messages"]), 1000)
+    equal(len(client.page(channel, "limit=1000&start_seq=1")["messages"]), 1000)
     equal(client.post(f"{path}/deletes", {"ranges": many}, expect=200).json["deleted_count"], 257)
     odd = list(range(601, 1000, 2))
     equal(client.post(f"{path}/deletes", {"seqs": odd}, expect=200).json["deleted_count"], 200)
@@ -149,16 +149,16 @@ def test_status(daemon):
     client = Client(daemon)
     _, path = filled(client, "delete-status")
     answer = client.delete(f"{path}/messages?start_seq=1&end_seq=2", expect=200).json
-    for query in ["?wait=applied", "?wait=applied&timeout=10s", ""]:
+    for query in ["?wait_for=applied", "?wait_for=applied&wait=10s", ""]:
         status = client.get(f"/v1/deletes/{answer['delete_id']}{query}", expect=200).json
         equal(status["replicas"], [{"node": 1, "state": "applied", "blocked_by": [], "purged_at": None}])
         equal((status["applied_everywhere"], status["purged_everywhere"]), (True, False))
-        equal(status["ranges"], [[1, 2]])
-    status = client.get(f"/v1/deletes/{answer['delete_id']}?wait=purged&timeout=100ms", expect=200).json
+        equal(status["ranges"], spans([1, 2]))
+    status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=100ms", expect=200).json
     equal(status["purged_everywhere"], False)  # erasure.deadline is 24h
-    client.get(f"/v1/deletes/{answer['delete_id']}?wait=never", expect=400)
-    client.get(f"/v1/deletes/{answer['delete_id']}?timeout=1s", expect=400)
-    client.get(f"/v1/deletes/{answer['delete_id']}?wait=applied&timeout=46s", expect=400)
+    client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=never", expect=400)
+    client.get(f"/v1/deletes/{answer['delete_id']}?wait=1s", expect=400)
+    client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=applied&wait=46s", expect=400)
     client.get(f"/v1/deletes/{answer['slot']}-999999", expect=404)
     client.get("/v1/deletes/99-1", expect=404)
     for bad in ["x", "1", "1-", "-1", "1-x", "1-2-3", "01-1"]:
@@ -197,7 +197,7 @@ def test_erase(_daemon):
                 client.post(f"{path}/messages", {"payload": secret}, expect=201)
             equal(found_in_files(folder, secrets), set(secrets))
             answer = delete(path).json
-            status = client.get(f"/v1/deletes/{answer['delete_id']}?wait=purged&timeout=45s", expect=200).json
+            status = client.get(f"/v1/deletes/{answer['delete_id']}?wait_for=purged&wait=45s", expect=200).json
             equal((status["applied_everywhere"], status["purged_everywhere"]), (True, True), status)
             check(status["replicas"][0]["purged_at"] >= answer["deleted_at"], status)
             equal(found_in_files(folder, secrets), set(), name)
@@ -246,7 +246,7 @@ def test_log(daemon):
                        expect=200).json["delete_id"] for n in (1, 5, 9)]
     log = client.get(f"{path}/deletes", expect=200).json
     equal([r["delete_id"] for r in log["deletes"]], ids)
-    equal(log["deletes"][1]["ranges"], [[5, 5], [7, 7]])
+    equal(log["deletes"][1]["ranges"], spans([5, 5], [7, 7]))
     equal((log["deletes"][1]["operator"], log["deletes"][1]["reason"]), ("=me", 'r,"5'))
     equal((log["more"], log["floor"]), (False, 0))
     slot, index = ids[0].split("-")
@@ -300,5 +300,5 @@ def test_metrics_of_unpurged_deletes(_daemon):
         expect(deletes=4, messages=5)
         for name in ("unpurged-a", "unpurged-b"):
             gone = client.delete(f"/v1/channels/2/{name}?erase=1", expect=200).json["delete_id"]
-            client.get(f"/v1/deletes/{gone}?wait=purged&timeout=40s", expect=200)
+            client.get(f"/v1/deletes/{gone}?wait_for=purged&wait=40s", expect=200)
         equal(expect(deletes=0, messages=0, bytes=0), 0)

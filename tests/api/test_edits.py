@@ -2,7 +2,7 @@
 """PUT and DELETE of one message, and what readers learn of edits."""
 import base64
 
-from ..cluster.lib import check, equal
+from ..cluster.lib import check, equal, spans
 from .lib import Client, lethectl, path_of, seqs
 from .test_access import Guarded, make_token
 from .test_feed import told
@@ -11,8 +11,8 @@ from .test_retention import until
 from .test_sync import item, sync
 
 
-def edit(client, channel, seq, version, payload="new", query="", expect=200):
-    body = {"payload": payload, "expected_version": version}
+def edit(client, channel, seq, version, payload="new", query="", expect=200, **more):
+    body = {"payload": payload, "expected_version": version, **more}
     return client.ask("PUT", f"{path_of(channel)}/messages/{seq}{query}", body, expect=expect).json
 
 
@@ -44,7 +44,7 @@ def test_edit(daemon):
         client.ask("PUT", target, body, expect=400)
     equal(edit(client, room, 2, 1, expect=404)["code"], "seq_not_found")
     equal(client.delete(target + "?dry_run=1", expect=200).json["deleted_count"], 1)
-    equal(client.delete(target, expect=200).json["ranges"], [[1, 1]])
+    equal(client.delete(target, expect=200).json["ranges"], spans([1, 1]))
     equal(edit(client, room, 1, 3, expect=410)["code"], "seq_deleted")
 
 
@@ -71,8 +71,9 @@ def test_readers_get_edits(daemon):
 def test_certificate_of_an_edit(daemon):
     client, room = Client(daemon), (2, "edit-certificate")
     client.fill(room, 2)
-    delete_id = edit(client, room, 2, 1, query="?erase=1&reason=typo")["delete_id"]
-    equal(client.get(f"/v1/deletes/{delete_id}?wait=purged&timeout=40s", expect=200).json["replaced_version"], 1)
+    edit(client, room, 2, 1, query="?erase=1", expect=400)
+    delete_id = edit(client, room, 2, 1, erase=True, reason="typo")["delete_id"]
+    equal(client.get(f"/v1/deletes/{delete_id}?wait_for=purged&wait=40s", expect=200).json["replaced_version"], 1)
     found = client.get(f"/v1/deletes/{delete_id}/certificate", expect=200).json["delete"]
     equal((found["seqs"], found["replaced_version"], found["deleted_count"], found["reason"]), ("2-2", 1, 0, "typo"))
     equal(seqs(client.page(room)), [1, 2])

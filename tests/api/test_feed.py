@@ -2,7 +2,7 @@
 """GET /v1/changes."""
 import signal
 
-from ..cluster.lib import Daemon, check, equal, wait_job
+from ..cluster.lib import Daemon, check, equal, spans, wait_job
 from ..cluster.lib.feed import Copy
 from .lib import Client, path_of
 from .test_access import Guarded
@@ -28,7 +28,7 @@ def test_feed_begins_now_and_continues(daemon):
         stream.close()
         equal(stream.events[0][0], "cursor")
         equal([(one["channel_type"], one["channel_id"], one["message_seq"]) for one in told(stream, "message")], [(*room, 2)])
-        equal([(one["ranges"], one["delete_id"]) for one in told(stream, "delete")], [([[1, 2]], gone["delete_id"])])
+        equal([(one["ranges"], one["delete_id"]) for one in told(stream, "delete")], [(spans([1, 2]), gone["delete_id"])])
         _, last_id, state = stream.events[-1]
         equal(last_id, None if ndjson else state["cursor"])
 
@@ -39,7 +39,7 @@ def test_feed_begins_now_and_continues(daemon):
         check(rest.find(lambda name, data: name == "cursor" and data["caught_up"]))
         rest.close()
         equal([one["message_seq"] for one in told(rest, "message")], [3, 5])
-        equal([one["ranges"] for one in told(rest, "delete")], [[[4, 4]]])
+        equal([one["ranges"] for one in told(rest, "delete")], [spans([4, 4])])
 
 
 def test_cursor_moves_without_matches(daemon):
@@ -64,7 +64,7 @@ def test_a_copy_that_was_away(_daemon):
         equal(wait_job(daemon, f"/v1/jobs/{job}")["state"], "done")
         daemon.restart()
         check(early.follow(daemon))
-        Client(daemon).post("/v1/admin/delete-log/collect", {"force_floor": True}, expect=200)
+        Client(daemon).post("/v1/admin/delete-log:collect", {"force_floor": True}, expect=200)
         check(late.follow(daemon))
         for copy in (early, late):
             equal(list(copy.messages), [(2, "large", 1)])

@@ -11,7 +11,7 @@ import socket
 import threading
 import time
 
-from ..cluster.lib import Daemon, Failure, Reply, check, equal, happens, wait_until
+from ..cluster.lib import Daemon, Failure, Reply, check, equal, happens, pairs_of, spans, wait_until
 from .lib import Client, lethectl, path_of, raw, seqs
 
 
@@ -142,7 +142,7 @@ class Tail:
 def summary_of(events):
     """Returns short forms: a seq, or a deleted range."""
     return [data["message_seq"] if name == "message" else
-            (name, data["start_seq"], data["end_seq"]) if name == "delete" else name
+            (name, *pairs_of(data["ranges"])[0]) if name == "delete" else name
             for name, _, data in events if name != "head"]
 
 
@@ -172,7 +172,7 @@ def test_tail_has_messages_and_deletes(daemon):
             check(not {last + 2, last + 3} & set(names[names.index(("delete", last + 2, last + 3)):]), names)
             check(names.index(("delete", last + 6, last + 6)) < names.index(last + 7), names)
             record = [data for name, _, data in events if name == "delete"][0]
-            equal(record["ranges"], [[last + 2, last + 3]])
+            equal(record["ranges"], spans([last + 2, last + 3]))
             check(record["delete_id"] is not None and record["deleted_count"] == 2)
         finally:
             tail.close()
@@ -190,7 +190,7 @@ def test_tail_from_the_beginning(daemon):
         seen = []
         for name, _, data in events:
             seen += [data["message_seq"]] if name == "message" else \
-                list(range(data["start_seq"], data["end_seq"] + 1))
+                [seq for start, end in pairs_of(data["ranges"]) for seq in range(start, end + 1)]
         equal(sorted(seen), list(range(1, 2001)))
         check(all(a < b for a, b in itertools.pairwise(x for x in summary_of(events) if isinstance(x, int))))
         check(all(data["delete_id"] is None for name, _, data in events if name == "delete"))
@@ -209,7 +209,7 @@ def test_tail_resumes_anywhere(daemon):
         client.fill(channel, 2)
         check(tail.find(lambda name, data, n=n: name == "message" and data["message_seq"] == n + 1))
         client.delete(f"{path}?start_seq={n + 1}&end_seq={n + 1}", expect=200)
-    check(tail.find(lambda name, data: name == "delete" and data["start_seq"] == 6))
+    check(tail.find(lambda name, data: name == "delete" and data["ranges"] == spans([6, 6])))
     check(tail.find(lambda name, data: name == "message" and data["message_seq"] == 13))
     tail.close()
     whole = [row for row in tail.events if row[0] != "head"]
@@ -240,7 +240,7 @@ def test_tail_tells_deletes_whose_records_are_gone(_daemon):
         place = tail.wait(1)[0][1]
         tail.close()
         client.delete(f"{path}?start_seq=1&end_seq=2", expect=200)
-        client.post("/v1/admin/delete-log/collect", {"force_floor": True}, expect=200)
+        client.post("/v1/admin/delete-log:collect", {"force_floor": True}, expect=200)
         client.send(channel)
         tail = Tail(daemon, f"{path}:tail?position={place}")
         equal(summary_of(tail.wait(2)), [("delete", 1, 2), 4])
@@ -317,8 +317,8 @@ def test_export(daemon):
     for start, end in [(1, 3), (700, 1799), (2500, 2500)]:
         client.delete(f"{path}?start_seq={start}&end_seq={end}", expect=200)
     gone = set(range(1, 4)) | set(range(700, 1800)) | {2500}
-    for query, first, last in [("", 1, 2500), ("?from_seq=650&to_seq=1850", 650, 1850),
-                               ("?from_seq=2&to_seq=2", 2, 2), ("?from_seq=2400&to_seq=9999", 2400, 2500)]:
+    for query, first, last in [("", 1, 2500), ("?start_seq=650&end_seq=1850", 650, 1850),
+                               ("?start_seq=2&end_seq=2", 2, 2), ("?start_seq=2400&end_seq=9999", 2400, 2500)]:
         lines = client.get(f"{path}:export{query}", expect=200).lines
         equal([line["message_seq"] for line in lines if "message_seq" in line],
               [seq for seq in range(first, last + 1) if seq not in gone], query)
@@ -330,9 +330,9 @@ def test_export(daemon):
               (True, last, last - first + 1), query)
     equal(client.get("/v1/channels/4/nobody/messages:export", expect=200).lines,
           [{"done": True, "messages": 0, "deleted": 0, "last_seq": 0}])
-    equal(client.get(f"{path}:export?from_seq=9000", expect=200).lines[0]["messages"], 0)
-    client.get(f"{path}:export?from_seq=5&to_seq=4", expect=422)
-    client.get(f"{path}:export?from_seq=0", expect=400)
+    equal(client.get(f"{path}:export?start_seq=9000", expect=200).lines[0]["messages"], 0)
+    client.get(f"{path}:export?start_seq=5&end_seq=4", expect=422)
+    client.get(f"{path}:export?start_seq=0", expect=400)
     client.ask("HEAD", f"{path}:export", expect=200)
     # The library must not send the end of a chunked body after HEAD. The connection stays usable.
     for target in (f"{path}:export", f"{path}:tail", f"{path}:export"):

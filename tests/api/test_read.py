@@ -13,28 +13,28 @@ def test_windows(daemon):
     client = Client(daemon)
     client.fill(CHANNEL, 120)
     for query, wanted in [("", range(71, 121)), ("limit=3", [118, 119, 120]),
-                          ("from_seq=5&limit=3", [5, 6, 7]), ("after_seq=5&limit=2", [6, 7]),
+                          ("start_seq=5&limit=3", [5, 6, 7]), ("after_seq=5&limit=2", [6, 7]),
                           ("after_seq=0&limit=2", [1, 2]),
-                          ("from_seq=10&to_seq=12", [10, 11, 12]),
+                          ("start_seq=10&end_seq=12", [10, 11, 12]),
                           ("after_seq=10&before_seq=13", [11, 12]),
                           ("after_seq=10&before_seq=11", []), ("before_seq=1", []),
-                          ("to_seq=2", [1, 2]), ("from_seq=119", [119, 120]),
-                          ("from_seq=500", []), ("order=desc&limit=2", [120, 119]),
+                          ("end_seq=2", [1, 2]), ("start_seq=119", [119, 120]),
+                          ("start_seq=500", []), ("order=desc&limit=2", [120, 119]),
                           ("order=desc&before_seq=10&limit=2", [9, 8]),
-                          ("from_seq=3&to_seq=5&order=desc", [5, 4, 3]),
+                          ("start_seq=3&end_seq=5&order=desc", [5, 4, 3]),
                           ("seqs=3,7,9", [3, 7, 9]), ("seqs=3,500", [3]),
-                          ("limit=10000&from_seq=1", range(1, 121))]:
+                          ("limit=10000&start_seq=1", range(1, 121))]:
         page = client.page(CHANNEL, query)
         equal(seqs(page), list(wanted), query)
         equal((page["first_seq"], page["last_seq"], page["deleted"]), (1, 120, []), query)
-    equal(client.page(CHANNEL, "from_seq=7&limit=1")["messages"][0]["payload"], "7")
+    equal(client.page(CHANNEL, "start_seq=7&limit=1")["messages"][0]["payload"], "7")
 
 
 def test_cursor(daemon):
     client = Client(daemon)
     for order, wanted in [("asc", list(range(10, 101))), ("desc", list(range(100, 9, -1)))]:
         got, pages = [], 0
-        page = client.page(CHANNEL, f"from_seq=10&to_seq=100&order={order}&limit=7")
+        page = client.page(CHANNEL, f"start_seq=10&end_seq=100&order={order}&limit=7")
         while True:
             got += seqs(page)
             pages += 1
@@ -43,11 +43,11 @@ def test_cursor(daemon):
                 break
             page = client.page(CHANNEL, f"limit=7&cursor={page['next_cursor']}")
         equal((got, pages), (wanted, 13), order)
-    cursor = client.page(CHANNEL, "from_seq=1&limit=1")["next_cursor"]
+    cursor = client.page(CHANNEL, "start_seq=1&limit=1")["next_cursor"]
     check(cursor.startswith("A"))
     # A cursor belongs to its channel, and cannot be combined with a range.
     client.get(f"/v1/channels/3/read/messages?cursor={cursor}", expect=400)
-    client.get(f"{PATH}?cursor={cursor}&from_seq=1", expect=400)
+    client.get(f"{PATH}?cursor={cursor}&start_seq=1", expect=400)
     client.get(f"{PATH}?cursor={cursor[:-2]}AA", expect=400)
     client.get(f"{PATH}?cursor=", expect=400)
 
@@ -74,13 +74,13 @@ def test_deleted_ranges(daemon):
     client.fill(channel, 30)
     for start, end in [(5, 9), (20, 20), (1, 2)]:
         client.delete(f"{path_of(channel)}/messages?start_seq={start}&end_seq={end}", expect=200)
-    page = client.page(channel, "from_seq=1")
+    page = client.page(channel, "start_seq=1")
     equal(seqs(page), [n for n in range(1, 31) if not (n <= 2 or 5 <= n <= 9 or n == 20)])
     equal(page["deleted"], [{"start_seq": 1, "end_seq": 2}, {"start_seq": 5, "end_seq": 9},
                             {"start_seq": 20, "end_seq": 20}])
     equal((page["first_seq"], page["last_seq"]), (3, 30))
     # Deleted ranges are limited to the range of the page.
-    equal(client.page(channel, "from_seq=7&to_seq=10")["deleted"], [{"start_seq": 7, "end_seq": 9}])
+    equal(client.page(channel, "start_seq=7&end_seq=10")["deleted"], [{"start_seq": 7, "end_seq": 9}])
 
 
 def test_one_message(daemon):
@@ -166,7 +166,7 @@ def test_page_ends_at_its_bytes(daemon):
     for _ in range(10):
         client.ask("POST", f"{path_of(channel)}/messages", b"x" * (1024 * 1024),
                    {"Content-Type": "text/plain"}, expect=201)
-    page = client.page(channel, "from_seq=1")
+    page = client.page(channel, "start_seq=1")
     check(1 <= len(page["messages"]) < 10 and page["more"], len(page["messages"]))
     got = seqs(page)
     while page["more"]:

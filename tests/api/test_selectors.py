@@ -25,8 +25,8 @@ def key(message):
 
 def matches(selector, message):
     kind, name, user, payload = message
-    users = selector.get("from_uid", user)
-    return (user in (users if isinstance(users, list) else [users]) and selector.get("channel_type", kind) == kind and
+    users = selector.get("from_uids", [selector.get("from_uid", user)])
+    return (user in users and selector.get("channel_type", kind) == kind and
             selector.get("channel_id", name) == name and name.startswith(selector.get("channel_prefix", "")) and
             ("before" not in selector or payload == "old"))
 
@@ -46,8 +46,8 @@ def test_count_export_and_delete_agree(_daemon):
         between = min(line["timestamp"] for line in export(client, {"all": True}) if line["payload"] == "new")
         left = {key(message) for message in messages("old") + messages("new")}
         for selector in [{"from_uid": "ann", "channel_type": 2, "channel_id": "room-1"},
-                         {"from_uid": ["eve", "ann", "eve", "nobody"], "channel_prefix": "room-1", "before": between},
-                         {"channel_id": "room-1"}, {"from_uid": ["bob", "eve"], "channel_type": 2},
+                         {"from_uids": ["eve", "ann", "eve", "nobody"], "channel_prefix": "room-1", "before": between},
+                         {"channel_id": "room-1"}, {"from_uids": ["bob", "eve"], "channel_type": 2},
                          {"channel_prefix": "o"}, {"before": between}, {"all": True}]:
             wanted = {message for message in left if matches(selector, message)}
             channels = {message[:2] for message in wanted}
@@ -69,15 +69,16 @@ def test_count_export_and_delete_agree(_daemon):
 def test_mistakes_are_refused(daemon):
     client = Client(daemon)
     for route, selector in itertools.product(ROUTES, [
-            {}, {"all": False}, {"all": True, "from_uid": "x"}, {"from_uids": ["x"]}, {"from_uid": "x", "chanel_id": "a"},
-            {"from_uid": ""}, {"from_uid": []}, {"from_uid": ["x", ""]}, {"from_uid": None}, {"from_uid": [["x"]]},
-            {"from_uid": "x\ny"}, {"from_uid": "x" * 256}, {"from_uid": [f"x{n}" for n in range(1001)]},
+            {}, {"all": False}, {"all": True, "from_uid": "x"}, {"from_uid": ["x"]}, {"from_uid": "x", "chanel_id": "a"},
+            {"from_uid": ""}, {"from_uids": []}, {"from_uids": "x"}, {"from_uid": "x", "from_uids": ["y"]},
+            {"from_uids": ["x", ""]}, {"from_uid": None}, {"from_uids": [["x"]]},
+            {"from_uid": "x\ny"}, {"from_uid": "x" * 256}, {"from_uids": [f"x{n}" for n in range(1001)]},
             {"from_uid": "x", "channel_id": ""}, {"from_uid": "x", "channel_prefix": ""}, {"from_uid": "x", "before": ""},
             {"from_uid": "x", "before": True}, {"channel_type": 256}, {"channel_id": "x", "channel_prefix": "x"}]):
         equal(client.post(route, selector, expect=400).json["code"], "bad_parameter", selector)
-    for selector in [{"reason": "x"}, {"from_uid": ["x", "y"], "block": True}, {"channel_id": "x", "block": True}]:
+    for selector in [{"reason": "x"}, {"from_uids": ["x", "y"], "block": True}, {"channel_id": "x", "block": True}]:
         client.post(ROUTES[2], selector, expect=400)
-    equal(client.post(ROUTES[0], {"from_uid": [f"x{n}" for n in range(1000)]}, expect=200).json["messages"], 0)
+    equal(client.post(ROUTES[0], {"from_uids": [f"x{n}" for n in range(1000)]}, expect=200).json["messages"], 0)
 
 
 def test_token_for_a_prefix(_daemon):

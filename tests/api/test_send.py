@@ -197,7 +197,7 @@ def test_null(daemon):
     for path, body, name in [("/v1/channels/2/null/messages", {"payload": ""}, "client_msg_no"),
                              ("/v1/channels/2/null/messages", {"payload": ""}, "expected_last_seq"),
                              ("/v1/channels/2/null/deletes", {"start_seq": 1, "end_seq": 1}, "seqs"),
-                             ("/v1/admin/delete-log/collect", {}, "slot"), ("/v1/admin/checks", {}, "slot"),
+                             ("/v1/admin/delete-log:collect", {}, "slot"), ("/v1/admin/checks", {}, "slot"),
                              ("/v1/admin/compactions", {}, "node")]:
         reply = client.post(path, {**body, name: None}, expect=400)
         check(f"'{name}' must not be null" in reply.json["detail"], reply.json)

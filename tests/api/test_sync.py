@@ -5,7 +5,7 @@ import concurrent.futures
 import re
 import time
 
-from ..cluster.lib import Daemon, check, equal, wait_job, wait_until
+from ..cluster.lib import Daemon, check, equal, spans, wait_job, wait_until
 from .lib import Client, crc32c, path_of, seqs, varint
 from .test_access import Guarded
 
@@ -23,7 +23,7 @@ def sync(client, items, query="", **more):
 
 
 def delete(client, name, *ranges):
-    client.post(f"{path_of((2, name))}/deletes", {"ranges": list(ranges)}, expect=200)
+    client.post(f"{path_of((2, name))}/deletes", {"ranges": spans(*ranges)}, expect=200)
 
 
 def forged(position, index, seq):
@@ -35,25 +35,25 @@ def forged(position, index, seq):
 def test_sync_after_a_page(daemon):
     client, room = Client(daemon), (2, "position")
     client.fill(room, 5)
-    position, part = client.page(room)["position"], client.page(room, "from_seq=1&to_seq=3")["position"]
+    position, part = client.page(room)["position"], client.page(room, "start_seq=1&end_seq=3")["position"]
     equal(sync(client, [item(room[1], position)]), (False, {}))
     client.fill(room, 4)
     delete(client, room[1], [2, 2], [7, 7])
     for known, new in (position, [6, 8, 9]), (part, [4, 5, 6, 8, 9]):
         change = sync(client, [item(room[1], known)])[1][room[1]]
-        equal((seqs(change), change["deleted"]), (new, [[2, 2], [7, 7]]))
+        equal((seqs(change), change["deleted"]), (new, spans([2, 2], [7, 7])))
 
 
 def test_position_covers_earlier_pages(daemon):
     """A message of the first page is deleted before the second page is read."""
     client = Client(daemon)
-    for name, query, gone in ("paged-up", "from_seq=1", 1), ("paged-down", "order=desc", 4):
+    for name, query, gone in ("paged-up", "start_seq=1", 1), ("paged-down", "order=desc", 4):
         client.fill((2, name), 4)
         first = client.page((2, name), query + "&limit=2")
         delete(client, name, [gone, gone])
         last = client.page((2, name), f"cursor={first['next_cursor']}")
         after = sync(client, [item(name, last["position"])])[1][name]
-        equal((seqs(after), after["deleted"]), ([], [[gone, gone]]), name)
+        equal((seqs(after), after["deleted"]), ([], spans([gone, gone])), name)
 
 
 def test_inbox(daemon):
@@ -63,7 +63,7 @@ def test_inbox(daemon):
     more, got = sync(client, [item("inbox-1", read_seq=10), item("inbox-2"), item("inbox-none")], newest=1)
     equal((more, list(got)), (False, ["inbox-1", "inbox-2", "inbox-none"]))
     equal([(seqs(one), one["unread"], one["last_seq"], one.get("gap")) for one in got.values()],
-          [([20], 10, 20, [1, 19]), ([1], 1, 1, None), ([], 0, 0, None)])
+          [([20], 10, 20, *spans([1, 19])), ([1], 1, 1, None), ([], 0, 0, None)])
     items = [item(name, one["position"], read_seq=10) for name, one in got.items()]
     equal(sync(client, items), (False, {}))
 
@@ -73,7 +73,7 @@ def test_inbox(daemon):
     room = got["inbox-1"]
     equal((more, list(got), seqs(room)), (False, ["inbox-1"], list(range(76, 96))))
     equal((room["status"], room["last_seq"], room["unread"], room["deleted"], room["gap"]),
-          (200, 95, 77, [[3, 3], [12, 19]], [21, 75]))
+          (200, 95, 77, spans([3, 3], [12, 19]), *spans([21, 75])))
 
 
 def test_large_replies_continue(daemon):
@@ -132,11 +132,11 @@ def test_collected_and_forgotten(_daemon):
         equal(wait_job(daemon, "/v1/jobs/" + job)["state"], "done")
 
         def is_collected():
-            client.post("/v1/admin/delete-log/collect", {}, expect=200)
+            client.post("/v1/admin/delete-log:collect", {}, expect=200)
             return client.get("/v1/channels/2/old/deletes", expect=200).json["deletes"] == []
         wait_until(is_collected, 60, "the delete log is collected", 0.1)
         _, got = sync(client, items)
-        equal({name: one["deleted"] for name, one in got.items()}, {"old": [[2, 2], [4, 4]], "gone": [[1, 5]]})
+        equal({name: one["deleted"] for name, one in got.items()}, {"old": spans([2, 2], [4, 4]), "gone": spans([1, 5])})
 
 
 def test_a_delete_ends_a_wait(daemon):
@@ -148,7 +148,7 @@ def test_a_delete_ends_a_wait(daemon):
         synced = pool.submit(sync, Client(daemon), items, "?wait=35s")
         equal(sync(client, items, "?wait=200ms"), (False, {}))
         delete(client, "waited", [1, 1])
-        equal({name: one["deleted"] for name, one in synced.result()[1].items()}, {"waited": [[1, 1]]})
+        equal({name: one["deleted"] for name, one in synced.result()[1].items()}, {"waited": spans([1, 1])})
 
 
 def test_ten_thousand_waits_fit_into_the_default_memory(_daemon):

@@ -42,6 +42,13 @@ def wait_for(client, job, state="done"):
     return found
 
 
+def test_a_delete_can_forget_channels(daemon):
+    client = Client(daemon)
+    client.send((2, "diary-of-zoe"), from_uid="zoe")
+    equal(wait_for(client, begin(client, "zoe", "?forget_channels=1"))["kind"], "delete_messages")
+    check(b"diary-of-zoe" not in client.get("/v1/channels?limit=10000", expect=200).body)
+
+
 def test_counts_and_deletes(daemon):
     client = Client(daemon)
     for name in NAMES:
@@ -241,7 +248,7 @@ def test_a_job_expires_as_a_whole(_daemon):
         client.delete("/v1/channels/2/room", expect=200)
 
         def is_gone():
-            client.post("/v1/admin/delete-log/collect", {}, expect=200)
+            client.post("/v1/admin/delete-log:collect", {}, expect=200)
             reply = client.get(f"/v1/jobs/{job['id']}")
             check(reply.status == 404 or reply.json["state"] == "done", reply)
             return reply.status == 404

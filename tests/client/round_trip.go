@@ -32,14 +32,15 @@ func main() {
 	check(err == nil && again.JSON200 != nil && again.JSON200.Duplicate, "send again", again.Body, err)
 
 	seq := int64(1)
-	page, err := client.ReadMessagesWithResponse(ctx, kind, id, &lethe.ReadMessagesParams{FromSeq: &seq})
+	page, err := client.ReadMessagesWithResponse(ctx, kind, id, &lethe.ReadMessagesParams{StartSeq: &seq})
 	check(err == nil && page.JSON200 != nil && len(page.JSON200.Messages) == 1 &&
 		page.JSON200.Messages[0].Payload == "hello" && page.JSON200.Messages[0].PayloadEncoding == "utf8",
 		"read", page.Body, err)
 
-	request := lethe.DeleteRequest{StartSeq: &seq, EndSeq: &seq, Reason: &reason}
+	request := lethe.DeleteRequest{Ranges: &[]lethe.SeqRange{{StartSeq: seq, EndSeq: seq}}, Reason: &reason}
 	deleted, err := client.DeleteMessagesWithResponse(ctx, kind, id, nil, request)
-	check(err == nil && deleted.JSON200 != nil && deleted.JSON200.DeletedCount == 1, "delete", deleted.Body, err)
+	check(err == nil && deleted.JSON200 != nil && deleted.JSON200.DeletedCount == 1 &&
+		*deleted.JSON200.DeletedAt > int64(1)<<40, "delete", deleted.Body, err)
 	list, err := client.ListChannelDeletesWithResponse(ctx, kind, id, nil)
 	check(err == nil && list.JSON200 != nil && len(list.JSON200.Deletes) == 1 &&
 		list.JSON200.Deletes[0].Reason == reason, "list deletes", list.Body, err)

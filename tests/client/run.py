@@ -1,16 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Generates a Go client from api/openapi.yaml, and uses it with a running node (round_trip.go). Skipped if Go or the
-generator's modules are not available."""
+"""Generates Go clients from api/openapi.yaml with oapi-codegen and with ogen, and uses the first with a running node
+(round_trip.go). Skipped if Go or the modules of the generators are not available."""
 import contextlib
 import os
+import pathlib
+import re
 import shutil
 import sys
 
-from ..cluster.lib import BUILD, ROOT, Daemon, Runner, Skip, run, tests_in
+from ..cluster.lib import BUILD, ROOT, Daemon, Runner, Skip, equal, run, tests_in
 
 GO = shutil.which("go", path=os.environ["PATH"] + ":/usr/local/go/bin")
-GENERATOR = "github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen"
+GENERATORS = ["github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0", "github.com/ogen-go/ogen/cmd/ogen@v1.25.0"]
 RUNTIME = "github.com/oapi-codegen/runtime@v1.9.1"  # used by the generated code
+CONTRACT = os.path.join(ROOT, "api", "openapi.yaml")
 FOLDER = os.path.join(BUILD, "go-client")
 
 
@@ -25,7 +28,7 @@ def module_and_daemon():
     os.makedirs(os.path.join(FOLDER, "lethe"), exist_ok=True)
     with open(os.path.join(FOLDER, "go.mod"), "w", encoding="utf-8") as file:
         file.write("module client\n")
-    for command in (["get", "-tool", f"{GENERATOR}@v2.9.0"], ["get", RUNTIME], ["mod", "download"]):
+    for command in (["get", "-tool", *GENERATORS], ["get", RUNTIME], ["mod", "download"]):
         code, _, err = go(*command, may_fail=True)
         if code != 0:
             raise Skip(f"the modules are not available: {err.strip()[-300:]}")
@@ -34,9 +37,16 @@ def module_and_daemon():
         yield daemon
 
 
-def test_contract_passes_the_generator(_daemon):
-    go("tool", "oapi-codegen", "-generate", "types,client", "-package", "lethe", "-o", "lethe/client.go",
-       os.path.join(ROOT, "api", "openapi.yaml"))
+def test_oapi_codegen_generates_a_client(_daemon):
+    go("tool", "oapi-codegen", "-generate", "types,client", "-package", "lethe", "-o", "lethe/client.go", CONTRACT)
+
+
+def test_ogen_generates_a_client(_daemon):
+    """It has a method for every operation."""
+    go("tool", "ogen", "--target", "ogen", "--clean", CONTRACT)
+    operations = re.findall(r"operationId: (\w+)", pathlib.Path(CONTRACT).read_text(encoding="utf-8"))
+    code = pathlib.Path(FOLDER, "ogen", "oas_client_gen.go").read_text(encoding="utf-8").lower()
+    equal([name for name in operations if f"func (c *client) {name.lower()}(" not in code], [])
 
 
 def test_client_compiles(_daemon):

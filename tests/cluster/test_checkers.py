@@ -101,7 +101,7 @@ class World:
 
     def read(self, consistency="linearizable", min_index=None, limit=100, descending=False):
         seqs, deleted, more = self.state.page(1, None, limit, descending)
-        args = {"from_seq": 1, "to_seq": None, "limit": limit, "descending": descending,
+        args = {"start_seq": 1, "end_seq": None, "limit": limit, "descending": descending,
                 "consistency": consistency, "min_index": min_index}
         return self.record("read", args, 200, applied_index=self.index, served_by=1, leader=1, more=more,
                            first_seq=self.state.first_seq(), last_seq=self.state.last_seq,
@@ -612,7 +612,7 @@ class Tails(unittest.TestCase):
 
     @staticmethod
     def delete(index, *ranges):
-        return ("delete", {"delete_id": f"1-{index}" if index else None, "ranges": list(map(list, ranges))})
+        return ("delete", {"delete_id": f"1-{index}" if index else None, "ranges": model.spans(*ranges)})
 
     def story(self):
         return [self.message(1), self.message(2), self.message(3), self.message(4),

@@ -127,7 +127,7 @@ class Story:
         """Questions of readers that have everything now, and return later."""
         pages = {name: self.ask("GET", f"/v1/channels/2/{name}/messages") for name in self.channels}
         items = [{"channel_type": 2, "channel_id": name, "position": page["position"]} for name, page in pages.items()]
-        cursor = self.ask("GET", "/v1/channels/2/a-room/messages?from_seq=1&limit=1")["next_cursor"]
+        cursor = self.ask("GET", "/v1/channels/2/a-room/messages?start_seq=1&limit=1")["next_cursor"]
         return [["POST", "/v1/channels:sync", {"channels": items}], ["FEED", Feed(self.node).state["cursor"], None],
                 ["GET", f"/v1/channels/2/a-room/messages?cursor={cursor}", None]]
 
@@ -162,7 +162,7 @@ def first_life(site, story, out, sample):
     story.node = site.start(old)
     story.store("a")
     story.change("a")
-    story.ask("POST", "/v1/admin/delete-log/collect", {"force_floor": True, "slot": 1})
+    story.ask("POST", "/v1/admin/delete-log:collect", {"force_floor": True, "slot": 1})
     story.store("b")
     lethectl(story.node, "backup", "--file", os.path.join(out, "backup"))
     story.change("b")  # only the journal has this
@@ -196,7 +196,7 @@ def second_life(site, story, cluster, out, sample):
     path = story.fill(name, "stays", "gone", "gone before an edit", {"payload": "gone", "from_uid": "eve"})
     first = story.first(path)
     deleted = story.ask("DELETE", f"{path}/messages/{first + 1}?erase=1&operator=dpo&reason=asked")
-    edited = story.ask("PUT", f"{path}/messages/{first + 2}?erase=1", {"payload": "edited", "expected_version": 1})
+    edited = story.ask("PUT", f"{path}/messages/{first + 2}", {"payload": "edited", "expected_version": 1, "erase": True})
     job = story.job("/v1/messages:delete", {"from_uid": "eve", "erase": True})
     for kind, name in (("delete", deleted["delete_id"]), ("edit", edited["delete_id"]), ("job", job["id"])):
         story.certificate(name, os.path.join(out, f"certificate-{kind}.json"))
@@ -211,7 +211,7 @@ def second_life(site, story, cluster, out, sample):
     for node in cluster.nodes:
         node.settings["delete_log"]["retention_days"] = 1
     site.start(cluster, 23 * HOUR)
-    story.ask("POST", "/v1/admin/delete-log/collect", {})  # only purged records, or a purge would write the rows
+    story.ask("POST", "/v1/admin/delete-log:collect", {})  # only purged records, or a purge would write the rows
     story.change("e")
     story.store("f")
     story.change("f")

@@ -71,7 +71,7 @@ class Feed(Copy):
             self.state, self.covered = data, len(self.events)
         else:
             if kind == "forget":
-                data["channel_numbers"][-1].pop()  # it ends with the last entry of the log
+                del data["channel_numbers"][-1]["end_number"]  # it ends with the last entry of the log
             self.events.append({"event": kind, **stable(data)})
 
 

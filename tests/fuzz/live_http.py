@@ -12,7 +12,7 @@ import urllib.parse
 
 from ..api.contract import Contract
 from ..api.lib import Client, path_of
-from ..cluster.lib import Daemon, Failure, Reply, check, equal, retry, wait_job
+from ..cluster.lib import Daemon, Failure, Reply, check, equal, retry, spans, wait_job
 from .live_lib import Tester, mutate
 
 ROOM = (2, "room-1")
@@ -91,10 +91,10 @@ def deletes(rng):
         Form("DELETE", room + f"/messages?start_seq={start}&end_seq={end}&clamp=1&dry_run=1"),
         Form("DELETE", room + "?dry_run=1"),
         Form("POST", room + "/deletes", {"start_seq": start, "end_seq": end, **why}, also=beyond),
-        Form("POST", room + "/deletes", {"ranges": [[start, end], [end + 2, end + 3]],
+        Form("POST", room + "/deletes", {"ranges": spans([start, end], [end + 2, end + 3]),
                                          "clamp": True, **why}),
         Form("POST", room + "/deletes", {"seqs": [start, end + 5], **why}, also=beyond),
-        Form("POST", room + "/deletes?clamp=1", {"start_seq": 1, "end_seq": start}),
+        Form("POST", room + "/deletes", {"clamp": True, "start_seq": 1, "end_seq": start}),
         Form("POST", room + "/deletes", {"keep": 40 + start}),
         Form("POST", room + "/deletes", {"before": "2020-01-01T00:00:00Z"}),
         Form("POST", room + "/deletes", {"before": 1760000000000 + start, "dry_run": True}),
@@ -107,7 +107,7 @@ def reads(rng):
     room, seq = path_of(ROOM), rng.randrange(1, 60)
     return [
         Form("GET", room + "/messages?limit=5&order=desc"),
-        Form("GET", room + f"/messages?from_seq={seq}&to_seq={seq + 9}&consistency=local"),
+        Form("GET", room + f"/messages?start_seq={seq}&end_seq={seq + 9}&consistency=local"),
         Form("GET", room + f"/messages?seqs={seq},{seq + 2}"),
         Form("GET", room + f"/messages?after_seq={seq}&since=2020-01-01T00:00:00Z"),
         Form("GET", room + "/messages?client_msg_no=k1&from_uid=u1"),
@@ -151,12 +151,12 @@ def operations(rng):
         Form("GET", "/v1/admin/placement", also={404}), Form("GET", "/v1/admin/snapshot?journal=true&slot=0"),
         Form("POST", "/v1/admin/checks", {"slot": slot}, also={409, 429}),
         Form("POST", "/v1/admin/compactions", {"family": "messages"}, also={409, 429}),
-        Form("POST", "/v1/admin/compact-log", {"keep": 1000}),
-        Form("POST", "/v1/admin/compact-log", {"slot": slot, "keep": 1000}),
-        Form("POST", f"/v1/admin/slots/{slot}/transfer-leader", {"to": 1}, also={409}),
-        Form("POST", f"/v1/admin/slots/{slot}/full-sync", {"node": 1}, also={404, 409}),
-        Form("POST", "/v1/admin/delete-log/collect", {"force_floor": False}, also={409}),
-        Form("POST", "/v1/admin/leaders/balance", {"dry_run": True}, also={409}),
+        Form("POST", "/v1/admin/log:compact", {"keep": 1000}),
+        Form("POST", "/v1/admin/log:compact", {"slot": slot, "keep": 1000}),
+        Form("POST", f"/v1/admin/slots/{slot}:transfer-leader", {"to": 1}, also={409}),
+        Form("POST", f"/v1/admin/slots/{slot}:full-sync", {"node": 1}, also={404, 409}),
+        Form("POST", "/v1/admin/delete-log:collect", {"force_floor": False}, also={409}),
+        Form("POST", "/v1/admin/leaders:balance", {"dry_run": True}, also={409}),
         Form("POST", "/v1/admin/upgrade:finalize", {"dry_run": True}, also={409}),
         Form("POST", "/v1/jobs/1-1-1:cancel", {}, also={404, 409}),
         Form("POST", "/v1/alarms/1-disk:clear", {}, also={400, 404, 409}),
@@ -258,7 +258,7 @@ def prepare(client):
     for channel in [ROOM] + NEIGHBOURS:
         client.fill(channel, 30)
     for channel in NEIGHBOURS:
-        client.post(path_of(channel) + "/deletes", {"ranges": [[3, 5], [29, 30]]}, expect=200)
+        client.post(path_of(channel) + "/deletes", {"ranges": spans([3, 5], [29, 30])}, expect=200)
 
 
 def stamp(client):

@@ -193,7 +193,7 @@ class Trial:
 
     def channel_of_node(self):
         """A channel whose slot is led by node 1."""
-        self.cluster.admin("/v1/admin/slots/0/transfer-leader", {"to": 1})
+        self.cluster.admin("/v1/admin/slots/0:transfer-leader", {"to": 1})
         name = next(f"c{i}" for i in range(1000) if zlib.crc32(f"c{i}".encode()) % SLOTS == 0)
         return f"/v1/channels/2/{name}"
 

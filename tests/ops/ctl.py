@@ -195,7 +195,7 @@ def test_tail(cluster):
     def deleted():
         with open(path, encoding="utf-8") as file:
             lines = [json.loads(line) for line in file.read().splitlines()]
-        return [[line["start_seq"], line["end_seq"]] for line in lines if "start_seq" in line]
+        return [[one["start_seq"], one["end_seq"]] for line in lines for one in line.get("ranges", [])]
 
     try:
         retry(lambda: seen() == ["0"], 60, "the first message is shown")

@@ -102,7 +102,7 @@ def round_trip(site, channel):
     (journal,) = site.journals()
     site.restore(name)
     with site.restored_node() as restored:
-        page = restored.insist("GET", path + "/messages?from_seq=1", expect=200).json
+        page = restored.insist("GET", path + "/messages?start_seq=1", expect=200).json
         equal([message["payload"] for message in page["messages"]], ["kept-in-backup"])
 
         site.run("journal", "--server", restored.address)

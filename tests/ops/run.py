@@ -281,7 +281,7 @@ def test_rolling_restart_under_load(cluster):
     for channel in range(8):
         wanted = sorted((seq, text) for at, seq, text in writer.acknowledged if at == channel)
         for node in NODES:
-            reply = get(cluster, node, f"/v1/channels/2/ops-{channel}/messages?from_seq=1&limit=10000")
+            reply = get(cluster, node, f"/v1/channels/2/ops-{channel}/messages?start_seq=1&limit=10000")
             found = [(m["message_seq"], m["payload"]) for m in reply["messages"]]
             check(found == wanted, f"node {node}, channel {channel}: {len(found)} messages, "
                                    f"{len(wanted)} acknowledged")

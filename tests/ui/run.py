@@ -203,9 +203,10 @@ def test_strip(nodes, browser):
     """A million skipped seqs hide neither the messages nor the deletes of a channel."""
     browser.go(nodes.node(1), "/")
     shown = browser.run("""
-        const info = {last_seq: 1000120, deleted_count: 3, skipped: [[101, 1000100]]};
+        const info = {last_seq: 1000120, deleted_count: 3, skipped: [{start_seq: 101, end_seq: 1000100}]};
         const page = {messages: [{message_seq: 1000101}, {message_seq: 1000120}]};
-        return [...strip(info, [[50, 50], [1000119, 1000120]], page).children].map((part) =>
+        const ranges = [{start_seq: 50, end_seq: 50}, {start_seq: 1000119, end_seq: 1000120}];
+        return [...strip(info, ranges, page).children].map((part) =>
           [part.getAttribute("class"), ...["x", "width"].map((name) => Math.round(part.getAttribute(name)))])""")
     check(shown == [["skipped", 800, 40], ["gone", 392, 8], ["gone", 984, 16], ["window", 840, 160]], str(shown))
 

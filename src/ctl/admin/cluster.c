@@ -43,7 +43,7 @@ int ctl_run_leader_transfer(struct ctl *ctl)
         return CTL_USAGE;
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *root = NULL;
-    buf_printf(&path, "/v1/admin/slots/%llu/transfer-leader", (unsigned long long)slot);
+    buf_printf(&path, "/v1/admin/slots/%llu:transfer-leader", (unsigned long long)slot);
     json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, NULL, &root);
     if (code == CTL_OK && ctl->is_json) {

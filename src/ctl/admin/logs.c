@@ -84,7 +84,7 @@ int ctl_run_log_compact(struct ctl *ctl)
         json_t *body =
             JTREE_OBJECT({"slot", flags->has_slot ? jtree_u64(flags->slot) : NULL}, {"keep", jtree_u64(flags->keep)},
                          {"through_index", flags->has_through_index ? jtree_u64(flags->through_index) : NULL});
-        code = post_and_show(ctl, "/v1/admin/compact-log", body, show_compacted);
+        code = post_and_show(ctl, "/v1/admin/log:compact", body, show_compacted);
     }
     return code;
 }
@@ -130,7 +130,7 @@ int ctl_run_log_collect(struct ctl *ctl)
     if (code == CTL_OK) {
         json_t *body = JTREE_OBJECT({"force_floor", json_boolean(flags->is_forced)},
                                     {"slot", flags->has_slot ? jtree_u64(flags->slot) : NULL});
-        code = post_and_show(ctl, "/v1/admin/delete-log/collect", body, show_collected);
+        code = post_and_show(ctl, "/v1/admin/delete-log:collect", body, show_collected);
     }
     return code;
 }
@@ -162,6 +162,6 @@ int ctl_run_full_sync(struct ctl *ctl)
                        "Replace the replica?");
     if (code != CTL_OK)
         return code;
-    snprintf(path, sizeof(path), "/v1/admin/slots/%llu/full-sync", (unsigned long long)slot);
+    snprintf(path, sizeof(path), "/v1/admin/slots/%llu:full-sync", (unsigned long long)slot);
     return post_and_show(ctl, path, JTREE_OBJECT({"node", jtree_u64(node)}), show_full_sync);
 }

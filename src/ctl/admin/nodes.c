@@ -325,7 +325,7 @@ int ctl_run_leader_balance(struct ctl *ctl)
 {
     json_t *root = NULL;
     json_t *body = JTREE_OBJECT({"dry_run", json_boolean(ctl->flags.is_dry_run)});
-    int code = ctl_send(ctl, CLIENT_POST, "/v1/admin/leaders/balance", body, NULL, &root);
+    int code = ctl_send(ctl, CLIENT_POST, "/v1/admin/leaders:balance", body, NULL, &root);
     if (code == CTL_OK)
         code = show_balance(ctl, root);
     json_decref(root);

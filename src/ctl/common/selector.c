@@ -34,9 +34,10 @@ int ctl_selector(const struct ctl *ctl, json_t **ret_selector)
     int code = flags->users_file == NULL ? CTL_OK : read_users(flags->users_file, &users);
     if (code != CTL_OK)
         return code;
-    *ret_selector = JTREE_OBJECT(
-        {"from_uid", users}, {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
-        {"channel_id", if_given(flags->channel_id)}, {"channel_prefix", if_given(flags->channel_prefix)},
-        {"before", if_given(flags->before)}, {"all", flags->is_all ? json_true() : NULL});
+    *ret_selector =
+        JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
+                     {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
+                     {"channel_id", if_given(flags->channel_id)}, {"channel_prefix", if_given(flags->channel_prefix)},
+                     {"before", if_given(flags->before)}, {"all", flags->is_all ? json_true() : NULL});
     return CTL_OK;
 }

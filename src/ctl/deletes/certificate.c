@@ -217,7 +217,9 @@ static int compare_names(struct ctl *ctl, const char *salt, const struct certifi
     if (code != CTL_OK)
         return code;
     struct selection *named = arena_zero(arena, sizeof(*named));
-    named->from_uid = arena_copy(arena, join_users(json_object_get(selector, "from_uid"), arena));
+    json_t *users = json_object_get(selector, "from_uids");
+    named->from_uid =
+        arena_copy(arena, join_users(users != NULL ? users : json_object_get(selector, "from_uid"), arena));
     named->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
     named->channel_prefix =
         flags->channel_prefix == NULL ? job->selection.channel_prefix : bytes_of_string(flags->channel_prefix);

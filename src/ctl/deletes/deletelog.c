@@ -61,8 +61,7 @@ static void add_row(struct client_table *table, const json_t *record)
     ctl_print_time(jtree_get_u64(record, "deleted_at", 0), &time);
     JTREE_EACH (range, json_object_get(record, "ranges")) {
         buf_append_string(&ranges, ranges.len > 0 ? " " : "");
-        ctl_print_range((uint64_t)json_integer_value(json_array_get(range, 0)),
-                        (uint64_t)json_integer_value(json_array_get(range, 1)), &ranges);
+        ctl_print_range(jtree_get_u64(range, "start_seq", 0), jtree_get_u64(range, "end_seq", 0), &ranges);
     }
     client_table_add(table, buf_bytes(&time));
     ctl_add_text(table, record, "operator");
@@ -201,7 +200,7 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
         buf_append_string(&path, "/v1/deletes/");
         client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
         if (is_waiting)
-            buf_printf(&path, "?wait=%s&timeout=%llums", awaited(ctl),
+            buf_printf(&path, "?wait_for=%s&wait=%llums", awaited(ctl),
                        (unsigned long long)(left_ms < WAIT_STEP_MS ? left_ms + 1 : WAIT_STEP_MS));
         json_decref(*ret_root);
         *ret_root = NULL;

@@ -32,7 +32,7 @@ static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why
     for (size_t i = 1; i < ctl->words_count && err == OK; i++) {
         err = ctl_parse_range(ctl->words[i], &start, &end, why);
         jwrite_comma(body);
-        buf_printf(body, "[%llu,%llu]", (unsigned long long)start, (unsigned long long)end);
+        buf_printf(body, "{\"start_seq\":%llu,\"end_seq\":%llu}", (unsigned long long)start, (unsigned long long)end);
     }
     buf_append_string(body, "]");
     return err;

@@ -213,14 +213,16 @@ static int delete_with(struct drill *drill, unsigned form)
     static const struct {
         enum client_method method;
         const char *suffix, *body;
-    } forms[FORMS] = {{CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[[1,10]]}"},
-                      {CLIENT_DELETE, "/messages?erase=true&start_seq=11&end_seq=20", NULL},
-                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"start_seq\":21,\"end_seq\":30}"},
-                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[[31,35],[36,40]]}"},
-                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"seqs\":[41,42,43,44,45,46,47,48,49,50]}"},
-                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%llu}"},
-                      {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":10}"},
-                      {CLIENT_DELETE, "?erase=true", NULL}};
+    } forms[FORMS] = {
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[{\"start_seq\":1,\"end_seq\":10}]}"},
+        {CLIENT_DELETE, "/messages?erase=true&start_seq=11&end_seq=20", NULL},
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"start_seq\":21,\"end_seq\":30}"},
+        {CLIENT_POST, "/deletes",
+         "{\"erase\":true,\"ranges\":[{\"start_seq\":31,\"end_seq\":35},{\"start_seq\":36,\"end_seq\":40}]}"},
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"seqs\":[41,42,43,44,45,46,47,48,49,50]}"},
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"before\":%llu}"},
+        {CLIENT_POST, "/deletes", "{\"erase\":true,\"keep\":10}"},
+        {CLIENT_DELETE, "?erase=true", NULL}};
     char body[128] = "";
     json_t *reply = NULL;
     bool has_body = forms[form].body != NULL;
@@ -244,7 +246,7 @@ static int wait_until_purged(struct drill *drill)
     struct buf path = BUF_INIT, text = BUF_INIT;
     bool is_purged = false;
     int code = CTL_OK;
-    buf_printf(&path, "/v1/deletes/%s?wait=purged&timeout=%dms", buf_string(&drill->delete_id), WAIT_STEP_MS);
+    buf_printf(&path, "/v1/deletes/%s?wait_for=purged&wait=%dms", buf_string(&drill->delete_id), WAIT_STEP_MS);
     while (code == CTL_OK && !is_purged && clock_mono_ms() < until_ms) {
         json_t *state = NULL;
         code = ctl_get(drill->ctl, buf_string(&path), &state);
@@ -335,9 +337,8 @@ static int edit_first(struct drill *drill, unsigned version, struct bytes payloa
     json_t *reply = NULL;
     buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", version);
     base64_append(&body, payload);
-    buf_append_string(&body, "\"}");
-    int code =
-        send_to(drill, CLIENT_PUT, version == 1 ? "/messages/1" : "/messages/1?erase=true", buf_string(&body), &reply);
+    buf_append_string(&body, version == 1 ? "\"}" : "\",\"erase\":true}");
+    int code = send_to(drill, CLIENT_PUT, "/messages/1", buf_string(&body), &reply);
     buf_clear(&drill->delete_id);
     buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
     json_decref(reply);

@@ -247,7 +247,7 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
     struct why why = {.text = ""};
     client_reply_init(&reply);
     buf_append_bytes(&path, job_path);
-    buf_printf(&path, "/certificate?wait=purged&timeout=%dms", ERASE_POLL_MS);
+    buf_printf(&path, "/certificate?wait=%dms", ERASE_POLL_MS);
     int code = wait_for_certificate(ctl, buf_string(&path), until_ms, &reply);
     if (code == CTL_OK && file_write_atomic(ctl->flags.file, buf_bytes(&reply.body), 0644, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);

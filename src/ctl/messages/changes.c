@@ -33,7 +33,10 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
     buf_printf(out, "%llu/%s  ", (unsigned long long)client_json_u64(data, "channel_type", 0),
                client_json_text(data, "channel_id", ""));
     if (ranges != NULL) {
-        buf_append_bytes(out, ranges->raw);
+        JSON_EACH (range, ranges) {
+            buf_append_string(out, range == ranges->first ? "" : " ");
+            ctl_print_range(client_json_u64(range, "start_seq", 0), client_json_u64(range, "end_seq", 0), out);
+        }
         return;
     }
     buf_printf(out, "%llu  %s  ", (unsigned long long)client_json_u64(data, "message_seq", 0),

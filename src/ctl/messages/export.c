@@ -112,10 +112,10 @@ static void page_path(struct export *export, const struct ctl_channel *channel, 
     const struct ctl_flags *flags = &export->ctl->flags;
     buf_clear(&export->path);
     ctl_channel_path(channel, "/messages", &export->path);
-    client_url_append_query_u64(&export->path, "from_seq", from_seq);
+    client_url_append_query_u64(&export->path, "start_seq", from_seq);
     client_url_append_query_u64(&export->path, "limit", PAGE_MESSAGES);
     if (to_seq != 0)
-        client_url_append_query_u64(&export->path, "to_seq", to_seq);
+        client_url_append_query_u64(&export->path, "end_seq", to_seq);
     if (flags->consistency != NULL)
         client_url_append_query(&export->path, "consistency", flags->consistency);
 }

@@ -146,8 +146,8 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
         const struct jvalue *last = pages->items[pages->count - 1];
         client_url_append_query(&path, "cursor", client_json_text(last, "next_cursor", ""));
     } else if (window->start != 0) {
-        client_url_append_query_u64(&path, "from_seq", window->start);
-        client_url_append_query_u64(&path, "to_seq", window->end);
+        client_url_append_query_u64(&path, "start_seq", window->start);
+        client_url_append_query_u64(&path, "end_seq", window->end);
     }
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);

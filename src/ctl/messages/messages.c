@@ -174,13 +174,13 @@ int ctl_run_edit(struct ctl *ctl)
         code = get_version(ctl, buf_string(&path), &version);
     if (code == CTL_OK) {
         jwrite_member_u64(&body, "expected_version", version);
+        if (flags->is_erasing)
+            jwrite_member_bool(&body, "erase", true);
+        if (flags->reason != NULL)
+            jwrite_member_text(&body, "reason", flags->reason);
+        if (flags->operator_name != NULL)
+            jwrite_member_text(&body, "operator", flags->operator_name);
         buf_append_string(&body, "}");
-        const char *const options[][2] = {{"erase", flags->is_erasing ? "true" : NULL},
-                                          {"reason", flags->reason},
-                                          {"operator", flags->operator_name}};
-        for (size_t i = 0; i < ARRAY_LEN(options); i++)
-            if (options[i][1] != NULL)
-                client_url_append_query(&path, options[i][0], options[i][1]);
         const struct client_request request = {.method = CLIENT_PUT,
                                                .path = buf_string(&path),
                                                .content_type = "application/json",

@@ -125,6 +125,17 @@ static int show_newest(struct tail *tail)
 
 /* ---- the stream ----------------------------------------------------------------------------------- */
 
+/* A table has a line for each range, and JSON has the event once. */
+static void show_delete(struct tail *tail, const struct jvalue *data)
+{
+    JSON_EACH (range, client_json_find(data, "ranges")) {
+        show_gap(tail, &(struct ctl_item){client_json_u64(range, "start_seq", 0), client_json_u64(range, "end_seq", 0),
+                                          "deleted", data});
+        if (tail->ctl->is_json)
+            break;
+    }
+}
+
 /* {"event":"message|edit|delete|head","id":"...","data":{...}}; the stream resumes after the id. */
 static void take_event(struct tail *tail)
 {
@@ -141,8 +152,7 @@ static void take_event(struct tail *tail)
     else if (strcmp(kind, "edit") == 0 && data != NULL)
         write_message(tail, data);
     else if (strcmp(kind, "delete") == 0)
-        show_gap(tail, &(struct ctl_item){client_json_u64(data, "start_seq", 0), client_json_u64(data, "end_seq", 0),
-                                          "deleted", data});
+        show_delete(tail, data);
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(event, "id", ""));
     client_json_free(event);
 }

@@ -139,8 +139,8 @@ static void run_provider(struct request *req, bool cancels)
     if (err == OK && provider->needs_admin)
         err = access_check_role(req, ROLE_ADMIN, &why);
     if (err == OK && provider != &providers[USERS] &&
-        (query_has(&req->query, "wait") || query_has(&req->query, "timeout")))
-        err = why_set(&why, ERR_BAD_PARAMETER, "'wait' and 'timeout' are only allowed for jobs that delete messages");
+        (query_has(&req->query, "wait") || query_has(&req->query, "wait_for")))
+        err = why_set(&why, ERR_BAD_PARAMETER, "'wait' and 'wait_for' are only allowed for jobs that delete messages");
     if (err != OK)
         reply_problem(req, err, &why);
     else if (cancels)

@@ -249,8 +249,8 @@ static json_t *details_of(const struct job *job)
     bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
     struct fields given = delete_origin_given(&job->first.origin);
     json_t *ret = JTREE_OBJECT(
-        {"from_uid", has_users ? users_json(selected) : NULL}, {"messages", jtree_u64(job->messages)},
-        {"deletes", jtree_u64(job->deletes)},
+        {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
+        {"messages", jtree_u64(job->messages)}, {"deletes", jtree_u64(job->deletes)},
         {"before", selected->before_ms != 0 ? jtree_u64(selected->before_ms) : NULL},
         {"channel_type", selected->channel_types != 0 ? jtree_u64(selected->channel_types - 1) : NULL},
         {"channel_id", name_json(selected->channel_id, selected->withheld & SELECTION_CHANNEL_ID)},
@@ -265,7 +265,7 @@ static struct job_view view_of(struct request *req, const struct user_jobs *jobs
 {
     enum node_job_state state = state_of(jobs, job);
     return (struct job_view){.id = arena_string(&req->arena, job->first.job),
-                             .kind = "delete_user",
+                             .kind = "delete_messages",
                              .state = state,
                              .slot = -1,
                              .done = job->parts[DONE],
@@ -521,12 +521,12 @@ void user_jobs_show(struct request *req, uint64_t number)
     struct why why = {.err = OK};
     struct bytes wait;
     struct user_jobs *jobs = prepare(req, req->name, job_read);
-    bool has_wait = query_find(&req->query, "wait", &wait);
+    bool has_wait = query_find(&req->query, "wait_for", &wait);
     (void)number;
     jobs->waits_for_purge = has_wait && bytes_is_equal(wait, bytes_of_string("purged"));
     enum err err = has_wait && !jobs->waits_for_purge && !bytes_is_equal(wait, bytes_of_string("confirmed"))
-                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait' must be 'purged' or 'confirmed'")
-                       : confirmations_read_timeout(req, &jobs->until_ms, &why);
+                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait_for' must be 'purged' or 'confirmed'")
+                       : confirmations_read_wait(req, true, &jobs->until_ms, &why);
     jobs->until_ms = has_wait ? jobs->until_ms : 0;
     jobs->pause_ms = FIRST_PAUSE_MS;
     if (err == OK)

@@ -57,15 +57,9 @@ static struct certificate_part *parts_of(struct request *req, const struct msg_d
 bool certificate_read_wait(struct request *req)
 {
     struct why why = {.err = OK};
-    struct bytes wait;
-    bool has_wait = query_find(&req->query, "wait", &wait);
     if (req->certificate_until_ms != 0)
         return true;
-    enum err err = has_wait && !bytes_is_equal(wait, bytes_of_string("purged"))
-                       ? why_set(&why, ERR_BAD_PARAMETER, "'wait' must be 'purged'")
-                       : confirmations_read_timeout(req, &req->certificate_until_ms, &why);
-    if (!has_wait)
-        req->certificate_until_ms = clock_mono_ms();
+    enum err err = confirmations_read_wait(req, false, &req->certificate_until_ms, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     return err == OK;

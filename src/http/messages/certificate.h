@@ -6,7 +6,7 @@
 #include "certificate/certificate.h"
 #include "http/request/confirmations.h"
 
-/* Reads `wait` and `timeout` of a request for a certificate. Returns false if it has replied with an error. */
+/* Reads `wait` of a request for a certificate. Returns false if it has replied with an error. */
 bool certificate_read_wait(struct request *req);
 /* Replies with the certificate, or with an error that names the nodes that have not purged the delete. With `wait`, it
  * begins the request again instead. members is the

@@ -202,13 +202,13 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
     static const char *const names[] = {
         [WAIT_APPLIED] = "applied", [WAIT_PURGED] = "purged", [WAIT_CONFIRMED] = "confirmed"};
     struct bytes text;
-    bool has_wait = query_find(&req->query, "wait", &text);
+    bool has_wait = query_find(&req->query, "wait_for", &text);
     for (int i = WAIT_APPLIED; has_wait && i <= WAIT_CONFIRMED; i++)
         if (bytes_is_equal(text, bytes_of_string(names[i])))
             state->wait = (enum status_wait)i;
     if (has_wait && state->wait == WAIT_NONE)
-        return why_set(why, ERR_BAD_PARAMETER, "'wait' must be 'applied', 'purged' or 'confirmed'");
-    return confirmations_read_timeout(req, &state->until_ms, why);
+        return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'applied', 'purged' or 'confirmed'");
+    return confirmations_read_wait(req, true, &state->until_ms, why);
 }
 
 static void start_status(struct request *req, bool is_certificate)

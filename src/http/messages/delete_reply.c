@@ -3,16 +3,21 @@
 
 #include "text/jwrite.h"
 
+void delete_reply_write_range(struct buf *buf, struct range range)
+{
+    buf_put_u8(buf, '{');
+    jwrite_member_u64(buf, "start_seq", range.start);
+    jwrite_member_u64(buf, "end_seq", range.end);
+    buf_put_u8(buf, '}');
+}
+
 void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count)
 {
     jwrite_key(buf, name);
     buf_put_u8(buf, '[');
     for (uint32_t i = 0; i < count; i++) {
-        buf_append_string(buf, i == 0 ? "[" : ",[");
-        jwrite_u64(buf, ranges[i].start);
-        buf_put_u8(buf, ',');
-        jwrite_u64(buf, ranges[i].end);
-        buf_put_u8(buf, ']');
+        jwrite_comma(buf);
+        delete_reply_write_range(buf, ranges[i]);
     }
     buf_put_u8(buf, ']');
 }

@@ -5,7 +5,9 @@
 
 #include "http/request/request.h"
 
-/* Writes the member "ranges": [[start,end],...] */
+/* Writes a range of seqs as every reply has it: {"start_seq":1,"end_seq":2} */
+void delete_reply_write_range(struct buf *buf, struct range range);
+/* Writes a member with a list of them. */
 void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count);
 /* Writes the member "replicas": {"applied":[..],"pending":[..]}: the nodes with a replica of the
  * request's slot that are known to have applied log_index, and the others. req->call is the command

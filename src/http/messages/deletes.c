@@ -58,18 +58,12 @@ static enum err read_seq(const struct jvalue *value, const char *name, uint64_t 
     return OK;
 }
 
-static enum err read_body_range(struct request *req, const struct jvalue *body, struct delete_state *state,
-                                struct why *why)
+static enum err read_range(const struct jvalue *object, struct range *ret, struct why *why)
 {
-    uint64_t start = 0, end = 0;
-    enum err err = read_seq(jvalue_find(body, "start_seq"), "start_seq", 1, &start, why);
+    enum err err = read_seq(jvalue_find(object, "start_seq"), "start_seq", 1, &ret->start, why);
     if (err == OK)
-        err = read_seq(jvalue_find(body, "end_seq"), "end_seq", 1, &end, why);
-    if (err == OK && start > end)
-        err = bad_range(start, end, why);
-    if (err == OK)
-        set_range(req, state, start, end);
-    return err;
+        err = read_seq(jvalue_find(object, "end_seq"), "end_seq", 1, &ret->end, why);
+    return err == OK && ret->start > ret->end ? bad_range(ret->start, ret->end, why) : err;
 }
 
 /* Stores the ranges in the arena, sorted and merged. */
@@ -81,25 +75,10 @@ static void keep_ranges(struct request *req, struct delete_state *state, const s
     state->request.ranges_count = (uint32_t)ranges->count;
 }
 
-static enum err add_pair(const struct jvalue *pair, struct ranges *ranges, struct why *why)
-{
-    uint64_t start = 0, end = 0;
-    if (pair->kind != JVALUE_ARRAY || pair->count != 2)
-        return why_set(why, ERR_BAD_PARAMETER, "'ranges' must be a list of pairs [start, end]");
-    enum err err = read_seq(pair->first, "ranges", 1, &start, why);
-    if (err == OK)
-        err = read_seq(pair->first->next, "ranges", 1, &end, why);
-    if (err == OK && start > end)
-        err = bad_range(start, end, why);
-    if (err == OK)
-        ranges_add(ranges, start, end);
-    return err;
-}
-
-static enum err read_list(struct request *req, const struct jvalue *list, bool are_pairs, struct delete_state *state,
+static enum err read_list(struct request *req, const struct jvalue *list, bool are_ranges, struct delete_state *state,
                           struct why *why)
 {
-    const char *name = are_pairs ? "ranges" : "seqs";
+    const char *name = are_ranges ? "ranges" : "seqs";
     if (list->kind != JVALUE_ARRAY || list->count == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a list with at least one item", name);
     if (list->count > DELETE_RANGES_MAX)
@@ -109,14 +88,15 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
     enum err err = OK;
     ranges_init(&ranges);
     for (const struct jvalue *item = list->first; item != NULL && err == OK; item = item->next) {
-        uint64_t seq = 0;
-        if (are_pairs) {
-            err = add_pair(item, &ranges, why);
-        } else {
-            err = read_seq(item, name, 1, &seq, why);
-            if (err == OK)
-                ranges_add(&ranges, seq, seq);
-        }
+        struct range range = {0, 0};
+        if (!are_ranges)
+            err = read_seq(item, name, 1, &range.start, why);
+        else if (item->kind == JVALUE_OBJECT && item->count == 2)
+            err = read_range(item, &range, why);
+        else
+            err = why_set(why, ERR_BAD_PARAMETER, "'ranges' must be a list like [{\"start_seq\":1,\"end_seq\":2}]");
+        if (err == OK)
+            ranges_add(&ranges, range.start, are_ranges ? range.end : range.start);
     }
     if (err == OK)
         keep_ranges(req, state, &ranges);
@@ -160,18 +140,6 @@ static enum err read_before(struct request *req, const struct jvalue *value, str
     return deletes_read_before(req, text, &state->request.before_ms, why);
 }
 
-/* Reads a flag that may also be in the query, where *ret comes from. */
-static enum err read_flag(const struct request *req, const struct jvalue *body, const char *name, bool *ret,
-                          struct why *why)
-{
-    bool in_query = *ret;
-    enum err err = json_fields_bool(body, name, ret, why);
-    if (err == OK && *ret != in_query && query_has(&req->query, name))
-        err = why_set(why, ERR_BAD_PARAMETER, "'%s' is %s in the query, but %s in the body", name,
-                      in_query ? "true" : "false", *ret ? "true" : "false");
-    return err;
-}
-
 static bool has(const struct jvalue *body, const char *name)
 {
     return jvalue_find(body, name) != NULL;
@@ -186,8 +154,12 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
                        "'seqs', 'keep' and 'before', but has %d",
                        forms);
-    if (range)
-        return read_body_range(req, body, state, why);
+    if (range) {
+        struct range one = {0, 0};
+        enum err err = read_range(body, &one, why);
+        set_range(req, state, one.start, one.end);
+        return err;
+    }
     if (has(body, "ranges"))
         return read_list(req, jvalue_find(body, "ranges"), true, state, why);
     if (has(body, "seqs"))
@@ -206,11 +178,11 @@ static enum err read_body(struct request *req, struct delete_state *state, struc
     if (err == OK)
         err = read_form(req, body, state, why);
     if (err == OK)
-        err = read_flag(req, body, "dry_run", &state->dry_run, why);
+        err = json_fields_bool(body, "dry_run", &state->dry_run, why);
     if (err == OK)
-        err = read_flag(req, body, "erase", &state->request.erase, why);
+        err = json_fields_bool(body, "erase", &state->request.erase, why);
     if (err == OK)
-        err = read_flag(req, body, "clamp", &state->request.clamp, why);
+        err = json_fields_bool(body, "clamp", &state->request.clamp, why);
     return err == OK ? json_fields_texts(body, delete_origin_given(&state->parts.origin), why) : err;
 }
 
@@ -384,10 +356,7 @@ void delete_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
-    enum err err = read_parameters(req, state, &why);
-    if (err == OK)
-        err = read_body(req, state, &why);
-    start(req, state, err, &why);
+    start(req, state, read_body(req, state, &why), &why);
 }
 
 void delete_channel_run(struct request *req)

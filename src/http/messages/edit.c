@@ -12,14 +12,22 @@
 #include "http/request/reply.h"
 #include "text/jwrite.h"
 
-static enum err read_json(struct request *req, struct message_input *item, struct command_edit *edit, struct why *why)
+static enum err read_json(struct request *req, struct message_input *item, struct command_edit *edit, bool *ret_erases,
+                          struct why *why)
 {
+    static const char *const members[] = {"expected_version", "erase", "reason", "operator"};
     const struct jvalue *body;
-    if (query_has(&req->query, "expected_version"))
-        return why_set(why, ERR_BAD_PARAMETER,
-                       "'expected_version' is only allowed in the query if the body is not JSON");
+    for (size_t i = 0; i < ARRAY_LEN(members); i++)
+        if (query_has(&req->query, members[i]))
+            return why_set(why, ERR_BAD_PARAMETER, "'%s' is only allowed in the query if the body is not JSON",
+                           members[i]);
     enum err err = jvalue_parse(req->body, 1, &req->arena, &body, why);
     if (err != OK || message_input_read_json(req, body, false, item) != OK)
+        return err;
+    err = json_fields_bool(body, "erase", ret_erases, why);
+    if (err == OK)
+        err = json_fields_texts(body, delete_origin_given(&edit->origin), why);
+    if (err != OK)
         return err;
     return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, NULL, why);
 }
@@ -31,7 +39,7 @@ static enum err read_command(struct request *req, struct command *ret, struct wh
     bool erases = false;
     enum err err = OK;
     if (req->body_form != BODY_IS_RAW)
-        err = read_json(req, &item, edit, why);
+        err = read_json(req, &item, edit, &erases, why);
     else if (message_input_read_raw(req, &item) == OK)
         err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
     if (item.err != OK) {

@@ -132,9 +132,9 @@ void export_run(struct request *req)
     request_ask(req, MSG_QUERY_CHANNEL);
     enum err err = read_options_parse(req, &export->options, &why);
     if (err == OK)
-        err = query_number(&req->query, "from_seq", 1, HTTP_MAX_INTEGER, &export->next, &why);
+        err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &export->next, &why);
     if (err == OK)
-        err = query_number(&req->query, "to_seq", 1, HTTP_MAX_INTEGER, &export->to, &why);
+        err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &export->to, &why);
     if (err == OK && export->to != 0 && export->next > export->to)
         err = why_set(&why, ERR_BAD_RANGE, "the range starts at %llu, but ends at %llu",
                       (unsigned long long)export->next, (unsigned long long)export->to);

@@ -81,6 +81,20 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
     jwrite_member_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
 }
 
+static void write_numbers(struct buf *out, const struct range *ranges, uint32_t count)
+{
+    jwrite_key(out, "channel_numbers");
+    buf_put_u8(out, '[');
+    for (uint32_t i = 0; i < count; i++) {
+        jwrite_comma(out);
+        buf_put_u8(out, '{');
+        jwrite_member_u64(out, "start_number", ranges[i].start);
+        jwrite_member_u64(out, "end_number", ranges[i].end);
+        buf_put_u8(out, '}');
+    }
+    buf_put_u8(out, ']');
+}
+
 static void write_event(struct request *req, uint32_t slot, const struct feed_event *event)
 {
     static const char *const names[] = {
@@ -97,7 +111,7 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
     if (event->kind == FEED_DELETE)
         write_delete(out, slot, event);
     else if (event->kind == FEED_FORGET)
-        delete_reply_write_ranges(out, "channel_numbers", event->ranges, event->ranges_count);
+        write_numbers(out, event->ranges, event->ranges_count);
     jwrite_member_u64(out, "slot", slot);
     buf_put_u8(out, '}');
     event_end(req);

@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "http/request/cursor.h"
+#include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "text/jwrite.h"
 #include "http/messages/payload.h"
@@ -60,13 +61,13 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
 {
     struct msg_page_query *query = &state->query;
     uint64_t after = HTTP_MAX_INTEGER, before = 0;
-    enum err err = refuse_both(&req->query, "from_seq", "after_seq", why);
+    enum err err = refuse_both(&req->query, "start_seq", "after_seq", why);
     if (err == OK)
-        err = refuse_both(&req->query, "to_seq", "before_seq", why);
+        err = refuse_both(&req->query, "end_seq", "before_seq", why);
     if (err == OK)
-        err = query_number(&req->query, "from_seq", 1, HTTP_MAX_INTEGER, &query->from_seq, why);
+        err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &query->from_seq, why);
     if (err == OK)
-        err = query_number(&req->query, "to_seq", 1, HTTP_MAX_INTEGER, &query->to_seq, why);
+        err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &query->to_seq, why);
     if (err == OK)
         err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER, &after, why);
     if (err == OK)
@@ -135,8 +136,8 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
  * range by itself, and the other forms together with their parameters. */
 static enum err check_forms(const struct query *query, struct why *why)
 {
-    static const char *const windows[] = {"from_seq", "to_seq", "after_seq", "before_seq",
-                                          "since",    "until",  "order",     "limit"};
+    static const char *const windows[] = {"start_seq", "end_seq", "after_seq", "before_seq",
+                                          "since",     "until",   "order",     "limit"};
     static const char *const forms[] = {"seqs", "client_msg_no", "cursor"};
     enum err both = refuse_both(query, "seqs", "client_msg_no", why);
     if (both != OK)
@@ -216,19 +217,6 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-static void write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count)
-{
-    jwrite_key(buf, name);
-    buf_put_u8(buf, '[');
-    for (uint32_t i = 0; i < count; i++) {
-        buf_append_string(buf, i == 0 ? "{" : ",{");
-        jwrite_member_u64(buf, "start_seq", ranges[i].start);
-        jwrite_member_u64(buf, "end_seq", ranges[i].end);
-        buf_put_u8(buf, '}');
-    }
-    buf_put_u8(buf, ']');
-}
-
 /* After a restore, a version can be given again, but not with the same time. */
 static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
@@ -292,9 +280,9 @@ static void write_json(struct request *req, const struct page_state *state, cons
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
     payload_write_messages(out, "messages", page->messages, page->messages_count);
-    write_ranges(out, "deleted", page->deleted, page->deleted_count);
+    delete_reply_write_ranges(out, "deleted", page->deleted, page->deleted_count);
     if (page->damaged_count > 0)
-        write_ranges(out, "damaged", page->damaged, page->damaged_count);
+        delete_reply_write_ranges(out, "damaged", page->damaged, page->damaged_count);
     jwrite_member_u64(out, "first_seq", page->first_seq);
     jwrite_member_u64(out, "last_seq", page->last_seq);
     jwrite_member_bool(out, "more", page->more);

@@ -40,19 +40,22 @@ enum err selector_of_user(struct request *req, struct selection *ret, struct why
     return err == OK ? finish(req, type, ret, why) : err;
 }
 
-static enum err read_users(struct request *req, const struct jvalue *value, struct selection *ret, struct why *why)
+static enum err read_users(struct request *req, const struct jvalue *one, const struct jvalue *list,
+                           struct selection *ret, struct why *why)
 {
-    bool is_list = value->kind == JVALUE_ARRAY;
-    uint32_t count = is_list ? value->count : 1;
+    bool is_list = list != NULL;
+    if (is_list ? one != NULL || list->kind != JVALUE_ARRAY : one->kind != JVALUE_STRING)
+        return why_set(why, ERR_BAD_PARAMETER, "give either 'from_uid', a string, or 'from_uids', a list of strings");
+    uint32_t count = is_list ? list->count : 1;
     if (count == 0 || count > SELECTION_USERS_MAX)
-        return why_set(why, ERR_BAD_PARAMETER, "'from_uid' must have 1 to %d names", SELECTION_USERS_MAX);
+        return why_set(why, ERR_BAD_PARAMETER, "'from_uids' must have 1 to %d names", SELECTION_USERS_MAX);
     struct bytes *names = arena_alloc(&req->arena, count * sizeof(*names));
-    const struct jvalue *item = is_list ? value->first : value;
+    const struct jvalue *item = is_list ? list->first : one;
     for (uint32_t i = 0; i < count; i++, item = item->next) {
         if (item->kind != JVALUE_STRING || item->string.len == 0 || utf8_has_control(item->string))
-            return why_set(why, ERR_BAD_PARAMETER,
-                           "'from_uid' must be a string or a list of strings that are not empty and have no control "
-                           "characters");
+            return why_set(
+                why, ERR_BAD_PARAMETER,
+                "a name in 'from_uid' or 'from_uids' must be a string that is not empty and has no control characters");
         names[i] = item->string;
     }
     ret->from_uid = selection_join_users(names, count, &req->arena);
@@ -65,9 +68,10 @@ static enum err check_all(const struct jvalue *body, bool has_condition, struct 
     enum err err = json_fields_bool(body, "all", &is_all, why);
     if (err != OK || is_all != has_condition)
         return err;
-    return why_set(why, ERR_BAD_PARAMETER,
-                   "the body must have either \"all\":true, or at least one of 'from_uid', 'channel_type', "
-                   "'channel_id', 'channel_prefix' and 'before'");
+    return why_set(
+        why, ERR_BAD_PARAMETER,
+        "the body must have either \"all\":true, or at least one of 'from_uid', 'from_uids', 'channel_type', "
+        "'channel_id', 'channel_prefix' and 'before'");
 }
 
 enum err selector_of_body(struct request *req, const struct jvalue **ret_body, struct selection *ret, struct why *why)
@@ -76,15 +80,15 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     enum err err = json_fields_parse(req, ret_body, why);
     if (err != OK)
         return err;
-    const struct jvalue *body = *ret_body, *users = jvalue_find(body, "from_uid"),
-                        *before = jvalue_find(body, "before");
+    const struct jvalue *body = *ret_body, *user = jvalue_find(body, "from_uid"),
+                        *users = jvalue_find(body, "from_uids"), *before = jvalue_find(body, "before");
     err = json_fields_number(body, "channel_type", 0, UINT8_MAX, &type, NULL, why);
     if (err == OK)
         err = json_fields_name(body, "channel_id", &ret->channel_id, why);
     if (err == OK)
         err = json_fields_name(body, "channel_prefix", &ret->channel_prefix, why);
-    if (err == OK && users != NULL)
-        err = read_users(req, users, ret, why);
+    if (err == OK && (user != NULL || users != NULL))
+        err = read_users(req, user, users, ret, why);
     if (err == OK && before != NULL)
         err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
     if (err == OK)

@@ -235,9 +235,10 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     delete_reply_write_ranges(out, "deleted", change->deleted, change->deleted_count);
     payload_write_messages(out, "edited", change->edited, change->edited_count);
     payload_write_messages(out, "messages", change->messages, change->messages_count);
-    if (change->gap.start != 0)
-        buf_printf(out, ",\"gap\":[%llu,%llu]", (unsigned long long)change->gap.start,
-                   (unsigned long long)change->gap.end);
+    if (change->gap.start != 0) {
+        jwrite_key(out, "gap");
+        delete_reply_write_range(out, change->gap);
+    }
 }
 
 static bool is_listed(const struct entry *entry)

@@ -40,18 +40,11 @@ static struct buf *begin_event(struct request *req, const char *name, struct msg
     return out;
 }
 
-static void write_ranges(struct buf *out, const struct range *ranges, uint32_t count)
-{
-    jwrite_member_u64(out, "start_seq", ranges[0].start);
-    jwrite_member_u64(out, "end_seq", ranges[count - 1].end);
-    delete_reply_write_ranges(out, "ranges", ranges, count);
-}
-
 static void send_range(struct request *req, struct range range, struct msg_position after)
 {
     struct buf *out = begin_event(req, "delete", after);
     buf_append_string(out, "{\"delete_id\":null");
-    write_ranges(out, &range, 1);
+    delete_reply_write_ranges(out, "ranges", &range, 1);
     buf_put_u8(out, '}');
     event_end(req);
 }
@@ -61,7 +54,7 @@ static void send_record(struct request *req, const struct msg_delete_record *rec
     before.index = record->log_index;
     struct buf *out = begin_event(req, "delete", before);
     buf_printf(out, "{\"delete_id\":\"%u-%llu\"", record->slot, (unsigned long long)record->log_index);
-    write_ranges(out, record->ranges, record->ranges_count);
+    delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
     jwrite_texts(out, delete_origin_given(&record->origin));

@@ -155,6 +155,8 @@ static enum err read_query(struct request *req, struct command_user_deletion *re
         err = query_bool(&req->query, "erase", &ret->erases, why);
     if (err == OK)
         err = query_bool(&req->query, "block", &ret->blocks, why);
+    if (err == OK)
+        err = query_bool(&req->query, "forget_channels", &ret->selection.forget_channels, why);
     if (query_find(&req->query, "salt", &salt) && err == OK)
         err = take_salt(req, salt, why);
     return err == OK ? selector_of_user(req, &ret->selection, why) : err;

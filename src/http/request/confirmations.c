@@ -78,17 +78,18 @@ void confirmations_write(struct buf *out, const struct confirmations *sum)
     buf_done(&object);
 }
 
-enum err confirmations_read_timeout(const struct request *req, uint64_t *ret_until_ms, struct why *why)
+enum err confirmations_read_wait(const struct request *req, bool needs_state, uint64_t *ret_until_ms, struct why *why)
 {
     struct bytes text;
-    uint64_t timeout_ms = DEFAULT_WAIT_MS;
-    if (query_find(&req->query, "timeout", &text)) {
-        if (!query_has(&req->query, "wait"))
-            return why_set(why, ERR_BAD_PARAMETER, "'timeout' is only allowed with 'wait'");
-        if (!times_parse_duration(text, HTTP_MAX_WAIT_MS, &timeout_ms))
-            return why_set(why, ERR_BAD_PARAMETER, "'timeout' must be a duration like 30s, at most %ds",
+    bool has_state = query_has(&req->query, "wait_for");
+    uint64_t wait_ms = has_state ? DEFAULT_WAIT_MS : 0;
+    if (query_find(&req->query, "wait", &text)) {
+        if (needs_state && !has_state)
+            return why_set(why, ERR_BAD_PARAMETER, "'wait' needs a state to wait for, like 'wait_for=purged&wait=30s'");
+        if (!times_parse_duration(text, HTTP_MAX_WAIT_MS, &wait_ms))
+            return why_set(why, ERR_BAD_PARAMETER, "'wait' must be a duration like 30s, at most %ds",
                            HTTP_MAX_WAIT_MS / 1000);
     }
-    *ret_until_ms = clock_mono_ms() + timeout_ms;
+    *ret_until_ms = clock_mono_ms() + wait_ms;
     return OK;
 }

@@ -36,8 +36,9 @@ enum err confirmations_take(struct request *req, const struct confirmable *delet
 struct json_t *confirmations_json(const struct confirmations *sum);
 /* Appends these members to an object that has others. */
 void confirmations_write(struct buf *out, const struct confirmations *sum);
-/* Reads the parameter `timeout` of a request that waits for a delete or a job. *ret_until_ms is a monotonic time.
- * Errors: ERR_BAD_PARAMETER */
-MUST_USE enum err confirmations_read_timeout(const struct request *req, uint64_t *ret_until_ms, struct why *why);
+/* Reads `wait` of a request for a delete, a job or a certificate. needs_state: it is only allowed with `wait_for`.
+ * *ret_until_ms is a monotonic time. Errors: ERR_BAD_PARAMETER */
+MUST_USE enum err confirmations_read_wait(const struct request *req, bool needs_state, uint64_t *ret_until_ms,
+                                          struct why *why);
 
 #endif

@@ -440,7 +440,7 @@ function messagesText(records) {
 }
 
 function rangesText(record) {
-  const texts = record.ranges.slice(0, 4).map(([start, end]) => start === end ? String(start) : start + "–" + end);
+  const texts = record.ranges.slice(0, 4).map(({ start_seq: start, end_seq: end }) => start === end ? String(start) : start + "–" + end);
   return texts.join(", ") + (record.ranges.length > 4 ? " and " + (record.ranges.length - 4) + " more" : "");
 }
 
@@ -557,11 +557,11 @@ function decodePayload(message) {
 // seqs, beside which nothing else could be seen.
 function placeOf(info) {
   const gap = Math.min(40, 300 / Math.max(1, info.skipped.length));
-  const skipped = (seq, [start, end]) => Math.min(Math.max(0, seq - start), end - start + 1);
+  const skipped = (seq, { start_seq: start, end_seq: end }) => Math.min(Math.max(0, seq - start), end - start + 1);
   const sum = (f) => info.skipped.reduce((total, range) => total + f(range), 0);
   const used = (seq) => seq - 1 - sum((range) => skipped(seq, range));
   const wide = (1000 - gap * info.skipped.length) / Math.max(1, used(info.last_seq + 1));
-  return (seq) => wide * used(seq) + gap * sum((range) => skipped(seq, range) / (range[1] - range[0] + 1));
+  return (seq) => wide * used(seq) + gap * sum((range) => skipped(seq, range) / (range.end_seq - range.start_seq + 1));
 }
 
 function strip(info, ranges, page) {
@@ -572,8 +572,8 @@ function strip(info, ranges, page) {
     const width = Math.max(least, x(end + 1) - x(start));
     picture.append(svg("rect", { class: name, x: Math.min(x(start), 1000 - width), y, width, height: 26 - 2 * y }));
   };
-  for (const [start, end] of info.skipped) add("skipped", start, end, 0, 0);
-  for (const [start, end] of ranges) add("gone", start, end, 4, 0);
+  for (const range of info.skipped) add("skipped", range.start_seq, range.end_seq, 0, 0);
+  for (const range of ranges) add("gone", range.start_seq, range.end_seq, 4, 0);
   if (seqs.length) add("window", seqs[0], seqs.at(-1), 4, 1);
   return picture;
 }
@@ -611,7 +611,7 @@ async function drawChannel() {
   const isPlaced = ["from", "before", "after"].includes(side) && /^[0-9]+$/.test(at);
   const [info, page, deletes] = await Promise.all([
     read(path), read(path + "/messages?limit=20" + (isPlaced ? "&" + side + "_seq=" + at : "")), read(path + "/deletes?limit=1000")]);
-  const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted.map((d) => [d.start_seq, d.end_seq]));
+  const ranges = deletes.deletes.flatMap((d) => d.replaced_version ? [] : d.ranges).concat(page.deleted);
   const seqs = page.messages.map((m) => m.message_seq), first = seqs.length ? seqs[0] : 0, last = seqs.length ? seqs.at(-1) : 0;
   const go = (name, where, usable) => el("button", { type: "button", "data-key": "go-" + name, disabled: !usable,
     on: { click: () => { location.hash = here + where; } } }, name);
@@ -671,7 +671,7 @@ async function drawAudit() {
 
 // What a job has done or waits for. Only a single job has items, which name the nodes that have not applied its deletes.
 async function detailOf(job) {
-  if (job.kind !== "delete_user") return job.detail || "";
+  if (job.kind !== "delete_messages") return job.detail || "";
   const { messages, detail, items } = job.state === "running" ? await ask("/v1/jobs/" + job.id) : { ...job, items: [] };
   const blockers = new Set(items.flatMap((item) => item.nodes).filter((node) => node.result === "pending" && node.reason)
     .map((node) => "node " + node.node + " (" + node.reason + ")"));

@@ -4,6 +4,7 @@ cluster tests. See tests/README.md."""
 from .checks import NO_REPLY, PATIENCE, Failure, Skip, check, equal, happens, retry, seconds_until, wait_until
 from .cluster import STEADY, Cluster, TemporaryCluster
 from .daemon import Daemon, Node
+from .model import pairs_of, spans
 from .programs import BIN, BUILD, LETHE_BENCH, LETHECTL, LETHED, NEXT, ROOT, background, free_port, run
 from .request import JSON, Connection, Reply, ask, wait_job
 from .runner import Runner, tests_in

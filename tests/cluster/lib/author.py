@@ -185,8 +185,9 @@ class Author(Caller):
         ledger, seq = self.any_message(ledger)
         entry, path, doubts = ledger.entries[seq], f"{channel_path(ledger.channel)}/messages/{seq}", self.doubts
         is_erased = self.may_erase()
-        reply = self.ask("PUT", f"{path}?erase={int(is_erased)}", wanted=(200, 410),
-                         body={"payload": text_of(entry.number, entry.version + 1), "expected_version": entry.version})
+        reply = self.ask("PUT", path, wanted=(200, 410),
+                         body={"payload": text_of(entry.number, entry.version + 1), "expected_version": entry.version,
+                               "erase": is_erased})
         if reply.status == 410:
             ledger.expect(entry.may_be_gone(), f"an edit of a message that exists: {reply}")
             return
@@ -236,7 +237,7 @@ class Author(Caller):
             "one": ([seq], "DELETE", f"/messages/{seq}"),
             "query": (ledger.between(seq, end), "DELETE", "/messages?" + urlencode(span)),
             "range": (ledger.between(seq, end), "POST", "/deletes", span),
-            "ranges": (some, "POST", "/deletes", {"ranges": [[one, one] for one in some]}),
+            "ranges": (some, "POST", "/deletes", {"ranges": [{"start_seq": one, "end_seq": one} for one in some]}),
             "seqs": (some, "POST", "/deletes", {"seqs": some})}[form])
 
     def do_trim(self, ledger=None):
@@ -256,7 +257,7 @@ class Author(Caller):
 
     # ---- reads -----------------------------------------------------------------------------------
     def read(self, ledger, start, end, limit, is_descending=False, **query):
-        query.update(from_seq=start, to_seq=end, limit=limit, order="desc" if is_descending else "asc")
+        query.update(start_seq=start, end_seq=end, limit=limit, order="desc" if is_descending else "asc")
         reply = self.ask("GET", f"{channel_path(ledger.channel)}/messages?{urlencode(query)}")
         ledger.check_page(reply.json, start, end, limit, is_descending, f"the page {query} {reply.json['read']}")
 

@@ -82,7 +82,7 @@ class Behind:
 
     def is_collected(self):
         """Collects the delete logs. A slot that the absent node led may have no leader yet."""
-        failed = self.cluster.admin("/v1/admin/delete-log/collect", {"force_floor": True},
+        failed = self.cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True},
                                     among=self.staying)["failed"]
         expect(all(f["code"] == "no_leader" for f in failed), f"the collection failed: {failed}")
         return not failed
@@ -90,7 +90,7 @@ class Behind:
     def is_compacted(self):
         """Whether the logs no longer contain the deletes. An entry can be removed only once its rows
         are in a table, which the request asks for."""
-        self.cluster.admin("/v1/admin/compact-log", {}, among=self.staying)
+        self.cluster.admin("/v1/admin/log:compact", {}, among=self.staying)
         for slot in range(self.cluster.slot_count):
             for node in self.staying:
                 state = self.cluster.slot(node, slot)

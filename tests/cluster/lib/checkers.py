@@ -394,7 +394,7 @@ class Checker:
 
     def check_page(self, record, state, events):
         args, where = record["args"], name_of(record)
-        seqs, deleted, more = state.page(args["from_seq"], args["to_seq"], args["limit"],
+        seqs, deleted, more = state.page(args["start_seq"], args["end_seq"], args["limit"],
                                          args["descending"])
         shown = [message[0] for message in record["messages"]]
         for seq, sender, number, is_whole in record["messages"]:
@@ -423,7 +423,7 @@ class Checker:
                 self.found("C2", f"{where}: seq {seq} is beyond the limit or range of the page")
         for seq in sorted(expected - shown)[:3]:
             self.found("C2", f"{where}: seq {seq} is missing, although no earlier delete covers it")
-        edges = record["args"]["from_seq"], record["args"]["to_seq"] or record["last_seq"]
+        edges = record["args"]["start_seq"], record["args"]["end_seq"] or record["last_seq"]
         if record["more"]:
             edges = (min(shown, default=1), max(shown, default=0))
         listed = model.Ranges(record["deleted"])

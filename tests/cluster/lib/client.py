@@ -9,6 +9,7 @@ from urllib.parse import quote, urlencode
 from . import history as hist
 from . import model
 from .checks import PATIENCE, Failure, check, wait_until
+from .model import pairs_of, spans
 
 
 def payload_of(number):
@@ -153,18 +154,20 @@ class Client:
                          {"messages": [self.item(number) for number in numbers]}, fill)
 
     def delete(self, node, channel, form, reason, clamp=True, dry_run=False):
-        """form: what to delete, as in the body of POST .../deletes; {} deletes the whole channel."""
+        """form: what to delete, as in the body of POST .../deletes, but with ranges as pairs; {} deletes the whole channel."""
         args = {"form": form, "reason": reason, "dry_run": dry_run, "clamp": clamp}
         if form:
             method, path = "POST", channel_path(channel) + "/deletes"
             body = dict(form, reason=reason, clamp=clamp, dry_run=dry_run)
+            if "ranges" in form:
+                body["ranges"] = spans(*form["ranges"])
         else:
             method, body = "DELETE", None
             path = channel_path(channel) + "?" + urlencode({"reason": reason, "dry_run": int(dry_run)})
 
         def fill(record, reply):
             record.update(slot=reply["slot"], log_index=reply["log_index"],
-                          delete_id=reply["delete_id"], ranges=reply["ranges"],
+                          delete_id=reply["delete_id"], ranges=pairs_of(reply["ranges"]),
                           deleted_count=reply["deleted_count"],
                           already_deleted=reply["already_deleted"],
                           first_seq=reply["first_seq"], last_seq=reply["last_seq"],
@@ -183,12 +186,12 @@ class Client:
         """Each attempt has a reason of its own, by which the checkers find it."""
         return answered(lambda: self.delete(node, channel, form, self.new_number()))
 
-    def read(self, node, channel, from_seq=None, to_seq=None, limit=50, descending=False,
+    def read(self, node, channel, start_seq=None, end_seq=None, limit=50, descending=False,
              consistency="linearizable", min_index=None):
-        """Reads one page. Always sends from_seq, because the server returns the newest page without it."""
-        args = {"from_seq": from_seq or 1, "to_seq": to_seq, "limit": limit,
+        """Reads one page. Always sends start_seq, because the server returns the newest page without it."""
+        args = {"start_seq": start_seq or 1, "end_seq": end_seq, "limit": limit,
                 "descending": descending, "consistency": consistency, "min_index": min_index}
-        query = {"from_seq": args["from_seq"], "to_seq": to_seq, "limit": limit,
+        query = {"start_seq": args["start_seq"], "end_seq": end_seq, "limit": limit,
                  "order": "desc" if descending else None, "consistency": consistency,
                  "min_index": min_index}
         query = {key: value for key, value in query.items() if value is not None}
@@ -198,7 +201,7 @@ class Client:
             record.update(slot=read["slot"], applied_index=read["applied_index"],
                           served_by=read["served_by"], leader=read["leader"],
                           first_seq=reply["first_seq"], last_seq=reply["last_seq"], more=reply["more"],
-                          deleted=[[d["start_seq"], d["end_seq"]] for d in reply["deleted"]],
+                          deleted=pairs_of(reply["deleted"]),
                           messages=[message_of(m) for m in reply["messages"]])
         return self.call(node, "read", channel, args, "GET",
                          channel_path(channel) + "/messages?" + urlencode(query), None, fill)

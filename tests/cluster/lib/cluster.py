@@ -106,7 +106,7 @@ class Cluster:
     def lead(self, slot, node):
         """Makes the node the leader of the slot."""
         def leads():
-            self.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": node.id})
+            self.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": node.id})
             return self.leader(slot) is node
         wait_until(leads, PATIENCE, f"node {node.id} leads slot {slot}")
 

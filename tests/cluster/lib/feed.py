@@ -5,7 +5,7 @@ import json
 import time
 
 from .checks import check as expect
-from .model import Ranges
+from .model import Ranges, pairs_of
 
 
 class Copy:
@@ -30,13 +30,14 @@ class Copy:
             if (key := (*channel, data["message_seq"])) in self.messages:
                 self.messages[key] = {**self.messages[key], **data}
         elif kind == "delete":
-            for start, end in data["ranges"]:
+            for start, end in pairs_of(data["ranges"]):
                 self.deleted.setdefault(channel, Ranges()).add(start, end)
             self.drop(lambda one: (one["channel_type"], one["channel_id"]) == channel and
-                      any(a <= one["message_seq"] <= b for a, b in data["ranges"]))
+                      any(a <= one["message_seq"] <= b for a, b in pairs_of(data["ranges"])))
         elif kind == "forget":
             self.drop(lambda one: one["slot"] == data["slot"] and
-                      any(a <= one["channel_number"] <= b for a, b in data["channel_numbers"]))
+                      any(span["start_number"] <= one["channel_number"] <= span["end_number"]
+                          for span in data["channel_numbers"]))
         else:
             expect(kind == "cursor", f"an unknown event: {kind}")
             self.state = data

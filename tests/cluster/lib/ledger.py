@@ -11,7 +11,7 @@ import time
 
 from .checks import check
 from .client import payload_of
-from .model import Ranges
+from .model import Ranges, pairs_of
 from .search import dump_of
 
 LIMIT_S = 240  # for what must happen. It may have to wait for the end of a fault, on a busy machine
@@ -102,7 +102,7 @@ class Ledger:
     def check_page(self, page, start, end, limit, is_descending, what):
         """A page of the seqs from start to end. What it shows as expired must never return."""
         seqs = [message["message_seq"] for message in page["messages"]]
-        deleted = Ranges((one["start_seq"], one["end_seq"]) for one in page["deleted"])
+        deleted = Ranges(pairs_of(page["deleted"]))
         self.expect(page["last_seq"] == self.last, f"{what} has last_seq {page['last_seq']}, not {self.last}")
         self.expect(seqs == sorted(seqs, reverse=is_descending) and len(seqs) <= limit, f"{what} has the seqs {seqs}")
         if page["more"]:
@@ -119,7 +119,7 @@ class Ledger:
 def apply_changes(copy, edited=(), deleted=(), messages=()):
     """What a reader does with its copy of a channel, {seq: message}."""
     copy.update({one["message_seq"]: one for one in edited if one["message_seq"] in copy})
-    ranges = Ranges(deleted)
+    ranges = Ranges(pairs_of(deleted))
     for seq in [seq for seq in copy if seq in ranges]:
         del copy[seq]
     copy.update({one["message_seq"]: one for one in messages})

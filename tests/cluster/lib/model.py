@@ -16,6 +16,16 @@ FIGURES = ("first_seq", "last_seq", "message_count", "deleted_count", "delete_ve
 Delete = namedtuple("Delete", "index ranges name")
 
 
+def spans(*pairs):
+    """Ranges as the API has them, from pairs of a first and a last seq."""
+    return [{"start_seq": start, "end_seq": end} for start, end in pairs]
+
+
+def pairs_of(ranges):
+    """The reverse of spans()."""
+    return [[one["start_seq"], one["end_seq"]] for one in ranges]
+
+
 class Ranges:
     """A set of integers as sorted intervals [start, end] that neither touch nor overlap."""
 
@@ -132,10 +142,10 @@ class Channel:
             pieces = [reversed(piece) for piece in reversed(pieces)]
         return itertools.chain.from_iterable(pieces)
 
-    def page(self, from_seq, to_seq, limit, descending):
+    def page(self, start_seq, end_seq, limit, descending):
         """What a read must return: (seqs in page order, deleted intervals, more)."""
-        low = max(from_seq or 1, 1)
-        high = min(to_seq or self.last_seq, self.last_seq)
+        low = max(start_seq or 1, 1)
+        high = min(end_seq or self.last_seq, self.last_seq)
         if low > high:
             return [], [], False
         seqs = list(itertools.islice(self.visible(low, high, descending), limit + 1))

@@ -52,7 +52,7 @@ def whole_channel(node, channel, consistency="linearizable"):
     """Returns {seq: (message id, payload)} of all readable messages, and the last seq."""
     found, start = {}, 1
     while True:
-        page = served(node, "GET", f"{channel_path(channel)}/messages?from_seq={start}&limit=1000"
+        page = served(node, "GET", f"{channel_path(channel)}/messages?start_seq={start}&limit=1000"
                                    f"&consistency={consistency}")
         for one in page["messages"]:
             found[one["message_seq"]] = (one["message_id"], one["payload"])

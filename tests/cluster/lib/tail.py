@@ -109,10 +109,10 @@ def judge(tail, events):
             index = int(data["delete_id"].split("-")[1])
             if indexes and index <= indexes[-1]:
                 faults.append(f"delete {index} comes after {indexes[-1]}")
-            if index not in deletes or [list(r) for r in deletes[index].ranges] != data["ranges"]:
+            if index not in deletes or [list(r) for r in deletes[index].ranges] != model.pairs_of(data["ranges"]):
                 faults.append(f"delete {index} was reported as {data['ranges']}, the log has {deletes.get(index)}")
             indexes.append(index)
-        for start, end in data["ranges"]:
+        for start, end in model.pairs_of(data["ranges"]):
             told.add(start, end)
     for event in events:
         if isinstance(event, model.Delete):

@@ -62,7 +62,7 @@ def by_age_alone(context, cluster, behind):
     context.collected += cluster.deletes(behind.staying[0])
 
     def collected():
-        reply = cluster.admin("/v1/admin/delete-log/collect", {}, among=behind.staying)
+        reply = cluster.admin("/v1/admin/delete-log:collect", {}, among=behind.staying)
         return all(item["code"] != "no_leader" for item in reply["failed"]) and reply
     reply = wait_until(collected, PATIENCE, "each slot has a leader")
     missed = {}

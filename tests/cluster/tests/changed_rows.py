@@ -76,7 +76,7 @@ class Planted:
     def is_repaired(self, channel):
         """Checks the replica during its repair. Returns whether it serves again."""
         state = self.cluster.slot(self.third, self.slot(channel))
-        status, _, body = self.third.get(channel_path(channel) + "/messages?from_seq=1&limit=5&consistency=local")
+        status, _, body = self.third.get(channel_path(channel) + "/messages?start_seq=1&limit=5&consistency=local")
         if status == 503:
             problem = json.loads(body)
             expect(problem["code"] == "unready" and problem["detail"], f"a local read returned {problem}")

@@ -89,14 +89,14 @@ def young_stay(context, cluster, preloads, client):
         preloads[wrong.id - 1].clock(HOUR)
         young += client.append(wrong, YOUNG)["seqs"]
         for leader in (wrong, right, wrong):
-            cluster.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": leader.id})
+            cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": leader.id})
             time.sleep(LOOKED_S)
             record = client.read(leader, YOUNG, limit=100)
             shown = [m[0] for m in record["messages"]]
             expect(shown == young, f"of {len(young)} young messages node {leader.id} shows {len(shown)}: "
                    f"{record['deleted']}")
         preloads[wrong.id - 1].clock(0)
-        cluster.admin(f"/v1/admin/slots/{slot}/transfer-leader", {"to": right.id})
+        cluster.admin(f"/v1/admin/slots/{slot}:transfer-leader", {"to": right.id})
     return len(young)
 
 

@@ -48,7 +48,7 @@ def fill(context, cluster, node):
 
 def read_channel(node, channel):
     """The messages of a channel that the node shows."""
-    status, _, body = node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages?from_seq=1&limit=1000")
+    status, _, body = node.get(f"/v1/channels/{channel[0]}/{channel[1]}/messages?start_seq=1&limit=1000")
     if status != 200:
         return f"{status} {body[:200]}"
     reply = json.loads(body)

@@ -42,7 +42,7 @@ class Rotted:
         return channel
 
     def local(self, channel, seq=None):
-        path = channel_path(channel) + (f"/messages/{seq}" if seq else "/messages?from_seq=1&limit=200")
+        path = channel_path(channel) + (f"/messages/{seq}" if seq else "/messages?start_seq=1&limit=200")
         return self.node.get(path + ("?" if seq else "&") + "consistency=local")
 
     def copies(self):

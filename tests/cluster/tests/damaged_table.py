@@ -102,7 +102,7 @@ def met_by(context, how):
 
 def lists_damaged(node, channel):
     """A page and an export have each seq once: as a message, or as damaged."""
-    status, _, body = node.get(channel_path(channel) + "/messages?from_seq=1&limit=500")
+    status, _, body = node.get(channel_path(channel) + "/messages?start_seq=1&limit=500")
     expect(status == 200, f"a page with damaged messages gives {status} {body[:200]}")
     page = json.loads(body)
     seqs = [message["message_seq"] for message in page["messages"]]
@@ -141,7 +141,7 @@ def grows(context, spoilt):
     node, first = spoilt.node, spoilt.channels[0]
     other = context.extra_node("second", 2, {"cluster": dict(node.settings["cluster"])})
     ports = {1: free_port(), 2: free_port()}
-    ask(node, "POST", "/v1/admin/compact-log", {})
+    ask(node, "POST", "/v1/admin/log:compact", {})
     expect(node.stop() == 0, "the node did not exit cleanly")
     for each in (other, node):
         each.settings["cluster"].update(listen=f"127.0.0.1:{ports[each.id]}",
@@ -157,7 +157,7 @@ def grows(context, spoilt):
     wait_done([node])
 
     def is_repaired():
-        status, _, body = other.get(channel_path(first) + "/messages?from_seq=1&limit=500&consistency=local")
+        status, _, body = other.get(channel_path(first) + "/messages?start_seq=1&limit=500&consistency=local")
         return status == 200 and len(json.loads(body)["messages"]) == COUNT - len(damaged) and spoilt.compact() == "done"
     wait_until(is_repaired, 60, "the second node has all other messages, and the block is gone", pause=0.5)
 

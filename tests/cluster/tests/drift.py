@@ -243,12 +243,12 @@ class Faults:
         self.admin("/v1/admin/checks", {})
 
     def do_compact(self, _):
-        self.admin("/v1/admin/compact-log", {"keep": 0})
+        self.admin("/v1/admin/log:compact", {"keep": 0})
 
     def do_collect(self, _):
         if is_forced := self.random.random() < 0.5:
             self.world.collects_until = math.inf
-        self.admin("/v1/admin/delete-log/collect", {"force_floor": is_forced})
+        self.admin("/v1/admin/delete-log:collect", {"force_floor": is_forced})
         if is_forced:
             self.world.collects_until = time.monotonic() + 5
 
@@ -258,7 +258,7 @@ class Faults:
             leader = self.steady.ask("GET", f"/v1/slots/{slot}", expect=200).json["leader"]
             followers = [node.member for node in self.cluster.holders(slot) if node.member != leader]
             expect(followers, f"slot {slot} has no followers")
-            reply = self.steady.ask("POST", f"/v1/admin/slots/{slot}/{verb}", {member: self.random.choice(followers)})
+            reply = self.steady.ask("POST", f"/v1/admin/slots/{slot}:{verb}", {member: self.random.choice(followers)})
             expect(reply.status in (200, 202), reply)
             return True
         self.until(is_accepted, f"{verb} is accepted")

@@ -22,7 +22,7 @@ MARK = os.urandom(16)
 LAST = PER_CHANNEL
 FORMS = [("DELETE", f"/messages?start_seq=1&end_seq={LAST}", None), ("DELETE", "?", None),
          ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}),
-         ("POST", "/deletes", {"ranges": [[1, 9], [10, LAST]]}),
+         ("POST", "/deletes", {"ranges": [{"start_seq": 1, "end_seq": 9}, {"start_seq": 10, "end_seq": LAST}]}),
          ("POST", "/deletes", {"seqs": list(range(1, LAST + 1))}),
          ("POST", "/deletes", {"start_seq": 1, "end_seq": LAST}), ("POST", "/deletes", {"keep": 0}),
          ("POST", "/deletes", {"before": int(time.time() + 12 * 3600) * 1000})]
@@ -79,7 +79,7 @@ def erase_later(node, channels):
 
 def wait_purged(node, deletes):
     for gone in deletes:
-        wait_until(lambda gone=gone: ask(node, "GET", f"/v1/deletes/{gone}?wait=purged&timeout=4s")
+        wait_until(lambda gone=gone: ask(node, "GET", f"/v1/deletes/{gone}?wait_for=purged&wait=4s")
                    ["purged_everywhere"], 60, f"delete {gone} is purged")
 
 

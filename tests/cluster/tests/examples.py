@@ -99,7 +99,7 @@ def with_kills(context, cluster, copies):
         words = copies.words("search_index.py", copies.index, "follow")
         with background(words, LETHE_SERVER=copies.servers()) as follower:
             gone = copies.change()
-            retry(lambda one=gone: state_of(cluster.node(1), one, "?wait=confirmed") == [("search", "confirmed")], 120,
+            retry(lambda one=gone: state_of(cluster.node(1), one, "?wait_for=confirmed") == [("search", "confirmed")], 120,
                   "the index confirms")
             victim = context.random.choice(cluster.nodes[1:])
             victim.kill()

@@ -101,7 +101,7 @@ def read_messages(node, path, consistency="linearizable"):
     """All messages and deleted ranges: large messages need several pages."""
     messages, deleted, start = [], [], 1
     while start:
-        page = read(node, f"{path}/messages?from_seq={start}&limit=1000&consistency={consistency}")
+        page = read(node, f"{path}/messages?start_seq={start}&limit=1000&consistency={consistency}")
         messages += page["messages"]
         deleted += page["deleted"]
         ends = [one["message_seq"] for one in page["messages"]] + [one["end_seq"] for one in page["deleted"]]
@@ -143,7 +143,7 @@ def catch_up(cluster, expected):
         return content(third, "local") == expected
 
     def is_compacted():
-        cluster.admin("/v1/admin/compact-log", {}, among=others)
+        cluster.admin("/v1/admin/log:compact", {}, among=others)
         states = [cluster.slot(node, slot) for node in others for slot in range(SLOTS)]
         return all(state and state["first_index"] > state["applied_index"] - 2 for state in states)
     wait_until(is_compacted, PATIENCE, "the logs are compacted", pause=0.3)
@@ -157,7 +157,7 @@ def catch_up(cluster, expected):
         def order(slot=slot):  # an order ends with the term of its leader
             if cluster.leader(slot) is third:
                 cluster.lead(slot, others[0])
-            cluster.admin(f"/v1/admin/slots/{slot}/full-sync", {"node": 3})
+            cluster.admin(f"/v1/admin/slots/{slot}:full-sync", {"node": 3})
             return happens(is_copied, 15)
         wait_until(order, PATIENCE, f"a full copy of slot {slot} has arrived")
     wait_until(is_whole, 60, "node 3 has everything after a full copy", pause=0.3)

@@ -39,7 +39,7 @@ def begin(context, cluster, what):
     victim = cluster.leader(slot) if what == "transfer" else context.random.choice(cluster.nodes)
     if what == "transfer":
         to = context.random.choice(cluster.others(victim))
-        return victim, lambda: victim.get(f"/v1/admin/slots/{slot}/full-sync", 10, "POST",
+        return victim, lambda: victim.get(f"/v1/admin/slots/{slot}:full-sync", 10, "POST",
                                           f'{{"node": {to.id}}}', {"Content-Type": "application/json"})
     path = "/v1/admin/checks" if what == "check" else "/v1/admin/compactions"
     return victim, lambda: victim.get(path, 10, "POST", "{}", {"Content-Type": "application/json"})

@@ -36,7 +36,7 @@ def cases(context):
 
 def stir(cluster, behind, kind):
     """Causes the work that reaches the rarer failpoints."""
-    path = {"store": "/v1/admin/compactions"}.get(kind, "/v1/admin/compact-log")
+    path = {"store": "/v1/admin/compactions"}.get(kind, "/v1/admin/log:compact")
     nodes = [behind.third] if kind == "store" else [n for n in cluster.nodes if n.is_running()]
     try:
         cluster.admin(path, {}, among=nodes, timeout=2)
@@ -48,7 +48,7 @@ def collect(context, cluster, behind):
     """Collects the delete log while nothing is written, after its records were read."""
     context.collected += cluster.deletes(behind.staying[0])
     try:
-        cluster.admin("/v1/admin/delete-log/collect", {"force_floor": True}, among=behind.staying, timeout=8)
+        cluster.admin("/v1/admin/delete-log:collect", {"force_floor": True}, among=behind.staying, timeout=8)
     except daemon.Failure:
         pass  # the leader stopped at the failpoint
 

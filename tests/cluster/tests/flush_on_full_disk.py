@@ -30,7 +30,7 @@ def run(context):
     before = tables(node)
     disk.fill(4 * MIB)
     with contextlib.suppress(OSError):  # the checks below say whether the node has ended
-        ask(node, "POST", "/v1/admin/compact-log", {})
+        ask(node, "POST", "/v1/admin/log:compact", {})
     wait_until(lambda: "cannot write the rows in memory" in node.log_text() or not node.is_running(), PATIENCE,
                "the node tries a flush")
     expect(node.is_running(), "the node has ended")

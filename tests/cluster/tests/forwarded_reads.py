@@ -107,7 +107,7 @@ def holders(cluster, slot):
 
 def every_read(slot, last, delete_id):
     """(path, headers) of each route that reads, in all its forms."""
-    kinds = [PATH + "/messages", PATH + "/messages?from_seq=1&limit=5", PATH + "/messages?order=desc&limit=7",
+    kinds = [PATH + "/messages", PATH + "/messages?start_seq=1&limit=5", PATH + "/messages?order=desc&limit=7",
              PATH + f"/messages?before_seq={last}&limit=3",
              PATH + "/messages?seqs=1,2,5,9", PATH + f"/messages/{last}", PATH + "/messages/2",
              PATH + "/messages/99999", PATH + "/messages?client_msg_no=m7",
@@ -117,7 +117,7 @@ def every_read(slot, last, delete_id):
              "/v1/deletes", f"/v1/deletes?slot={slot}", "/v1/deletes?limit=1", f"/v1/deletes/{delete_id}",
              f"/channel/max_message_seq?channel_id={CHANNEL[1]}&channel_type=2&login_uid=u1"]
     return [(path, {}) for path in kinds] + [
-        (PATH + "/messages:export", NDJSON), (PATH + "/messages:export?from_seq=3&to_seq=9", NDJSON)]
+        (PATH + "/messages:export", NDJSON), (PATH + "/messages:export?start_seq=3&end_seq=9", NDJSON)]
 
 
 def every_question(last):
@@ -206,31 +206,31 @@ def expect_deletes(leader, stranger):
     """Deletes by keep and before, sent to the node without a replica. They read before they write."""
     status, _, kept = ask(stranger, PATH + "/deletes", "POST", {"keep": 6, "reason": "keep"})
     expect(status == 200 and kept["deleted_count"] > 0, f"a delete by keep returned {status} {kept}")
-    seqs = [m["message_seq"] for m in ask(leader, PATH + "/messages?from_seq=1&limit=100")[2]["messages"]]
+    seqs = [m["message_seq"] for m in ask(leader, PATH + "/messages?start_seq=1&limit=100")[2]["messages"]]
     expect(len(seqs) == 6, f"keep 6 leaves {seqs}")
     status, _, reply = ask(stranger, f"/v1/deletes/{kept['delete_id']}")
     expect(status == 200 and reply["deleted_count"] == kept["deleted_count"],
            f"the delete's status is {status} {reply}, expected {kept}")
     status, _, gone = ask(stranger, PATH + "/deletes", "POST", {"before": SOON_MS})
     expect(status == 200 and gone["deleted_count"] == 6, f"a delete by before returned {status} {gone}")
-    page = ask(stranger, PATH + "/messages?from_seq=1")[2]
+    page = ask(stranger, PATH + "/messages?start_seq=1")[2]
     expect(page["messages"] == [], f"after all was deleted a page has {page['messages']}")
 
 
 def expect_after_kill(cluster, leader, stranger, slot):
     """Kills the serving member. Another one gives the same reply, or the read gets 503. Returns (refused,
     all reads)."""
-    wanted = bare(ask(leader, PATH + "/messages?from_seq=1&limit=100")[2])
-    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?from_seq=1&limit=100")) for _ in range(8)]
+    wanted = bare(ask(leader, PATH + "/messages?start_seq=1&limit=100")[2])
+    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?start_seq=1&limit=100")) for _ in range(8)]
     answers = [wait() for wait in waiting]
     expect(all(status == 200 for status, _, _ in answers), f"with all up a read returned {answers}")
-    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?from_seq=1&limit=100", once=True))
+    waiting = [in_background(lambda: ask(stranger, PATH + "/messages?start_seq=1&limit=100", once=True))
                for _ in range(12)]
     leader.kill()
     answers, refused = [wait() for wait in waiting], 0
 
     def is_served():
-        answers.append(ask(stranger, PATH + "/messages?from_seq=1&limit=100", once=True))
+        answers.append(ask(stranger, PATH + "/messages?start_seq=1&limit=100", once=True))
         return answers[-1][0] == 200 and answers[-1][2]["read"]["served_by"] != leader.id
     wait_until(is_served, PATIENCE, f"slot {slot} is served by another member")
     for status, _, reply in answers:
@@ -296,7 +296,7 @@ class Installed:
             self.cluster.settle()
             self.leader = self.cluster.leader(self.slot)
             self.away = self.cluster.others(self.leader)[0]
-            self.leader.ask("POST", f"/v1/admin/slots/{self.slot}/full-sync", {"node": self.away.id})
+            self.leader.ask("POST", f"/v1/admin/slots/{self.slot}:full-sync", {"node": self.away.id})
             return happens(lambda: not self.is_normal(), 10, pause=0.01)
         wait_until(has_begun, PATIENCE, "a follower receives a full copy")
 

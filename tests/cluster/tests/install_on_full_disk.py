@@ -15,7 +15,7 @@ COUNT = 60
 
 def is_compacted(cluster):
     """The request also succeeds if a node was too slow for it."""
-    cluster.admin("/v1/admin/compact-log", {})
+    cluster.admin("/v1/admin/log:compact", {})
     return all((cluster.slot(node, 0) or {}).get("first_index", 0) > COUNT for node in cluster.awake())
 
 

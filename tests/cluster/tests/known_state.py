@@ -27,7 +27,7 @@ def check_applied_index(cluster, client, slots):
                 if round_ == 3 and seq > 1:
                     sent = client.must_delete(node, channel, {"seqs": [seq]})
                 reader = next(n for n in slots[sent["slot"]] if n is not node)
-                read = answered(client.read, reader, channel, from_seq=seq, consistency="local",
+                read = answered(client.read, reader, channel, start_seq=seq, consistency="local",
                                 min_index=sent["applied_index"])
                 shown = [message[0] for message in read["messages"]]
                 expect(shown == ([] if sent["op"] == "delete" else [seq]),
@@ -76,7 +76,7 @@ def check_new_leader(cluster, gone, down):
     slot = gone["slot"]
     leader = cluster.leader(slot)
     follower = next(n for n in cluster.holders(slot) if n not in (leader, down))
-    moved = ask(leader, f"/v1/admin/slots/{slot}/transfer-leader", {"to": follower.id})
+    moved = ask(leader, f"/v1/admin/slots/{slot}:transfer-leader", {"to": follower.id})
 
     def knows_the_others(node):
         state = ask(node, "/v1/deletes/" + gone["delete_id"])
@@ -94,7 +94,7 @@ def check_new_leader(cluster, gone, down):
 
 
 def compact_log(node, slot):
-    items = ask(node, "/v1/admin/compact-log", {"slot": slot})["items"]
+    items = ask(node, "/v1/admin/log:compact", {"slot": slot})["items"]
     expect(all(item["first_index_after"] for item in items), f"a replica has not answered: {items}")
     return items
 
@@ -105,7 +105,7 @@ def check_effects(cluster, client):
         slot = client.must_append(node, CHANNELS[i % len(CHANNELS)])["slot"]
         leader = cluster.leader(slot)
         to = next(n for n in cluster.holders(slot) if n is not leader)
-        ask(node, f"/v1/admin/slots/{slot}/transfer-leader", {"to": to.id})
+        ask(node, f"/v1/admin/slots/{slot}:transfer-leader", {"to": to.id})
         known = ask(node, f"/v1/slots/{slot}/local")["leader"]
         if node in cluster.holders(slot):  # others hear of leaders once a second
             expect(known == to.id or cluster.leader(slot) is not to,

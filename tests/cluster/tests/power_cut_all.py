@@ -23,7 +23,7 @@ def compact_for(context, cluster, seconds):
     while time.monotonic() < end + (0 if taken else PATIENCE):
         node = context.random.choice(cluster.nodes)
         try:
-            status, _, _ = node.get("/v1/admin/compact-log", PATIENCE, "POST", "{}",
+            status, _, _ = node.get("/v1/admin/log:compact", PATIENCE, "POST", "{}",
                                     {"Content-Type": "application/json"})
             taken += status == 200
         except (OSError, http.client.HTTPException):

@@ -32,7 +32,7 @@ def cut_at(context, cluster, behind, disks, name):
 
     def there():
         if name.startswith("compact"):
-            cluster.admin("/v1/admin/compact-log", {}, among=behind.staying)
+            cluster.admin("/v1/admin/log:compact", {}, among=behind.staying)
         return third.failed_at() == name or not third.is_running()
     happens(there, 10)
     was_reached = third.failed_at() == name

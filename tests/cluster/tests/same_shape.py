@@ -51,9 +51,9 @@ def one_change(context, cluster, clients, channels, number, moves=None):
         wait_until(done, 20, f"a delete in {channel} succeeds at the others")
     for _ in range(60):
         client.append(others[1], channels[0])
-    cluster.admin("/v1/admin/compact-log", {}, among=others)
+    cluster.admin("/v1/admin/log:compact", {}, among=others)
     time.sleep(1.2)
-    cluster.admin("/v1/admin/compact-log", {}, among=others)
+    cluster.admin("/v1/admin/log:compact", {}, among=others)
     expect(cluster.leader(slot, among=others) is not old, "no leader change")
     cluster.proxy.heal()
     if moves is not None:

@@ -46,7 +46,7 @@ class Return:
         now = terms(self.cluster)
         expect(now == self.terms, f"elections while a node catches up: terms {self.terms} became {now}")
         # Log entries that the node needs after its copy is complete must be kept.
-        self.cluster.admin("/v1/admin/compact-log", {}, among=self.behind.staying)
+        self.cluster.admin("/v1/admin/log:compact", {}, among=self.behind.staying)
         return self.behind.is_caught_up()
 
 

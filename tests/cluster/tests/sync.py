@@ -31,7 +31,7 @@ class Copy:
         for one in (one for one in reply["channels"] if one["status"] == 200):
             name = one["channel_id"]
             kept = {seq: message for seq, message in self.messages[name].items()
-                    if not any(start <= seq <= end for start, end in one["deleted"])}
+                    if not any(span["start_seq"] <= seq <= span["end_seq"] for span in one["deleted"])}
             self.messages[name] = kept | {new["message_seq"]: (new["message_id"], new["payload"]) for new in one["messages"]}
             self.positions[name] = {"position": one["position"]}
         for one in (one for one in reply["channels"] if one.get("code") == "unknown_history"):

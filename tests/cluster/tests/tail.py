@@ -23,7 +23,7 @@ def change_leaders(context, cluster):
     for slot in range(cluster.slot_count):
         to = context.random.choice(cluster.nodes).id
         context.random.choice(cluster.nodes).get(
-            f"/v1/admin/slots/{slot}/transfer-leader", method="POST",
+            f"/v1/admin/slots/{slot}:transfer-leader", method="POST",
             body=json.dumps({"to": to}), headers={"Content-Type": "application/json"})
 
 

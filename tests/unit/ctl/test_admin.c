@@ -76,8 +76,8 @@ START_TEST(test_node_usage)
     struct probe named = {
         .rows = {{"GET /v1/admin/placement", "{\"nodes\":[{\"id\":5,\"name\":\"b\",\"state\":\"active\"},"
                                              "{\"id\":7,\"name\":\"b\",\"state\":\"leaving\"}]}"},
-                 {"POST /v1/admin/slots/3/transfer-leader", "{}"},
-                 {"POST /v1/admin/slots/3/full-sync", "{}"},
+                 {"POST /v1/admin/slots/3:transfer-leader", "{}"},
+                 {"POST /v1/admin/slots/3:full-sync", "{}"},
                  {"POST /v1/admin/nodes", PLACEMENT("true", "4"), 202}}};
     ck_assert_int_eq(PROBE(&named, "leader", "transfer", "3", "--to", "b"), CTL_OK);
     ck_assert(probe_sent(&named, "{\"to\":5}"));
@@ -133,7 +133,7 @@ END_TEST
 
 START_TEST(test_leader_balance)
 {
-    struct probe probe = {.rows = {{"POST /v1/admin/leaders/balance",
+    struct probe probe = {.rows = {{"POST /v1/admin/leaders:balance",
                                     "{\"dry_run\":false,\"moves\":[{\"slot\":1,\"from\":2,\"to\":3,\"done\":true},"
                                     "{\"slot\":2,\"from\":2,\"to\":3,\"done\":false,\"detail\":\"timeout\"}]}"}}};
     ck_assert_int_eq(PROBE(&probe, "leader", "balance"), CTL_REFUSED);

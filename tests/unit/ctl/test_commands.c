@@ -151,18 +151,22 @@ END_TEST
 
 START_TEST(test_delete_asks_before_it_sends)
 {
-    const char *reply = "{\"deleted_count\":3,\"start_seq\":2,\"end_seq\":4,\"ranges\":[[2,4]],"
-                        "\"delete_id\":\"1-2\"}";
+    const char *reply =
+        "{\"deleted_count\":3,\"start_seq\":2,\"end_seq\":4,\"ranges\":[{\"start_seq\":2,\"end_seq\":4}],"
+        "\"delete_id\":\"1-2\"}";
     struct script script = {.reply = reply, .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "2-4")), CTL_NOT_CONFIRMED);
-    ck_assert_ptr_nonnull(strstr(script.requests, "\"ranges\":[[2,4]],\"dry_run\":true"));
+    ck_assert_ptr_nonnull(strstr(script.requests, "\"ranges\":[{\"start_seq\":2,\"end_seq\":4}],\"dry_run\":true"));
     ck_assert_ptr_null(strstr(script.requests, "\"dry_run\":false"));
     ck_assert_ptr_null(strstr(strstr(script.requests, "POST ") + 1, "POST "));
     script = (struct script){.reply = reply, .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "2-4", "9", "--yes", "--reason", "why \"x\"")),
                      CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests, "{\"ranges\":[[2,4],[9,9]],\"dry_run\":true}"));
-    ck_assert_ptr_nonnull(strstr(script.requests, "{\"ranges\":[[2,4]],\"reason\":\"why \\\"x\\\"\"}"));
+    ck_assert_ptr_nonnull(
+        strstr(script.requests,
+               "{\"ranges\":[{\"start_seq\":2,\"end_seq\":4},{\"start_seq\":9,\"end_seq\":9}],\"dry_run\":true}"));
+    ck_assert_ptr_nonnull(
+        strstr(script.requests, "{\"ranges\":[{\"start_seq\":2,\"end_seq\":4}],\"reason\":\"why \\\"x\\\"\"}"));
     script = (struct script){.reply = reply, .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("delete", "2/a", "--keep", "5", "--dry-run")), CTL_OK);
     ck_assert_ptr_nonnull(strstr(script.requests, "{\"keep\":5,\"dry_run\":true}"));
@@ -172,7 +176,8 @@ END_TEST
 START_TEST(test_long_deletes_have_several_ids)
 {
     struct probe probe = {
-        .rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[[1,3]],\"deleted_count\":3}", .times = 1},
+        .rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],\"deleted_count\":3}",
+                  .times = 1},
                  {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":3,\"start_seq\":1,\"end_seq\":3,"
                                                    "\"delete_id\":\"1-9\",\"delete_ids\":[\"1-7\",\"1-8\",\"1-9\"]}"}}};
     ck_assert_int_eq(PROBE(&probe, "delete", "2/a", "--all", "--yes"), CTL_OK);
@@ -187,14 +192,15 @@ START_TEST(test_delete_never_takes_newer_messages)
     static const char *const forms[][2] = {
         {"--all", "{\"keep\":0,"}, {"--keep=5", "{\"keep\":5,"}, {"--before=-1h", "{\"before\":\"-1h\","}};
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
-        probe = (struct probe){
-            .rows = {{"POST /v1/channels/2/a/deletes", "{\"ranges\":[[1,3]],\"deleted_count\":3}", .times = 1},
-                     {"POST /v1/channels/2/a/deletes", "{\"code\":\"outcome_unknown\"}", 504, 1},
-                     {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":0,\"already_deleted\":3}"}}};
+        probe =
+            (struct probe){.rows = {{"POST /v1/channels/2/a/deletes",
+                                     "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}],\"deleted_count\":3}", .times = 1},
+                                    {"POST /v1/channels/2/a/deletes", "{\"code\":\"outcome_unknown\"}", 504, 1},
+                                    {"POST /v1/channels/2/a/deletes", "{\"deleted_count\":0,\"already_deleted\":3}"}}};
         ck_assert_int_eq(PROBE(&probe, "delete", "2/a", forms[i][0], "--yes"), CTL_OK);
         ck_assert(probe_sent(&probe, forms[i][1]));
-        const char *first = strstr(probe.requests, "{\"ranges\":[[1,3]]}");
-        ck_assert(first != NULL && strstr(first + 1, "{\"ranges\":[[1,3]]}") != NULL);
+        const char *first = strstr(probe.requests, "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}]}");
+        ck_assert(first != NULL && strstr(first + 1, "{\"ranges\":[{\"start_seq\":1,\"end_seq\":3}]}") != NULL);
         ck_assert(strstr(first, forms[i][1]) == NULL);
     }
 }
@@ -260,7 +266,7 @@ START_TEST(test_export)
                                      "\"deleted\":[{\"start_seq\":2,\"end_seq\":3}],\"last_seq\":4,\"more\":false}",
                             .status = 200};
     ck_assert_int_eq(run_against(&script, WORDS("export", "2/a/b", "--file", path, "--quiet")), CTL_OK);
-    ck_assert_ptr_nonnull(strstr(script.requests, "GET /v1/channels/2/a%2Fb/messages?from_seq=1&limit=1000 "));
+    ck_assert_ptr_nonnull(strstr(script.requests, "GET /v1/channels/2/a%2Fb/messages?start_seq=1&limit=1000 "));
     ck_assert_int_eq(file_read(path, 1000, &got, NULL), OK);
     ck_assert_str_eq(buf_string(&got),
                      "{\"channel_type\":2,\"channel_id\":\"a/b\",\"skipped\":{\"start_seq\":1,\"end_seq\":1}}\n"

@@ -49,7 +49,8 @@ END_TEST
 
 #define RECORD(id, at)                                                                                                 \
     "{\"delete_id\":\"" id "\",\"channel_type\":2,\"channel_id\":\"a,\\\"b\",\"start_seq\":1,"                         \
-    "\"end_seq\":9,\"ranges\":[[1,4],[9,9]],\"deleted_count\":5,\"deleted_at\":" at ","                                \
+    "\"end_seq\":9,\"ranges\":[{\"start_seq\":1,\"end_seq\":4},{\"start_seq\":9,\"end_seq\":9}],\"deleted_count\":5,"  \
+    "\"deleted_at\":" at ","                                                                                           \
     "\"log_index\":7,\"operator\":\"=cmd\",\"reason\":\"r\"}"
 
 START_TEST(test_deletes_of_several_pages)
@@ -93,7 +94,7 @@ START_TEST(test_waits_for_a_delete)
     const char *applied = "{\"delete_id\":\"3-7\",\"replicas\":[{\"node\":1,\"state\":\"applied\"},"
                           "{\"node\":2,\"state\":\"applied\"}],\"applied_everywhere\":true}";
     struct probe probe = {
-        .rows = {{"GET /v1/deletes/3-7 ", pending}, {"GET /v1/deletes/3-7?wait=applied&timeout=", applied}}};
+        .rows = {{"GET /v1/deletes/3-7 ", pending}, {"GET /v1/deletes/3-7?wait_for=applied&wait=", applied}}};
     ck_assert_int_eq(PROBE(&probe, "deletes", "3-7", "--wait=20s"), CTL_OK);
     ck_assert(probe_told(&probe, "delete 3-7: applied on 1 of 2 replicas"));
     ck_assert(probe_said(&probe, "applied on all replicas"));
@@ -192,14 +193,14 @@ END_TEST
 START_TEST(test_log)
 {
     struct probe probe = {
-        .rows = {{"POST /v1/admin/compact-log", "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
+        .rows = {{"POST /v1/admin/log:compact", "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
                                                 "\"first_index_after\":9,\"applied_index\":8,\"skipped_reason\":null}],"
                                                 "\"failed\":[]}"},
-                 {"POST /v1/admin/delete-log/collect",
+                 {"POST /v1/admin/delete-log:collect",
                   "{\"items\":[{\"slot\":0,\"floor_before\":1,\"floor_after\":1,\"removed\":0,"
                   "\"held_by\":[2,3]},{\"slot\":1,\"floor_before\":4,\"floor_after\":4,"
                   "\"held_by\":[]}]}"},
-                 {"POST /v1/admin/slots/3/full-sync", "{\"slot\":3,\"node\":2,\"accepted\":true}"}}};
+                 {"POST /v1/admin/slots/3:full-sync", "{\"slot\":3,\"node\":2,\"accepted\":true}"}}};
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--slot", "3"), CTL_NOT_CONFIRMED);
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "log", "compact", "--all", "--through-index", "4", "--yes"), CTL_USAGE);

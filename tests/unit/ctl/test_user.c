@@ -27,7 +27,7 @@ END_TEST
 START_TEST(test_delete_waits_for_nodes)
 {
 #define RUNNING                                                                                                        \
-    "{\"id\":\"" JOB "\",\"kind\":\"delete_user\",\"state\":\"running\",\"progress\":0.5,"                             \
+    "{\"id\":\"" JOB "\",\"kind\":\"delete_messages\",\"state\":\"running\",\"progress\":0.5,"                         \
     "\"node\":null,\"items\":[{\"slot\":1,\"nodes\":[{\"node\":1,\"result\":\"applied\","                              \
     "\"reason\":null},{\"node\":2,\"result\":\"pending\",\"reason\":null},"                                            \
     "{\"node\":3,\"result\":\"pending\",\"reason\":\"node_down\"}]},"                                                  \
@@ -38,7 +38,7 @@ START_TEST(test_delete_waits_for_nodes)
                  {"GET /v1/jobs/" JOB " ", "{\"id\":\"" JOB "\",\"state\":\"done\",\"messages\":12}"}}};
     ck_assert_int_eq(PROBE(&probe, "messages", "delete", "--from-uid", "a/b", "--yes"), CTL_OK);
     ck_assert(!probe_sent(&probe, "dry_run"));
-    ck_assert_msg(probe_told(&probe, "delete_user " JOB ": running 50 %; waits for node 3 (node_down)\n"), "%s",
+    ck_assert_msg(probe_told(&probe, "delete_messages " JOB ": running 50 %; waits for node 3 (node_down)\n"), "%s",
                   probe.err);
     ck_assert(probe_said(&probe, "deleted 12 messages of a/b on all nodes\n"));
     ck_assert(probe_said(&probe, "lethectl certificate get " JOB "\n"));
@@ -103,10 +103,9 @@ START_TEST(erase_continues_its_job)
     salt.len--;
     ck_assert(probe_sent(&unknown, buf_string(&salt)));
 
-    struct probe probe = {
-        .rows = {BEGUN,
-                 {"GET /v1/jobs/" JOB " ", "{\"state\":\"done\"}"},
-                 {"GET /v1/jobs/" JOB "/certificate?wait=purged", "{\"detail\":\"node 3 (disk)\"}", 409}}};
+    struct probe probe = {.rows = {BEGUN,
+                                   {"GET /v1/jobs/" JOB " ", "{\"state\":\"done\"}"},
+                                   {"GET /v1/jobs/" JOB "/certificate?wait=", "{\"detail\":\"node 3 (disk)\"}", 409}}};
     ck_assert_int_eq(PROBE(&probe, ERASE, "--wait=1ms"), CTL_NOT_YET);
     ck_assert(probe_sent(&probe, buf_string(&salt)) && probe_told(&probe, "node 3 (disk)") && !file_is_there(path));
 

@@ -113,8 +113,8 @@ START_TEST(test_get)
         "{\"messages\":[" MESSAGE("20") "],\"deleted\":[],\"damaged\":[{"
                                         "\"start_seq\":21,\"end_seq\":21}],\"first_seq\":1,\"last_seq\":30,"
                                         "\"more\":false}";
-    struct probe probe = {.rows = {{"GET /v1/channels/2/a/messages?limit=10000&from_seq=1&to_seq=5 ", first},
-                                   {"GET /v1/channels/2/a/messages?limit=9998&from_seq=18&to_seq=40 ", second}}};
+    struct probe probe = {.rows = {{"GET /v1/channels/2/a/messages?limit=10000&start_seq=1&end_seq=5 ", first},
+                                   {"GET /v1/channels/2/a/messages?limit=9998&start_seq=18&end_seq=40 ", second}}};
     ck_assert_int_eq(PROBE(&probe, "get", "2/a", "1-5", "18-40"), CTL_OK);
     static const char *const rows[] = {
         "    1  1970-01-01T00:00:00.001Z        m1\n",        "  2-3  -                         -     (deleted)\n",
@@ -186,13 +186,13 @@ START_TEST(test_tail_streams)
                  {"GET /v1/channels/2/a/messages:tail?after_seq=4 ",
                   EVENT("message", "5-70", "\"message_seq\":5,\"payload\":\"x\"") EVENT(
                       "message", "5-70", "\"message_seq\":5,\"payload\":\"x\"") EVENT("head", "5-71", "\"last_seq\":5")
-                      EVENT("delete", "5-72", "\"start_seq\":2,\"end_seq\":3")
+                      EVENT("delete", "5-72", "\"ranges\":[{\"start_seq\":2,\"end_seq\":3}]")
                           EVENT("head", "5-73", "\"last_seq\":5") "{\"event\":\"message\",\"id\":\"6-80\","
                                                                   "\"data\":{\"message_seq\":6,\"pay"},
                  {"GET /v1/channels/2/a/messages:tail ", "{\"code\":\"forbidden\",\"detail\":\"no more\"}", 403}}};
     ck_assert_int_eq(PROBE(&probe, "tail", "2/a", "-f", "-o", "ndjson"), CTL_REFUSED);
     ck_assert_str_eq(probe.out, "{\"message_seq\":5,\"payload\":\"x\"}\n"
-                                "{\"start_seq\":2,\"end_seq\":3}\n");
+                                "{\"ranges\":[{\"start_seq\":2,\"end_seq\":3}]}\n");
     ck_assert(probe_sent(&probe, "Accept: application/x-ndjson"));
     ck_assert(probe_sent(&probe, "\r\nLast-Event-ID: 5-73\r\n"));
     ck_assert(probe_told(&probe, "403 forbidden: no more"));

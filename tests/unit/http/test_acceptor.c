@@ -369,7 +369,7 @@ END_TEST
 START_TEST(memory_for_replies_is_limited)
 {
     enum { PAYLOAD = 1024 * 1024, COUNT = 5, READERS = 3 };
-    static const char page[] = "GET " MESSAGES "?from_seq=1&limit=5 HTTP/1.1\r\nHost: x\r\n\r\n";
+    static const char page[] = "GET " MESSAGES "?start_seq=1&limit=5 HTTP/1.1\r\nHost: x\r\n\r\n";
     struct client lazy[READERS], *other = alloc(sizeof(*other));
     char *body = alloc(PAYLOAD + 1);
     int small = 4096;
@@ -387,12 +387,12 @@ START_TEST(memory_for_replies_is_limited)
         send_text(&lazy[i], page);
     }
     unit_wait_for(count_readable(lazy, READERS) == READERS);
-    ck_assert_int_eq(client_ask(other, "GET", MESSAGES "?from_seq=1&limit=5", NULL, NULL), 503);
+    ck_assert_int_eq(client_ask(other, "GET", MESSAGES "?start_seq=1&limit=5", NULL, NULL), 503);
     ck_assert(client_has(other, "\"code\":\"busy\""));
     ck_assert(client_has(other, "Retry-After: 1\r\n"));
     ck_assert_int_eq(client_ask(other, "GET", "/metrics", NULL, NULL), 200);
     ck_assert_int_eq(client_ask(other, "GET", "/readyz", NULL, NULL), 200);
-    ck_assert_int_eq(client_ask(other, "POST", "/v1/admin/compact-log", JSON, "{}"), 200);
+    ck_assert_int_eq(client_ask(other, "POST", "/v1/admin/log:compact", JSON, "{}"), 200);
     ck_assert_uint_le(http->shared.inflight_bytes, options.max_inflight_bytes);
     for (int i = 0; i < READERS; i++)
         client_close(&lazy[i]);
@@ -579,13 +579,13 @@ START_TEST(admin_requests_need_the_admin_listener)
     ck_assert_str_ne(http_admin_address(http), http_address(http));
     client_open(&client, http_address(http));
     client_open(&admin, http_admin_address(http));
-    ck_assert_int_eq(client_ask(&client, "POST", "/v1/admin/compact-log", JSON, "{}"), 403);
+    ck_assert_int_eq(client_ask(&client, "POST", "/v1/admin/log:compact", JSON, "{}"), 403);
     ck_assert(client_has(&client, "only at 'http.admin_listen'"));
     ck_assert_int_eq(client_ask(&client, "GET", "/v1/admin/config", NULL, NULL), 403);
     ck_assert_int_eq(client_ask(&client, "POST", MESSAGES, JSON, "{\"payload\":\"\"}"), 201);
     ck_assert_int_eq(client_ask(&client, "GET", "/v1/cluster", NULL, NULL), 200);
     ck_assert_int_eq(client_ask(&client, "GET", "/livez", NULL, NULL), 200);
-    ck_assert_int_eq(client_ask(&admin, "POST", "/v1/admin/compact-log", JSON, "{}"), 200);
+    ck_assert_int_eq(client_ask(&admin, "POST", "/v1/admin/log:compact", JSON, "{}"), 200);
     ck_assert_int_eq(client_ask(&admin, "GET", MESSAGES "/1", NULL, NULL), 200);
     ck_assert_int_eq(client_ask(&admin, "GET", "/livez", NULL, NULL), 200);
     client_close(&client);

@@ -309,7 +309,7 @@ START_TEST(denied_requests_are_logged)
     ck_assert_int_eq(ask_as("read", "GET", "/v1/admin/config", NULL), 403);
     ck_assert_int_eq(ask("GET", "/v1/admin/config", NULL, NULL), 401);
     ck_assert_int_eq(ask_as("write", "DELETE", "/v1/channels/2/c", NULL), 403);
-    ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/compact-log", "{}"), 200);
+    ck_assert_int_eq(ask_as("admin", "POST", "/v1/admin/log:compact", "{}"), 200);
     ck_assert_int_eq(ask("GET", "/livez", NULL, NULL), 200);
     log_set_fd(2);
     rewind(log);
@@ -319,7 +319,7 @@ START_TEST(denied_requests_are_logged)
     static const char *const wanted[] = {"operator=read method=GET path=/v1/admin/config status=403 ",
                                          "operator=- method=GET path=/v1/admin/config status=401 ",
                                          "operator=write method=DELETE path=/v1/channels/2/c status=403 ",
-                                         "operator=admin method=POST path=/v1/admin/compact-log status=200 "};
+                                         "operator=admin method=POST path=/v1/admin/log:compact status=200 "};
     for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
         ck_assert_msg(strstr(text, wanted[i]) != NULL, "%s is not in\n%s", wanted[i], text);
     ck_assert_ptr_null(strstr(text, "path=/v1/jobs"));

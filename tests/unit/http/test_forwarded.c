@@ -112,7 +112,7 @@ START_TEST(all_reading_routes)
         {"GET", "/v1/deletes", NULL, NULL},
         {"GET", "/v1/deletes?limit=1", "Accept: text/csv\r\n", NULL},
         {"GET", MESSAGES ":export", NULL, NULL},
-        {"GET", MESSAGES ":export?from_seq=3&to_seq=7", NULL, NULL},
+        {"GET", MESSAGES ":export?start_seq=3&end_seq=7", NULL, NULL},
         {"GET", "/v1/users/u", NULL, NULL},
         {"GET", "/v1/users/u/messages:export", NULL, NULL},
         {"DELETE", "/v1/users/u/messages?dry_run=1&channel_type=2", NULL, NULL},

@@ -112,7 +112,7 @@ START_TEST(delete_of_unknown_outcome_names_its_ranges)
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     fake_node_fail(node, NODE_CALL_COMMAND, ERR_OUTCOME_UNKNOWN, 0);
     ck_assert_int_eq(ask("DELETE", "/v1/channels/2/room", NULL, NULL), 504);
-    ck_assert(client_has(&client, "\"ranges\":[[1,1]]"));
+    ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":1,\"end_seq\":1}]"));
     stop();
 }
 END_TEST
@@ -126,13 +126,14 @@ START_TEST(deletes_in_parts)
         ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
     fake_node_cut_deletes(node, 2);
     ck_assert_int_eq(post("/v1/channels/2/room/deletes", body), 503);
-    ck_assert(client_has(&client, "\"ranges\":[[5,5],[7,7]]"));
+    ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":5,\"end_seq\":5},{\"start_seq\":7,\"end_seq\":7}]"));
     ck_assert(client_has(&client, "a part of the messages is deleted"));
     fake_node_fail(node, NODE_CALL_COMMAND, OK, 0);
     fake_node_cut_deletes(node, 9);
     ck_assert_int_eq(post("/v1/channels/2/room/deletes", body), 200);
     ck_assert(client_has(&client, "\"start_seq\":1,\"end_seq\":7,"));
-    ck_assert(client_has(&client, "\"ranges\":[[1,1],[3,3],[5,5],[7,7]],\"deleted_count\":2,"
+    ck_assert(client_has(&client, "\"ranges\":[{\"start_seq\":1,\"end_seq\":1},{\"start_seq\":3,\"end_seq\":3},{"
+                                  "\"start_seq\":5,\"end_seq\":5},{\"start_seq\":7,\"end_seq\":7}],\"deleted_count\":2,"
                                   "\"already_deleted\":2,"));
     ck_assert(client_has(&client, "-14\",\"delete_ids\":[\""));
     stop();
@@ -269,14 +270,14 @@ START_TEST(delete_status_waits_for_replicas)
     ck_assert(client_has(&client, "\"replicas\":{\"applied\":[1],\"pending\":[2]}"));
     char id[64] = "", target[128];
     ck_assert_int_eq(sscanf(client.body, "{\"delete_id\":\"%63[^\"]", id), 1);
-    snprintf(target, sizeof(target), "/v1/deletes/%s?wait=applied&timeout=200ms", id);
+    snprintf(target, sizeof(target), "/v1/deletes/%s?wait_for=applied&wait=200ms", id);
     uint64_t before_ms = clock_mono_ms();
     ck_assert_int_eq(ask("GET", target, NULL, NULL), 200);
     ck_assert_uint_ge(clock_mono_ms() - before_ms, 190);
     ck_assert(client_has(&client, "\"applied_everywhere\":false"));
     ck_assert(client_has(&client, "\"state\":\"pending\",\"blocked_by\":[]"));
     fake_node_set_follower(node, 2);
-    snprintf(target, sizeof(target), "/v1/deletes/%s?wait=applied", id);
+    snprintf(target, sizeof(target), "/v1/deletes/%s?wait_for=applied", id);
     ck_assert_int_eq(ask("GET", target, NULL, NULL), 200);
     ck_assert(client_has(&client, "\"applied_everywhere\":true"));
     ck_assert(client_has(&client, "\"purged_everywhere\":false"));
@@ -284,7 +285,7 @@ START_TEST(delete_status_waits_for_replicas)
 }
 END_TEST
 
-#define BALANCE "/v1/admin/leaders/balance"
+#define BALANCE "/v1/admin/leaders:balance"
 
 /* The plan is the node's; its moves are carried out and reported one by one. */
 START_TEST(balances_leaders)
@@ -340,25 +341,25 @@ START_TEST(admin_requests)
     start();
     fake_node_set_follower(node, 1);
     ck_assert_int_eq(post(MESSAGES, "{\"payload\":\"\"}"), 201);
-    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"slot\":3,\"through_index\":7,\"keep\":1}"), 200);
+    ck_assert_int_eq(post("/v1/admin/log:compact", "{\"slot\":3,\"through_index\":7,\"keep\":1}"), 200);
     ck_assert(client_has(&client, "{\"items\":[{\"slot\":3,\"node\":1,\"first_index_before\":1,"
                                   "\"first_index_after\":7,\"applied_index\":1,"
                                   "\"skipped_reason\":null},"));
     ck_assert(client_has(&client, "\"skipped_reason\":\"transfer\"}],\"failed\":[]}"));
-    ck_assert_int_eq(ask("POST", "/v1/admin/compact-log", NULL, NULL), 200);
+    ck_assert_int_eq(ask("POST", "/v1/admin/log:compact", NULL, NULL), 200);
     ck_assert(client_has(&client, "{\"slot\":15,\"node\":2,"));
-    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"through_index\":7}"), 400);
-    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"slot\":3,\"through_index\":0}"), 400);
-    ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":2,\"force_floor\":true}"), 200);
+    ck_assert_int_eq(post("/v1/admin/log:compact", "{\"through_index\":7}"), 400);
+    ck_assert_int_eq(post("/v1/admin/log:compact", "{\"slot\":3,\"through_index\":0}"), 400);
+    ck_assert_int_eq(post("/v1/admin/delete-log:collect", "{\"slot\":2,\"force_floor\":true}"), 200);
     ck_assert_str_eq(client.body, "{\"items\":[{\"slot\":2,\"floor_before\":1,\"floor_after\":1,"
                                   "\"removed\":1,\"held_by\":[]}],\"failed\":[]}");
-    ck_assert_int_eq(ask("POST", "/v1/admin/delete-log/collect", NULL, NULL), 200);
+    ck_assert_int_eq(ask("POST", "/v1/admin/delete-log:collect", NULL, NULL), 200);
     ck_assert(client_has(&client, "\"held_by\":[2]},{\"slot\":15,"));
-    ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"slot\":16}"), 400);
-    ck_assert_int_eq(post("/v1/admin/delete-log/collect", "{\"force_floor\":\"yes\"}"), 400);
-    ck_assert_int_eq(post("/v1/admin/slots/3/full-sync", "{\"node\":2}"), 202);
+    ck_assert_int_eq(post("/v1/admin/delete-log:collect", "{\"slot\":16}"), 400);
+    ck_assert_int_eq(post("/v1/admin/delete-log:collect", "{\"force_floor\":\"yes\"}"), 400);
+    ck_assert_int_eq(post("/v1/admin/slots/3:full-sync", "{\"node\":2}"), 202);
     ck_assert_str_eq(client.body, "{\"slot\":3,\"node\":2,\"accepted\":true}");
-    ck_assert_int_eq(post("/v1/admin/slots/3/full-sync", "{}"), 400);
+    ck_assert_int_eq(post("/v1/admin/slots/3:full-sync", "{}"), 400);
     stop();
 }
 END_TEST
@@ -484,12 +485,12 @@ START_TEST(failed_admin_requests)
 {
     start();
     fake_node_fail(node, NODE_CALL_COMPACT, ERR_NO_LEADER, 0);
-    ck_assert_int_eq(post("/v1/admin/compact-log", "{\"slot\":3,}"), 503);
-    ck_assert_int_eq(post("/v1/admin/compact-log", "{}"), 200);
+    ck_assert_int_eq(post("/v1/admin/log:compact", "{\"slot\":3,}"), 503);
+    ck_assert_int_eq(post("/v1/admin/log:compact", "{}"), 200);
     ck_assert(client_has(&client, "{\"items\":[],\"failed\":[{\"slot\":0,"));
     ck_assert(client_has(&client, "\"code\":\"no_leader\"},{\"slot\":1,"));
     fake_node_fail(node, NODE_CALL_FULL_SYNC, ERR_CONFLICT, 0);
-    ck_assert_int_eq(post("/v1/admin/slots/3/full-sync", "{\"node\":1}"), 409);
+    ck_assert_int_eq(post("/v1/admin/slots/3:full-sync", "{\"node\":1}"), 409);
     ck_assert_int_eq(ask("GET", "/v1/admin/config", NULL, NULL), 501);
     stop();
 }

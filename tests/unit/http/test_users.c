@@ -136,7 +136,7 @@ START_TEST(begins_a_job_in_all_slots)
     ck_assert(client_has(&client, text));
     ck_assert_uint_eq(fake_node_commands(node), before + FAKE_SLOTS);
     ck_assert_int_eq(ask("GET", job), 200);
-    ck_assert(client_has(&client, "\"kind\":\"delete_user\",\"state\":\"running\",\"node\":null,"));
+    ck_assert(client_has(&client, "\"kind\":\"delete_messages\",\"state\":\"running\",\"node\":null,"));
     ck_assert(client_has(&client, "\"from_uid\":\"" UID "\","));
     ck_assert(client_has(&client, "\"channel_prefix\":\"r\",\"operator\":\"\",\"reason\":\"gdpr\","));
     ck_assert(client_has(&client, "\"progress\":0.0,") && client_has(&client, "\"items_count\":16,"));
